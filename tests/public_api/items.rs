@@ -250,6 +250,7 @@ fn _config_node_config() {
 
 fn _config_runtime_config() {
     let _: fn(Config) -> config::RuntimeConfig = config::RuntimeConfig::new;
+    let _: fn(&config::RuntimeConfig) -> i32 = config::RuntimeConfig::fetch_max_bytes;
     let _: fn(&config::RuntimeConfig) -> Arc<Config> = config::RuntimeConfig::current;
     let _: fn(
         &config::RuntimeConfig,
@@ -491,6 +492,7 @@ fn _config_topic_items() {
     let _: fn(&str, &config::Value) -> config::Value = config::topic::in_millis;
     let _: fn(&config::topic::Overrides, &Config) -> _ = config::topic::log_config;
     let _: fn(&Config) -> i64 = config::topic::retention_ms;
+    let _: fn(&Config) -> _ = config::topic::cleaner_limits;
     let _: fn(&str, &config::topic::Overrides, &Config) -> Option<config::Value> =
         config::topic::value;
 }

@@ -1,5 +1,5 @@
-//! The public API of commit 9a830fd, derived from its rustdoc JSON; the settings and faults that
-//! 6d301f9 has added; and the deprecated names of earlier versions.
+//! The public API of commit 9a830fd, derived from its rustdoc JSON; what the releases up to
+//! 41b4951 have added; and the deprecated names of earlier versions.
 //!
 //! This test stops compiling when an item goes or changes, as a user's program would. Restore the
 //! item instead of changing its line here. Patterns are exhaustive where a user's can be, so a new
@@ -20,6 +20,7 @@ macro_rules! implements {
 mod faults;
 mod items;
 mod keys;
+mod test_broker;
 
 trait AutoTraits: RefUnwindSafe + Send + Sync + Unpin + UnwindSafe {}
 

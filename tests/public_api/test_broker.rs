@@ -1,0 +1,45 @@
+//! Brokers for tests, as commit 41b4951 has them.
+
+use std::fmt::Debug;
+use std::io;
+
+use ottla::config::ConfigError;
+use ottla::faults::{FaultError, Faults};
+use ottla::{StartError, TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster};
+
+use crate::{AutoTraits, has_type};
+
+fn _broker() {
+    let _: fn() -> Result<TestBroker, TestBrokerError> = TestBroker::start;
+    let _: fn() -> TestBrokerBuilder = TestBroker::builder;
+    let _: fn(&TestBroker) -> &str = TestBroker::bootstrap_servers;
+    let _: fn(&TestBroker) -> &str = TestBroker::schema_registry_url;
+    let _: fn(&TestBroker) -> Faults = TestBroker::faults;
+    let _: fn(&TestBroker) -> Vec<String> = TestBroker::hints;
+    implements!(TestBroker: Debug + Send + Sync + Unpin);
+}
+
+fn _builder(builder: TestBrokerBuilder, name: &str, value: impl ToString) {
+    let builder = builder.setting(name, value).schema_registry().topic(name, 1_u16);
+    has_type::<Result<TestBroker, TestBrokerError>>(builder.clone().start());
+    has_type::<Result<TestCluster, TestBrokerError>>(builder.start_cluster(3_u8));
+    implements!(TestBrokerBuilder: Clone + Debug + Default + AutoTraits);
+}
+
+fn _cluster() {
+    let _: fn(&TestCluster) -> &str = TestCluster::bootstrap_servers;
+    let _: fn(&TestCluster, i32) -> &str = TestCluster::schema_registry_url;
+    let _: fn(&TestCluster, i32) -> Faults = TestCluster::faults;
+    let _: fn(&mut TestCluster, i32) = TestCluster::stop_node;
+    let _: fn(&mut TestCluster, i32) -> Result<(), TestBrokerError> = TestCluster::restart_node;
+    implements!(TestCluster: Debug + Send + Sync + Unpin);
+}
+
+fn _error() {
+    let _: fn(ConfigError) -> TestBrokerError = TestBrokerError::Config;
+    let _: fn(StartError) -> TestBrokerError = TestBrokerError::Start;
+    let _: fn(FaultError) -> TestBrokerError = TestBrokerError::Faults;
+    let _: fn(io::Error) -> TestBrokerError = TestBrokerError::Io;
+    implements!(TestBrokerError: From<ConfigError> + From<StartError> + From<FaultError>);
+    implements!(TestBrokerError: From<io::Error> + std::error::Error + Send + Sync);
+}
