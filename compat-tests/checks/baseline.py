@@ -11,13 +11,13 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from checks.operations import earlier_ottla
-from rig import software
+from baseline import features
+from checks.operations import LAST_RELEASE, earlier_ottla
+from rig import software, wire
 from rig.broker import Broker, free_ports
 from rig.steps import run_steps, until
 
 BASELINE = software.HERE / "baseline"
-LAST_RELEASE = "614b012"
 DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
 # Nothing expires, and the files stay small.
 SETTINGS = ["log.retention.ms=-1", f"offsets.retention.minutes={2**31 - 1}", "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
@@ -52,6 +52,44 @@ POST /api/produce?name=lz4&key=key&value=value
 GET /metrics
 POST /api/delete-topic?name=zstd
 POST /api/delete-group?name=readers
+"""
+# The same on the data of features.py. Below /faults, the query of a POST is sent as JSON.
+FEATURE_REQUESTS = """
+GET /in-sync
+GET /hints?since=99999999999999
+GET /api/topic?name=tiered
+GET /api/group?name=consumers
+GET /api/group?name=queue
+GET /api/group?name=streams
+GET /api/consumers?name=orders
+GET /api/subjects
+GET /api/subject?name=AVRO&version=1
+GET /api/acls
+GET /api/users
+GET /api/quotas
+GET /api/reset-offsets?name=idle&to=earliest&topic=orders
+POST /api/reset-offsets?name=idle&to=earliest&topic=orders
+POST /api/check-schema?name=JSON&schema={"schemaType":"JSON","schema":"{}"}
+POST /api/register-schema?name=new&schema={"schemaType":"JSON","schema":"{}"}
+POST /api/delete-schema?name=new&version=1
+POST /api/create-acl?principal=User:eve&host=*&permission=ALLOW&operation=READ&resource=TOPIC&pattern=LITERAL&name=gap
+POST /api/delete-acl?principal=User:bob&host=*&permission=ALLOW&operation=READ&resource=TOPIC&pattern=LITERAL&name=orders
+POST /api/set-user?name=eve&mechanism=SCRAM-SHA-512&password=secret
+POST /api/delete-user?name=eve&mechanism=SCRAM-SHA-512
+POST /api/set-quota?user=bob&key=consumer_byte_rate&value=1000
+POST /api/set-broker-setting?name=1&key=message.max.bytes&value=2000000
+POST /api/set-topic-setting?name=gap&key=max.message.bytes&value=54321
+POST /api/empty-topic?name=gap&before=0:1
+POST /api/add-partitions?name=gap&partitions=2
+POST /faults/rules?{"api":"Produce","effect":"error","error":"NOT_ENOUGH_REPLICAS","topic":"gap","times":1}
+GET /faults/rules
+GET /faults/rules/1
+GET /faults/requests
+DELETE /faults/requests
+GET /api/faults
+DELETE /faults/rules/1
+DELETE /faults/rules
+POST /faults/actions/run-retention?{"topic":"orders"}
 """
 
 
@@ -116,20 +154,23 @@ def metric_facts(text):
         yield " ".join([name, *sorted(re.findall(r'(\w+)="', labels))])
 
 
-def send(port, request):
+def send(port, request, login=None):
     """The status, content type and body of the response."""
     method, target = request.split()
     path, form = target.split("?") if method == "POST" else (target, None)
+    headers = {"ottla-view": "1", **(login or {})}
+    if path.startswith("/faults/"):
+        headers["Content-Type"] = "application/json"
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
-        connection.request(method, path, form, {"ottla-view": "1"})
+        connection.request(method, path, form, headers)
         response = connection.getresponse()
         return response.status, response.headers.get_content_type(), response.read().decode()
 
 
-def http_facts(port):
+def http_facts(port, requests=REQUESTS, login=None):
     until("the broker is ready", lambda: send(port, "GET /ready")[0] == 200)
-    for request in REQUESTS.strip().splitlines():
-        status, kind, body = send(port, request)
+    for request in requests.strip().splitlines():
+        status, kind, body = send(port, request, login)
         facts = [f"{status} {kind}"]
         if kind == "application/json":
             facts += json_facts(json.loads(body))
@@ -160,6 +201,20 @@ def record_data(binary):
             archive.add(broker.data, "data")
 
 
+def record_features(binary):
+    with tempfile.TemporaryDirectory() as directory, features.FeatureBroker(directory, binary, SETTINGS + WRITER_SETTINGS) as broker:
+        features.write(broker)
+        with tarfile.open(BASELINE / f"features-{LAST_RELEASE}.tar.xz", "w:xz") as archive:
+            for folder in ("data", "objects"):
+                archive.add(broker.directory / folder, folder)
+
+
+def unpack(data, directory):
+    with tarfile.open(data) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(directory)
+
+
 def flags_are_kept(arguments):
     compare("flags.txt", flag_facts(arguments.binary), arguments)
 
@@ -177,13 +232,23 @@ def open_data(data, arguments):
     *ports, port = free_ports(3)
     settings = [*SETTINGS, f"ottla.http.listener=127.0.0.1:{port}"]
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=arguments.binary, ports=ports, settings=settings) as broker:
-        with tarfile.open(data) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)
-            archive.extractall(directory)
+        unpack(data, directory)
         client("verify", broker.start())
         compare("http.txt", http_facts(port), arguments)
         if broker.stop() != 0:
             raise RuntimeError(broker.tail())
+
+
+def groups_users_schemas_and_remote_segments_are_kept(arguments):
+    for data in sorted(BASELINE.glob("features-*.tar.xz")):
+        with tempfile.TemporaryDirectory() as directory, features.FeatureBroker(directory, arguments.binary, SETTINGS) as broker:
+            unpack(data, directory)
+            features.verify(broker)
+            # So that one of the recent requests has an error, whatever the timing of the start.
+            wire.Connection(broker.address).call(wire.fetch("missing", {0: 0}))
+            compare("http-features.txt", http_facts(broker.http_port, FEATURE_REQUESTS, features.LOGIN), arguments)
+            if broker.stop() != 0:
+                raise RuntimeError(broker.tail())
 
 
 def options(parser):
@@ -195,4 +260,5 @@ def run(arguments):
     arguments.binary = (arguments.binary or (earlier_ottla(LAST_RELEASE) if arguments.record else software.ottla())).resolve()
     if arguments.record:
         record_data(arguments.binary)
-    return run_steps([flags_are_kept, settings_are_kept, data_and_http_routes_are_kept], arguments)
+        record_features(arguments.binary)
+    return run_steps([flags_are_kept, settings_are_kept, data_and_http_routes_are_kept, groups_users_schemas_and_remote_segments_are_kept], arguments)

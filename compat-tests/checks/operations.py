@@ -1,7 +1,8 @@
 """Follows docs/operations.md under load: an upgrade, new disks, more and fewer brokers, new addresses. Nothing is lost, and consumers keep reading.
 
 The commands are taken from that page. The load: Kafka's VerifiableProducer, whose records one group of Java and one of librdkafka read, and
-idempotent producers of librdkafka (clients/load.py). The cluster begins with an earlier Ottla, which is built from the history of git."""
+idempotent producers of librdkafka (clients/load.py). The cluster begins with an earlier Ottla, which is built from the history of git.
+A second cluster begins with the last release, and is only upgraded."""
 
 import contextlib
 import json
@@ -18,9 +19,10 @@ from checks.verifiable import PARTITIONS, TOPIC, Program, consumer, judge, last_
 from rig import software
 from rig.broker import free_ports
 from rig.cluster import Cluster
-from rig.steps import expect, run_steps, until
+from rig.steps import expect, run_steps, total, until
 
 EARLIER_COMMIT = "9a830fd"
+LAST_RELEASE = "41b4951"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
 PER_SECOND = 100
 # Records of 1,000 bytes that are written first, so that the throttle has something to slow down.
@@ -232,17 +234,23 @@ def all_commands_were_run(_, manual, __):
 def options(parser):
     parser.add_argument("--binary", help="this program instead of building one")
     parser.add_argument("--earlier", help=f"the program before the upgrade, instead of building commit {EARLIER_COMMIT}")
+    parser.add_argument("--last-release", help=f"the same for the second cluster, instead of building commit {LAST_RELEASE}")
 
 
-def run(arguments):
-    binary, earlier = (Path(path).resolve() for path in (arguments.binary or software.ottla(), arguments.earlier or earlier_ottla()))
+def operate(earlier, binary, steps):
     directory = Path(tempfile.mkdtemp(prefix="ottla-operations-"))
-    print(f"files in {directory}", flush=True)
+    print(f"from {earlier}, files in {directory}", flush=True)
     with Cluster(directory, earlier, settings=SETTINGS, dynamic=True) as cluster, contextlib.ExitStack() as stack:
         manual = Manual(cluster, directory, binary)
         form(cluster, manual)
         load = Load(stack, directory, cluster.address)
         wait_until_healthy(manual, load)
-        steps = [upgrade_node_by_node, replace_each_disk, grow_to_five_brokers, move_back_to_three_brokers,
-                 change_the_addresses_of_controllers, remove_two_brokers, nothing_is_lost, all_commands_were_run]
         return run_steps(steps, cluster, manual, load)
+
+
+def run(arguments):
+    binary, earlier = (Path(path).resolve() for path in (arguments.binary or software.ottla(), arguments.earlier or earlier_ottla()))
+    last_release = Path(arguments.last_release or earlier_ottla(LAST_RELEASE)).resolve()
+    steps = [upgrade_node_by_node, replace_each_disk, grow_to_five_brokers, move_back_to_three_brokers,
+             change_the_addresses_of_controllers, remove_two_brokers, nothing_is_lost, all_commands_were_run]
+    return total([operate(earlier, binary, steps), operate(last_release, binary, [upgrade_node_by_node, nothing_is_lost])])
