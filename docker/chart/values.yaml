@@ -6,7 +6,7 @@ enabled: true
 # 1 for a single node; 3 or more for a cluster, whose first three pods are also its controllers. Neither can become the other.
 replicas: 3
 
-# Built by docker/build, without --small.
+# The chart cannot run the image of docker/build --small.
 image:
   repository: ottla
   tag: latest

@@ -19,6 +19,10 @@ FORMS = {
     "go_module": (r"[a-z0-9-]+(\.[a-z0-9-]+)+(/[\w.-]+)*/ottlatest", "github.com/OWNER/NAME/ottlatest"),
     "homebrew_tap": (r"[A-Za-z0-9][\w-]*/homebrew-[\w.-]+", "OWNER/homebrew-NAME"),
 }
+# What docker/build names the image.
+LOCAL_IMAGE = "ottla"
+# What comes before the image's name in a command, in a compose file, in the chart's values, in Testcontainers and in Quarkus.
+BEFORE_IMAGE = (r"^docker (?:run|pull|tag) (?:-\S+ (?:[^-\s]\S* )?)*", r"\bimage: ", r"^  repository: ", r'DockerImageName\.parse\("', r"image-name=")
 
 
 @dataclass(frozen=True)
@@ -55,6 +59,15 @@ def load(path: Path) -> Names:
     return names
 
 
+def chart_passage(image: str, version: str) -> str:
+    text = "The chart runs the latest published image. Choose a version in your own `values.yaml`:"
+    if not image:
+        image = "registry.example.com/ottla"
+        text = ("No image is published, so [build one](containers.md#build-the-image), without `--small`, and push it to your registry:\n\n"
+                f"```sh\ndocker/build {image}:{version}\ndocker push {image}:{version}\n```\n\nName it in your own `values.yaml`:")
+    return f'{text}\n\n```yaml\nimage:\n  repository: {image}\n  tag: "{version}"\n```'
+
+
 def passages(names: Names, version: str) -> dict[str, str]:
     """The text between each pair of marks in the manual. It is empty while a channel has no name."""
     def block(name: str, command: str, after: str = "From a clone:", language: str = "sh") -> str:
@@ -72,6 +85,7 @@ def passages(names: Names, version: str) -> dict[str, str]:
         "install": block(names.repository, "\n".join(filter(None, [script, *others])),
                          "Choose one. " * any(others) + "The script checks the archive's checksum, and writes `ottla` to `~/.local/bin` or to "
                          f"`OTTLA_INSTALL_DIR`.\nEach [release]({releases}) also has archives, and packages for Debian.") or unpublished,
+        "chart": chart_passage(names.image, version),
         "python": block(names.pypi, f"pip install {names.pypi}"),
         "java": block(names.maven_group, f'testImplementation "{names.maven_group}:ottla-test:{version}"',
                       "Maven has the same coordinates. A build from a clone has the group `ottla`.", "groovy"),
@@ -81,6 +95,11 @@ def passages(names: Names, version: str) -> dict[str, str]:
         "node": block(names.npm, f"npm install --save-dev {npm}"),
         "rust": block(names.crate, f"cargo add --dev {names.crate} --no-default-features"),
     }
+
+
+def with_image(page: str, old: str, new: str) -> str:
+    """Replaces the image's name by its context, since a block of code cannot hold marks."""
+    return re.sub(rf"(?m)({'|'.join(BEFORE_IMAGE)}){re.escape(old)}(?![\w./-])", rf"\g<1>{new}", page)
 
 
 def applied(page: str, names: Names, version: str) -> str:
