@@ -12,6 +12,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tarfile
 import tempfile
 import tomllib
 import urllib.request
@@ -118,6 +119,38 @@ def the_workflow_is_valid(_):
     sh([software.conda("actionlint=1.7.12") / "actionlint"], cwd=REPOSITORY)
 
 
+def scripts_say_which_python_they_need(_):
+    """Apple's developer tools have 3.9."""
+    python = software.conda("python=3.9") / "python3"
+    # The other files with such a line end in .py, and checks run them.
+    for script in sh(["git", "grep", "--files-with-matches", "^#!/usr/bin/env python3", "--", ":!*.py"], cwd=REPOSITORY).split():
+        done = subprocess.run([python, script, "--help"], cwd=REPOSITORY, capture_output=True, text=True, check=False)
+        expect(r"^\S+ ends with 1: error: .* needs Python 3.11 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
+
+
+def the_manual_and_the_chart_get_the_image(it):
+    copy = it.directory / "clone"
+    shutil.copytree(REPOSITORY, copy, symlinks=True, ignore=shutil.ignore_patterns(".*", "target", "node_modules", "crates", "compat-tests"))
+
+    def named(image):
+        (copy / "packages/names.toml").write_text(f'repository = "rehearsal/broker"\nimage = "{image}"\n')
+        sh([copy / "packages/release", "names"])
+        return {str(file.relative_to(copy)): file.read_text() for pattern in ("*.md", "*.yaml") for file in copy.rglob(pattern)}
+
+    unnamed = named("")
+    for image in ("ghcr.io/rehearsal/ottla", "registry.example.org:5000/other"):
+        files = named(image)
+        for name, start in [("docker/chart/values.yaml", "repository: "), ("docs/kubernetes.md", "repository: "), ("docs/containers.md", "image: "),
+                            ("docs/containers.md", "docker run .* "), ("docs/switch-your-tests.md", r'parse\("'), ("docs/testing.md", "image-name=")]:
+            expect(start + re.escape(image), files[name])
+        manual = "".join(text for name, text in files.items() if name == "README.md" or name.startswith("docs/"))
+        same("left in the manual", re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published", manual), [])
+        # The workflow runs it before the image is published.
+        same("the compose file", files["docker/compose.yaml"], unnamed["docker/compose.yaml"])
+        sh([copy / "packages/release", "check", f"v{VERSION}"], env=os.environ | {"GITHUB_REPOSITORY": NAMES["repository"]})
+    same("files that keep a name", [name for name, text in named("").items() if text != unnamed[name]], [])
+
+
 def linux_is_built(it):
     it.release("build", "--profile", it.profile)
     buildah = ["buildah", f"--root={it.directory}/root", f"--runroot={it.directory}/run", "--storage-driver=vfs"]
@@ -125,6 +158,42 @@ def linux_is_built(it):
     sh([*buildah, "config", "--arch=s390x", "stand-in"])
     sh([*buildah, "commit", "stand-in", f"docker-archive:{it.files}/image-{VERSION}-s390x.tar"])
     it.release("assemble")
+
+
+def packages_have_a_readme(it):
+    home = f"{it.site.url}/{NAMES['repository']}"
+    with zipfile.ZipFile(next(it.files.glob("*.whl"))) as wheel:
+        expect(f"(?s)Content-Type: text/markdown.*# Ottla.*{home}", wheel.read(f"rehearsal_broker-{VERSION}.dist-info/METADATA").decode())
+    for folder in ("npm-binaries", "npm-library"):
+        with tarfile.open(next((it.files / folder).glob("*.tgz"))) as package:
+            expect("package/README.md", " ".join(package.getnames()))
+            expect(f"(?s)# Ottla.*{NAMES['npm']}.*{home}", package.extractfile("package/README.md").read().decode())
+
+
+def pip_takes_the_wheel_for_alpine(it):
+    [wheel] = it.files.glob("*.whl")
+    root = it.directory / "alpine"
+    sh([software.venv("pip"), "-m", "pip", "install", "--no-index", "--no-deps", f"--platform=musllinux_1_2_{os.uname().machine}", "--target", root, wheel])
+    # The tag is true only while the binary needs no loader of glibc.
+    same("loaders", sh(["readelf", "--program-headers", root / "bin/ottla"]).count("INTERP"), 0)
+    expect(VERSION, sh([root / "bin/ottla", "--version"]))
+
+
+def npm_and_maven_wait_for_all_platforms(it):
+    before = it.published()
+    expect("(?s)npm failed: .*1 of 4 platforms.*maven failed: .*--allow-missing-platforms", it.release("publish", "npm", "maven", secrets=it.secrets, status=1))
+    same("published", it.published(), before)
+
+
+def the_owner_can_publish_without_a_platform(it):
+    # The other steps need registries that do not have this version yet.
+    with contextlib.ExitStack() as stack:
+        other = Rehearsal(stack, it.profile)
+        other.files = it.files
+        output = other.release("publish", "--allow-missing-platforms", "npm", "maven", secrets=other.secrets)
+        same("warnings", len(re.findall("warning: .*1 of 4 platforms", output)), 2)
+        same("packages on npm", len(list((other.directory / "npm").rglob("*.tgz"))), 2)
+        expect(f"ottla-test-{VERSION}.jar", " ".join(other.site.files))
 
 
 def channels_without_credentials_are_skipped(it):
@@ -136,7 +205,7 @@ def channels_without_credentials_are_skipped(it):
 def a_second_run_finishes_a_failed_one(it):
     it.site.breaks_at = ".tar.gz.sha256"
     wrong = dict.fromkeys(("IMAGE_TOKEN", "NPM_TOKEN", "MAVEN_PASSWORD"), "wrong")
-    output = it.release("publish", *EARLY, *LATE, secrets=it.secrets | wrong, status=1)
+    output = it.release("publish", "--allow-missing-platforms", *EARLY, *LATE, secrets=it.secrets | wrong, status=1)
     expect("(?s)pypi is up to date.*github, go, homebrew, image, npm, maven failed", output)
     it.site.breaks_at = None
     # A second build has other bytes.
@@ -285,7 +354,9 @@ def cargo_adds(it):
     expect("1 passed", sh(["cargo", "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"], cwd=project, env=environment))
 
 
-STEPS = [the_workflow_is_valid, linux_is_built, channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
+STEPS = [the_workflow_is_valid, scripts_say_which_python_they_need, the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
+         pip_takes_the_wheel_for_alpine, npm_and_maven_wait_for_all_platforms, the_owner_can_publish_without_a_platform,
+         channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
          pip_installs, go_gets, the_image_runs, other_platforms_come_later, npm_installs, maven_resolves, the_crates_wait_for_the_limit,
          a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
 
