@@ -144,7 +144,7 @@ def the_manual_and_the_chart_get_the_image(it):
                             ("docs/containers.md", "docker run .* "), ("docs/switch-your-tests.md", r'parse\("'), ("docs/testing.md", "image-name=")]:
             expect(start + re.escape(image), files[name])
         manual = "".join(text for name, text in files.items() if name == "README.md" or name.startswith("docs/"))
-        same("left in the manual", re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published", manual), [])
+        same("left in the manual", re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published|example.com/ottla", manual), [])
         # The workflow runs it before the image is published.
         same("the compose file", files["docker/compose.yaml"], unnamed["docker/compose.yaml"])
         sh([copy / "packages/release", "check", f"v{VERSION}"], env=os.environ | {"GITHUB_REPOSITORY": NAMES["repository"]})

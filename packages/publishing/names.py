@@ -22,7 +22,7 @@ FORMS = {
 # What docker/build names the image.
 LOCAL_IMAGE = "ottla"
 # What comes before the image's name in a command, in a compose file, in the chart's values, in Testcontainers and in Quarkus.
-BEFORE_IMAGE = (r"^docker (?:run|pull|tag) (?:-\S+ (?:[^-\s]\S* )?)*", r"\bimage: ", r"^  repository: ", r'DockerImageName\.parse\("', r"image-name=")
+BEFORE_IMAGE = (r"^docker run (?:-\S+ (?:[^-\s]\S* )?)*", r"\bimage: ", r"^  repository: ", r'DockerImageName\.parse\("', r"image-name=")
 
 
 @dataclass(frozen=True)
@@ -97,12 +97,20 @@ def passages(names: Names, version: str) -> dict[str, str]:
     }
 
 
+def image_command(image: str) -> str:
+    """What gives a user the image, under the name that the examples in docker/ have."""
+    return f"docker build --tag {image} ." if image == LOCAL_IMAGE else f"docker pull {image}\ndocker tag {image} {LOCAL_IMAGE}    # for the examples in docker/"
+
+
 def with_image(page: str, old: str, new: str) -> str:
     """Replaces the image's name by its context, since a block of code cannot hold marks."""
+    page = page.replace(f"{image_command(old)}\ndocker run ", f"{image_command(new)}\ndocker run ")
     return re.sub(rf"(?m)({'|'.join(BEFORE_IMAGE)}){re.escape(old)}(?![\w./-])", rf"\g<1>{new}", page)
 
 
 def applied(page: str, names: Names, version: str) -> str:
+    source = f"github.com/{names.repository}" if names.repository else "example.com/ottla"
+    page = re.sub(r"(?<=\bbuild: https://)\S+(?=\.git\b)", source, page)
     for mark, text in passages(names, version).items():
         before, found, rest = page.partition(f"<!-- {mark} -->")
         if found:
