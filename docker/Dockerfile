@@ -1,4 +1,5 @@
 # Two images, whose files docker/build prepares: `small` contains only Ottla, `kafka` can replace Kafka's images.
+# To build without that script, use ../Dockerfile. It ends with the same stages, which the check `clones` compares.
 FROM scratch AS small
 # Contains the directories where other images have their data.
 COPY small /

@@ -1,0 +1,67 @@
+# Builds Ottla's image from source, with nothing but Docker:
+#   docker build --tag ottla .
+# docs/containers.md has the arguments. Nothing here needs BuildKit. Scripts run through bash, because a clone may have lost their modes.
+ARG OTTLA_BASE_IMAGE=rust:1.95-bookworm
+
+FROM $OTTLA_BASE_IMAGE AS base
+WORKDIR /ottla
+
+FROM base AS source
+COPY docker/stage docker/
+COPY Cargo.toml Cargo.lock ./
+COPY examples/embedded.rs examples/
+COPY crates crates
+COPY src src
+RUN bash docker/stage skeleton /skeleton
+
+FROM base AS binary
+ARG OTTLA_PROFILE=release
+ARG CARGO_BUILD_JOBS
+COPY docker/compile docker/stage docker/
+# The skeleton changes only with the manifests, so the dependencies stay in the cache when the source changes.
+COPY --from=source /skeleton ./
+RUN bash docker/stage dependencies "$OTTLA_PROFILE"
+COPY --from=source /ottla ./
+RUN bash docker/stage binary "$OTTLA_PROFILE" /usr/local/bin/ottla
+
+FROM base AS files
+# `docker/build --small` sets it, so that its base image needs neither busybox nor apt-get.
+ARG OTTLA_TARGET=kafka
+RUN if [ "$OTTLA_TARGET" = kafka ] && ! command -v busybox; then \
+        apt-get update -q && apt-get install -y -q --no-install-recommends busybox-static; \
+    fi
+COPY LICENSE NOTICE THIRD-PARTY-LICENSES ./
+COPY docker docker
+COPY --from=binary /usr/local/bin/ottla ./
+RUN bash docker/prepare "$OTTLA_TARGET" "" /files ./ottla
+
+# The rest is docker/Dockerfile with the files of the stage above, since one Dockerfile cannot include another.
+FROM scratch AS small
+# Contains the directories where other images have their data.
+COPY --from=files /files/small /
+# A new volume gets the owner and mode of its directory, which any user can write to.
+COPY --from=files --chown=1000:1000 /files/data /var/lib/kafka
+# Only their owner can remove these, as the broker does if /tmp is its log directory.
+COPY --from=files --chown=1000:1000 /files/tmp /tmp
+# With OTTLA_IMAGE, the broker has the image's defaults, which rank below all other settings: see crates/config/src/images/.
+# The cluster id is that of Apache's image.
+ENV OTTLA_IMAGE=true \
+    CLUSTER_ID=5L6g3nShT-eMCtK--X86sw
+VOLUME /var/lib/kafka/data
+EXPOSE 9092 9404
+# As in Kafka's images, so that both can use the same volume.
+USER 1000:1000
+STOPSIGNAL SIGTERM
+HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["ottla", "healthcheck"]
+ENTRYPOINT ["ottla"]
+
+# Adds a shell, Kafka's tools under their names, and the start scripts of Kafka's images.
+FROM small AS kafka
+COPY --from=files /files/kafka /
+COPY --from=files --chown=1000:1000 /files/kafka-writable /
+ENV KAFKA_HOME=/opt/kafka \
+    COMPONENT=kafka
+# Does not depend on the listeners, which a start script may set.
+HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready"]
+ENTRYPOINT []
+CMD ["/usr/libexec/ottla/run"]
