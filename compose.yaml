@@ -1,0 +1,34 @@
+# Builds Ottla from this clone and starts it:
+#   docker compose up          (with --build after the source has changed)
+#
+#                    on this computer         in containers of this file's network
+#   Kafka clients    localhost:9092           ottla:19092
+#   schema registry  http://localhost:8081    http://ottla:8081
+#   web UI           http://localhost:9404
+services:
+  ottla:
+    build:
+      context: .
+      # Taken from the environment, if they are set there.
+      args:
+        - OTTLA_PROFILE
+        - OTTLA_BASE_IMAGE
+        - CARGO_BUILD_JOBS
+    # Only on loopback, because nothing asks for a password.
+    ports:
+      - "127.0.0.1:${OTTLA_PORT:-9092}:9092"
+      - "127.0.0.1:${OTTLA_REGISTRY_PORT:-8081}:8081"
+      - "127.0.0.1:${OTTLA_HTTP_PORT:-9404}:9404"
+    environment:
+      KAFKA_LISTENERS: PLAINTEXT://:9092,DOCKER://:19092,CONTROLLER://localhost:9093
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:${OTTLA_PORT:-9092},DOCKER://ottla:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
+      KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER: ":8081"
+      # As with `cargo run`. Whoever reaches the UI here can make the same changes as a Kafka client.
+      KAFKA_OTTLA_HTTP_VIEW_WRITE_ENABLE: "true"
+    volumes:
+      - data:/var/lib/kafka/data
+
+volumes:
+  data:
