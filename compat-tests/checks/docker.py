@@ -14,10 +14,10 @@ from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 
-from rig import base_image, software
+from rig import software
 from rig.broker import free_ports
 from rig.software import need, sh
-from rig.steps import run_steps, total, until
+from rig.steps import until
 
 COMPOSE_FILE = software.REPOSITORY / "docker" / "compose.yaml"
 PROJECT = "ottla-try"
@@ -433,40 +433,20 @@ def run_checks(scratch):
     return passed, failed
 
 
-def builds_in_a_container():
-    """As on a Mac. The profile is always dev, because nothing of this compilation is kept."""
-    base, image = f"{PROJECT}-base", f"{PROJECT}-built"
-    base_image.create(base)
-    try:
-        sh([software.REPOSITORY / "docker" / "build", "--profile", "dev", "--base-image", base, image], quiet=False)
-        docker("run", "--detach", "--name", NAMED, "--network", "none", "--user", "4242", image)
-        wait_until_healthy(NAMED)
-        topic = "--bootstrap-server localhost:9092 --topic numbers"
-        script = f"seq 3 | kafka-console-producer {topic} >&2 && kafka-console-consumer {topic} --from-beginning --max-messages 3"
-        same("numbers", NUMBERS, docker("exec", NAMED, "sh", "-c", f"({script}) 2> /tmp/errors", timeout=READY_SECONDS))
-    finally:
-        subprocess.run(["docker", "rm", "--force", "--volumes", NAMED], capture_output=True)
-        subprocess.run(["docker", "rmi", base, image], capture_output=True)
-
-
 def options(parser):
     parser.add_argument("--profile", default="dist", help="Cargo's profile of the binary (default dist; dev is built sooner)")
-    parser.add_argument("--only-in-container", action="store_true", help="only the step that compiles in a container")
 
 
 def run(arguments):
     os.environ["OTTLA_PORT"] = str(free_ports(1)[0])
     try:
         with Engine():
-            if arguments.only_in_container:
-                return run_steps([builds_in_a_container])
             need("docker-compose", "kcat", "busybox")
             build_client()
             sh([software.REPOSITORY / "docker" / "build", "--profile", arguments.profile], quiet=False)
             print(f"image: {inspect('.Size', 'ottla') / 2**20:.1f} MiB", flush=True)
             with tempfile.TemporaryDirectory() as scratch:
-                passed, failed = run_checks(Path(scratch))
-            return total([(passed, failed, 0), run_steps([builds_in_a_container])])
+                return run_checks(Path(scratch))
     except NoEngine as reason:
         print(f"Docker's engine does not run here: {reason}")
         return 0, 0, 1

@@ -41,4 +41,4 @@ def create(name):
                 archive.add(rust / part, f"usr/local/{part}")
             for source, target in (("vendor", "vendor"), ("config.toml", "cargo/config.toml"), ("cc", "usr/bin/cc")):
                 archive.add(scratch / source, target)
-        sh(["docker", "import", "--change", "ENV CARGO_HOME=/cargo CARGO_INCREMENTAL=0", scratch / "image.tar", name])
+        sh(["docker", "import", "--change", "ENV CARGO_HOME=/cargo CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false", scratch / "image.tar", name])
