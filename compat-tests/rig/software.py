@@ -41,6 +41,7 @@ DEBIAN = {
     "make": "make",
     "openssl": "openssl",
     "openssl headers": "libssl-dev",
+    "fuse headers": "libfuse3-dev",
     "pkg-config": "pkg-config",
     "strace": "strace",
     "nm": "binutils",
