@@ -2,52 +2,81 @@
 //! with Docker and WSL. That is no failure of the disk. A fetch, a compaction or another program can
 //! hold a file for any time.
 //!
-//! The folder of a deleted log keeps its name until a retry succeeds, and no new log gets that name
-//! meanwhile. If the process ends first, the next start sets the folder aside.
+//! The folder of a former log keeps its name until a retry succeeds. Its partition gets no new log or
+//! copy meanwhile. If the process ends first, the next start sets the folder aside.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::directory::LogDirectory;
 use super::{DeletedDirectory, LogStore};
 use crate::log::LogError;
-use crate::sys::disk::is_busy;
-use crate::types::TopicPartition;
+use crate::log::checkpoint_text::encode_partition_metadata;
+use crate::log::file_names::PARTITION_METADATA;
+use crate::sys::disk::{Open, is_busy};
+use crate::sys::predecessor::retry_while;
+use crate::sys::removal::{Finding, set_aside};
+use crate::types::{Timestamp, TopicPartition};
 
-/// The folder of a deleted log that still has its old name.
-pub(super) struct BusyFolder {
-    path: PathBuf,
-    renamed: DeletedDirectory,
+/// The rename that takes the folder of a log out of use.
+pub(super) struct Rename {
+    pub(super) directory: Arc<LogDirectory>,
+    pub(super) name: TopicPartition,
+    pub(super) from: PathBuf,
+    pub(super) to: PathBuf,
+    /// When the folder is removed. `None` sets it aside, as one that the metadata do not have.
+    pub(super) removal: Option<Timestamp>,
 }
 
 impl LogStore {
-    /// Gives the folder of a deleted log its new name, now or as soon as the file system allows it.
-    pub(super) fn rename_deleted(
-        &self,
-        path: PathBuf,
-        renamed: DeletedDirectory,
-    ) -> io::Result<()> {
-        let folder = BusyFolder { path, renamed };
+    /// Renames a folder now, or as soon as the file system allows it.
+    pub(super) fn rename_when_free(&self, folder: Rename) -> io::Result<()> {
         let mut busy = self.busy_folders.lock();
-        if !self.try_rename(&folder)? {
-            let path = folder.path.display();
-            tracing::info!("The folder {path} is in use, and will be deleted when it is free");
-            busy.push(folder);
+        if self.try_rename(&folder)? {
+            return Ok(());
         }
+        let path = folder.from.display();
+        tracing::info!("Renaming {path} was refused, probably for an open file, and is retried");
+        if folder.removal.is_some()
+            && let Err(error) = self.invalidate_topic_id(&folder.from)
+        {
+            folder.directory.health().fail(&folder.from, &error);
+            return Err(error);
+        }
+        busy.push(folder);
         Ok(())
     }
 
+    /// Makes a deleted log stray for any later start, also one of Kafka. Otherwise the old copy of a
+    /// log that was moved could lead again, without the newer records.
+    fn invalidate_topic_id(&self, folder: &Path) -> io::Result<()> {
+        let disk = &self.options.disk;
+        let text = encode_partition_metadata(self.options.random.uuid());
+        // In place, since this can be the open file. All ids have the same length.
+        let open = || disk.open(&folder.join(PARTITION_METADATA), Open::Create);
+        let file = retry_while(is_busy, open)?;
+        file.write_at(text.as_bytes(), 0)?;
+        file.sync()?;
+        disk.sync_dir(folder)
+    }
+
     /// False if the folder is busy. Other errors take the directory offline.
-    fn try_rename(&self, folder: &BusyFolder) -> io::Result<bool> {
-        let BusyFolder { path, renamed } = folder;
-        let is_renamed =
-            renamed.directory.attempt(|| match self.options.disk.rename(path, &renamed.path) {
-                Err(error) if is_busy(&error) => Ok(false),
-                other => other.map(|()| true),
-            })?;
+    fn try_rename(&self, folder: &Rename) -> io::Result<bool> {
+        let Rename { directory, from, to, removal, .. } = folder;
+        let rename = || match removal {
+            Some(_) => self.options.disk.rename(from, to),
+            None => set_aside(&*self.options.disk, from, to, Finding::NotInMetadata),
+        };
+        let is_renamed = directory.attempt(|| match rename() {
+            Err(error) if is_busy(&error) => Ok(false),
+            other => other.map(|()| true),
+        })?;
         if is_renamed {
-            self.deleted.lock().push(renamed.clone());
+            let deleted =
+                |due| DeletedDirectory { directory: directory.clone(), path: to.clone(), due };
+            self.deleted.lock().extend(removal.map(deleted));
             self.report_freed_name();
         }
         Ok(is_renamed)
@@ -58,11 +87,15 @@ impl LogStore {
         self.busy_folders.lock().retain(|folder| !self.retry(folder));
     }
 
-    /// True if the old name is free, also after a power failure.
-    fn retry(&self, folder: &BusyFolder) -> bool {
-        let (disk, directory) = (&self.options.disk, &folder.renamed.directory);
+    /// True if the old name is free, also after a power failure, or its directory is no longer used.
+    fn retry(&self, folder: &Rename) -> bool {
+        let (disk, directory) = (&self.options.disk, &folder.directory);
+        if !directory.health().is_online() {
+            self.report_freed_name();
+            return true;
+        }
         // The operator may have removed it.
-        if disk.list(&folder.path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        if disk.list(&folder.from).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
             self.report_freed_name();
         } else if !self.try_rename(folder).unwrap_or(false) {
             return false;
@@ -74,25 +107,26 @@ impl LogStore {
     pub(super) fn leave_busy_folders(&self) {
         self.retry_busy_folders();
         for folder in self.busy_folders.lock().iter() {
-            folder.renamed.directory.not_clean();
+            folder.directory.not_clean();
         }
     }
 
-    /// Fails with [`LogError::NameTaken`] if another log's folder has the path of this one.
+    /// Fails with [`LogError::NameTaken`] if the folder of another log is in the way.
     pub(super) fn check_name_is_free(
         &self,
         directory: &LogDirectory,
         name: &TopicPartition,
     ) -> Result<(), LogError> {
-        let path = directory.path().join(name.to_string());
         // Held to the end, so that no retry frees the name between the check and the note below.
         let mut busy = self.busy_folders.lock();
-        let is_in_the_way =
-            |folder: &BusyFolder| folder.path.as_os_str().eq_ignore_ascii_case(&path);
+        let is_in_the_way = |folder: &Rename| {
+            folder.name.partition == name.partition
+                && folder.name.topic.eq_ignore_ascii_case(&name.topic)
+        };
         busy.retain(|folder| !(is_in_the_way(folder) && self.retry(folder)));
-        let checked = if busy.iter().any(is_in_the_way) {
-            let reason = "a deleted log still has this folder, which is in use".to_owned();
-            Err(LogError::NameTaken { path, reason })
+        let checked = if let Some(folder) = busy.iter().find(|it| is_in_the_way(it)) {
+            let reason = "the folder of the partition's former log is still in use".to_owned();
+            Err(LogError::NameTaken { path: folder.from.clone(), reason })
         } else {
             self.check_case_collision(directory, name)
         };

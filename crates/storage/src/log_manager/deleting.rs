@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::busy_folders::Rename;
 use super::directory::LogDirectory;
-use super::{DeletedDirectory, Hosted, LogStore, Owner};
+use super::{Hosted, LogStore, Owner};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogConfig, LogError};
 use crate::sys::disk::is_busy;
@@ -117,8 +118,13 @@ impl LogStore {
         let to = self.unique_path(directory, name, DirectoryState::Deleted);
         tracing::debug!(partition = %name, ?why, "deleting a log");
         let due = Timestamp(self.options.clock.wall().0.saturating_add(delay));
-        let deleted = DeletedDirectory { directory: directory.clone(), path: to, due };
-        let renamed = self.rename_deleted(path.to_owned(), deleted);
+        let renamed = self.rename_when_free(Rename {
+            directory: directory.clone(),
+            name: name.clone(),
+            from: path.to_owned(),
+            to,
+            removal: Some(due),
+        });
         renamed.map_err(|error| directory.health().explain(path, error))
     }
 
@@ -130,7 +136,7 @@ impl LogStore {
 
     pub(super) fn rename_stray(
         &self,
-        directory: &LogDirectory,
+        directory: &Arc<LogDirectory>,
         name: &TopicPartition,
         log: &mut Log,
     ) -> Result<(), LogError> {
@@ -142,14 +148,25 @@ impl LogStore {
     /// Renames the directory of a log so that it is neither loaded nor deleted.
     pub(super) fn set_aside(
         &self,
-        directory: &LogDirectory,
+        directory: &Arc<LogDirectory>,
         name: &TopicPartition,
         path: &Path,
         why: Finding,
     ) -> Result<(), LogError> {
         let to = self.unique_path(directory, name, DirectoryState::Stray);
-        let rename = || removal::set_aside(&*self.options.disk, path, &to, why);
-        let renamed = directory.attempt(|| retry_while(is_busy, rename));
+        let renamed = if why == Finding::NotInMetadata {
+            self.rename_when_free(Rename {
+                directory: directory.clone(),
+                name: name.clone(),
+                from: path.to_owned(),
+                to,
+                removal: None,
+            })
+        } else {
+            // This cannot wait: a later start could take the folder for the partition's log.
+            let rename = || removal::set_aside(&*self.options.disk, path, &to, why);
+            directory.attempt(|| retry_while(is_busy, rename))
+        };
         renamed.map_err(|error| directory.health().explain(path, error))?;
         directory.mark_checkpoints_stale();
         self.sync_names(directory)

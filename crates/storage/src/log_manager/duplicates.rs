@@ -59,8 +59,9 @@ impl LogStore {
                 let (directory, found) = &mut lists[other.at];
                 found.current.retain(|current| *current != name);
                 let path = directory.path().join(&other.name);
+                let why = if other.is_stray { Finding::NotInMetadata } else { Finding::Duplicate };
                 // An error takes the directory offline, which is reported.
-                let _ = self.set_aside(directory, &name, &path, Finding::Duplicate);
+                let _ = self.set_aside(directory, &name, &path, why);
                 if other.bytes > kept.bytes && !other.is_stray {
                     self.incomplete.lock().insert(name.clone());
                 }

@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use self::busy_folders::BusyFolder;
+use self::busy_folders::Rename;
 use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
@@ -189,7 +189,6 @@ pub(super) enum Owner {
 }
 
 /// A partition directory that was renamed and will be removed.
-#[derive(Clone)]
 pub(super) struct DeletedDirectory {
     pub(super) directory: Arc<LogDirectory>,
     pub(super) path: PathBuf,
@@ -217,7 +216,7 @@ pub struct LogStore {
     pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
     /// Locked before `deleted`.
-    busy_folders: Mutex<Vec<BusyFolder>>,
+    busy_folders: Mutex<Vec<Rename>>,
     /// A log has been refused because another one had its folder.
     has_refused_name: AtomicBool,
     freed_name: Notify,

@@ -148,7 +148,7 @@ pub fn is_exhaustion(error: &io::Error) -> bool {
 }
 
 /// True if a rename may have failed only because a file is open. Windows' sharing violations reach
-/// Linux under several codes. If rights are really missing, the next write shows it.
+/// Linux under several codes. A directory that is not writable fails at its next checkpoint.
 pub fn is_busy(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let code = Errno::from_io_error(error);

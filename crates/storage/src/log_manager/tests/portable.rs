@@ -188,15 +188,36 @@ fn a_new_log_is_not_deleted_in_place_of_a_busy_folder_that_was_removed_by_hand()
 }
 
 #[test]
-fn a_folder_that_is_busy_at_the_stop_is_set_aside_at_the_start() {
+fn a_folder_that_stays_busy_over_a_restart_is_set_aside_and_never_loaded() {
     let site = Site::new(&["/a"]);
     let store = load(&site);
     let file = delete_while_read(&store);
     store.close_clean(42);
-    drop((file, store));
-    let store = site.open().unwrap();
+    let disk = store.disk().clone();
+    drop(store);
+    let store = site.open_on(disk).unwrap();
     assert_eq!(store.previous_broker_epoch(), -1);
-    assert_eq!(store.load(&|_| small(), &|_, _| None, &|_| None).unwrap().strays, 1);
+    // The metadata have its topic, as after a move to a directory that is now offline.
+    assert_eq!(store.load(&|_| small(), &topic_of, &|_| None).unwrap().strays, 1);
+    assert!(store.open_log(&name(0), TOPIC, small(), ANYWHERE).is_err());
+    drop(file);
+    store.remove_deleted_now();
+    assert!(store.all_online() && site.entries("/a").iter().any(|it| it.ends_with("-stray")));
+    assert_eq!(take(&store, 0).0.lock().log_end_offset(), Offset::ZERO);
+}
+
+#[test]
+fn a_log_gets_no_second_copy_while_a_cancelled_one_is_busy() {
+    let site = Site::new(&["/a", "/b"]);
+    let store = load(&site);
+    let log = store.open_log(&name(0), TOPIC, small(), ANYWHERE).unwrap();
+    let begin = || store.create_future(&name(0), &log, &store.directories()[1]);
+    let future = begin().unwrap();
+    let file = store.disk().open(&future.lock().dir().join("partition.metadata"), Open::Read);
+    store.drop_future(&name(0), &future);
+    assert!(begin().is_err());
+    drop(file);
+    assert!(begin().is_ok());
 }
 
 #[test]
