@@ -2,19 +2,22 @@
 //!
 //! glibc has `files` and `dns` built in. For other sources in `/etc/nsswitch.conf`, such as Fedora's
 //! `myhostname` and Ubuntu's `mdns4_minimal`, it loads a module of the host. That brings a second C
-//! library into the process, and can crash it. So the host's `getent` asks those modules, for the
-//! names that the built-in sources lack.
+//! library into the process, and can crash it. So the host's `getent` asks the first module and all
+//! sources after it.
 
 use std::ffi::{CString, c_char, c_int};
+use std::io::read_to_string;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use super::without_comments;
 
 const BUILT_IN: [&str; 2] = ["files", "dns"];
+const GETENT: &str = "/usr/bin/getent";
 
-/// The sources that this process does not load, separated by blanks.
+/// The part of the line for hosts that is left to `getent`.
 static MODULES: OnceLock<String> = OnceLock::new();
 
 /// Keeps glibc from loading modules. Call it before the first thread starts.
@@ -24,7 +27,11 @@ pub fn avoid_modules() {
         fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
     }
     let nsswitch = std::fs::read("/etc/nsswitch.conf").unwrap_or_default();
-    let (built_in, modules) = sources_of_hosts(&String::from_utf8_lossy(&nsswitch));
+    let (mut built_in, mut modules) = sources_of_hosts(&String::from_utf8_lossy(&nsswitch));
+    if !modules.is_empty() && !Path::new(GETENT).exists() {
+        built_in = BUILT_IN.join(" ");
+        modules.clear();
+    }
     let Ok(built_in) = CString::new(built_in) else { return };
     // SAFETY: both arguments end with NUL, and glibc keeps neither pointer.
     unsafe { __nss_configure_lookup(c"hosts".as_ptr(), built_in.as_ptr()) };
@@ -34,22 +41,39 @@ pub fn avoid_modules() {
 /// The addresses that the avoided modules have for a host, if any.
 pub(super) fn ask_modules(host: &str, port: u16) -> Option<Vec<SocketAddr>> {
     let modules = MODULES.get().filter(|modules| !modules.is_empty())?;
-    let mut getent = Command::new("/usr/bin/getent");
+    let mut getent = Command::new(GETENT);
     getent.args(["-s", &format!("hosts:{modules}"), "--", "ahosts", host]);
-    let output = getent.stdin(Stdio::null()).output().ok()?;
-    let found = addresses_in(&String::from_utf8_lossy(&output.stdout), port);
+    getent.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut process = getent.spawn().ok()?;
+    let output = process.stdout.take().map(read_to_string);
+    // This fails if the broker is a container's first process, and has reaped it as an orphan.
+    let _ = process.wait();
+    let found = addresses_in(&output?.ok()?, port);
     (!found.is_empty()).then_some(found)
 }
 
-/// The built-in sources and the modules, in their order, without actions like `[NOTFOUND=return]`.
+/// Splits the line for hosts at its first module. Actions like `[NOTFOUND=return]` before it are lost.
 fn sources_of_hosts(nsswitch: &str) -> (String, String) {
     let entries = without_comments(nsswitch).filter_map(|line| line.split_once(':'));
     let hosts = entries.filter(|(database, _)| database.trim() == "hosts").last();
-    let outside_brackets = hosts.unwrap_or_default().1.split(['[', ']']).step_by(2);
-    let sources = outside_brackets.flat_map(str::split_whitespace);
-    let (built_in, modules): (Vec<_>, Vec<_>) = sources.partition(|it| BUILT_IN.contains(it));
-    let built_in = if built_in.is_empty() { &BUILT_IN[..] } else { &built_in };
-    (built_in.join(" "), modules.join(" "))
+    let mut rest = hosts.map_or("files dns", |(_, sources)| sources.trim());
+    let mut built_in = Vec::new();
+    loop {
+        let (word, after) = rest.split_at(rest.find([' ', '\t', '[']).unwrap_or(rest.len()));
+        if BUILT_IN.contains(&word) {
+            built_in.push(word);
+            rest = after.trim_start();
+        } else if let Some((_, after)) = rest.strip_prefix('[').and_then(|it| it.split_once(']')) {
+            rest = after.trim_start();
+        } else {
+            break;
+        }
+    }
+    if built_in.is_empty() {
+        // glibc needs one, and `localhost` should not cost a process.
+        built_in.push("files");
+    }
+    (built_in.join(" "), rest.to_owned())
 }
 
 /// `getent` has a line for each address and type of socket.
@@ -72,10 +96,11 @@ mod tests {
     #[test]
     fn modules_are_told_from_built_in_sources() {
         for (nsswitch, built_in, modules) in [
-            (FEDORA, "files dns", "myhostname resolve"),
+            (FEDORA, "files", "myhostname resolve [!UNAVAIL=return] dns"),
+            ("hosts: files dns myhostname", "files dns", "myhostname"),
             ("hosts:dns [ NOTFOUND = continue ] files", "dns files", ""),
             ("hosts: files", "files", ""),
-            ("hosts: resolve", "files dns", "resolve"),
+            ("hosts: resolve", "files", "resolve"),
             ("", "files dns", ""),
         ] {
             assert_eq!(sources_of_hosts(nsswitch), (built_in.into(), modules.into()));
