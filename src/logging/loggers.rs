@@ -167,9 +167,13 @@ impl Levels {
     /// Parses `info,network=debug`, the notation of `RUST_LOG`.
     fn parse(text: &str) -> Option<Self> {
         let targets: Targets = text.to_ascii_lowercase().parse().ok()?;
-        let root = targets.default_level().unwrap_or(filter::LevelFilter::ERROR).into();
         let others = targets.iter().map(|(name, level)| (logger_of(name), level.into()));
-        Some(Self { root, others: others.collect() })
+        let others: BTreeMap<_, _> = others.collect();
+        // `RUST_LOG=my_app=debug` is meant for another program, and must not hide the start.
+        let mut layers = others.keys().filter_map(|name| name.split('.').next());
+        let is_for_broker = layers.any(|layer| layer == "kafka" || LAYERS.contains(&layer));
+        let unnamed = if is_for_broker { LogLevel::Error } else { LogLevel::Info };
+        Some(Self { root: targets.default_level().map_or(unnamed, LogLevel::from), others })
     }
 
     /// The effective level: the logger's own, or that of the nearest parent.
@@ -303,6 +307,8 @@ mod tests {
         assert_eq!(of("log.cleaner"), "OFF");
         assert_eq!((of("log"), of("log_manager")), ("WARN".to_owned(), "WARN".to_owned()));
         assert_eq!(Levels::parse("network=loud"), None);
+        assert_eq!(Levels::parse("network=debug").unwrap().root, LogLevel::Error);
+        assert_eq!(Levels::parse("my_app=debug").unwrap().root, LogLevel::Info);
     }
 
     #[test]
