@@ -36,8 +36,9 @@ pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Resu
     } else {
         resolver::resolve(host, port)?
     };
-    let first =
-        bind_first(&addresses, os::refuses_overlapping_binds(), |it| bind_one(it, settings))?;
+    // If two listeners of this node share the port, one would find the other in its way.
+    let leaves_overlaps_to_system = os::refuses_overlapping_binds() || settings.ipv4_only;
+    let first = bind_first(&addresses, leaves_overlaps_to_system, |it| bind_one(it, settings))?;
     let address = first.local_addr()?;
     let mut bound = Bound { address, sockets: vec![first], is_ipv6_taken: false };
     let names_both =

@@ -50,9 +50,7 @@ pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Tcp
             Some(Err(error)) => error,
             None => io::ErrorKind::TimedOut.into(),
         };
-        // A listener binds the first address of its name. So only the error there tells whether its
-        // process has ended: `::1` refuses in any case, or does not exist.
-        if failure.as_ref().is_none_or(lacks_address_family) {
+        if failure.as_ref().is_none_or(|earlier| precedence(&error) > precedence(earlier)) {
             failure = Some(error);
         }
     }
@@ -60,10 +58,14 @@ pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Tcp
         .unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address")))
 }
 
-/// True if this computer has no IPv4, or no IPv6, to connect with.
-fn lacks_address_family(error: &io::Error) -> bool {
-    let code = Errno::from_io_error(error);
-    matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL | Errno::NETUNREACH))
+/// Which error stands for all addresses of a host. A refusal is evidence that a process has ended,
+/// so it counts only if each address refuses for whose family this computer has a route.
+fn precedence(error: &io::Error) -> u8 {
+    match Errno::from_io_error(error) {
+        Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL | Errno::NETUNREACH) => 0,
+        Some(Errno::CONNREFUSED) => 1,
+        _ => 2,
+    }
 }
 
 /// Adds TLS if there are settings for it. Errors of TLS itself are `InvalidData`.
@@ -79,4 +81,16 @@ pub fn encrypt<'a>(
         let socket = BufReader::with_capacity(TLS_READ_BYTES, socket);
         Ok(Box::new(TlsConnector::from(tls.config()).connect(name, socket).await?))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_outranks_missing_ipv6_but_not_silence() {
+        let refused = precedence(&Errno::CONNREFUSED.into());
+        assert!(precedence(&Errno::ADDRNOTAVAIL.into()) < refused);
+        assert!(precedence(&io::ErrorKind::TimedOut.into()) > refused);
+    }
 }
