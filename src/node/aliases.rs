@@ -46,11 +46,8 @@ fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
         return (is_default && !has_tls).then(outside_of_image);
     };
     if advertised.is_none() && (!config.has_file() || config.is_implied(keys::LISTENERS.name)) {
-        return Some(if container.is_in_kubernetes {
-            Placement::Pod
-        } else {
-            Placement::Container
-        });
+        let is_pod = container.is_in_kubernetes || container.is_in_ecs;
+        return Some(if is_pod { Placement::Pod } else { Placement::Container });
     }
     let entries = advertised.unwrap_or_else(|| config.get(keys::LISTENERS));
     let without_host = format!("{}://:", endpoint.listener);
@@ -89,6 +86,8 @@ mod tests {
         assert_eq!(placement_with(&[image, bound]), Some(Placement::Container));
         let pod = ("KUBERNETES_SERVICE_HOST", "192.0.2.1");
         assert_eq!(placement_with(&[image, pod]), Some(Placement::Pod));
+        let task = ("ECS_CONTAINER_METADATA_URI_V4", "unused");
+        assert_eq!(placement_with(&[image, task]), Some(Placement::Pod));
         for setting in [
             ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092"),
             ("KAFKA_ADVERTISED_HOST_NAME", "kafka"),

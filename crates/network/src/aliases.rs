@@ -30,7 +30,7 @@ pub enum Placement {
     Container,
     /// The same, where the settings ask for that name, but the host cannot resolve it.
     ContainerByName,
-    /// In Kubernetes, where the gateway is not the developer's computer.
+    /// In Kubernetes or ECS, where the gateway is not the developer's computer.
     Pod,
 }
 
@@ -44,6 +44,8 @@ enum Origin {
     Neighbour,
     /// A gateway or beyond, as through the published port of a container or a virtual machine.
     Forwarded,
+    /// Beyond a gateway, where the broker has the network of Docker's host and so no published port.
+    Routed,
     /// Other connections over IPv6.
     Unknown,
 }
@@ -58,14 +60,14 @@ enum Advertised {
 }
 
 fn decide(placement: Placement, origin: Origin) -> Advertised {
-    use Origin::{Forwarded, Loopback, Neighbour, OwnAddress};
+    use Origin::{Forwarded, Loopback, Neighbour, OwnAddress, Routed};
     match (placement, origin) {
         (Placement::Computer, OwnAddress | Neighbour) => Advertised::Destination,
         (Placement::OtherImage, Neighbour) => Advertised::Destination,
-        (Placement::Container, Neighbour) => Advertised::Destination,
+        (Placement::Container, Neighbour | Routed) => Advertised::Destination,
         (Placement::Container, Loopback | OwnAddress | Forwarded) => Advertised::Localhost,
         (Placement::ContainerByName, Forwarded) => Advertised::Localhost,
-        (Placement::Pod, Neighbour | Forwarded) => Advertised::Destination,
+        (Placement::Pod, Neighbour | Forwarded | Routed) => Advertised::Destination,
         // `kubectl port-forward` connects from inside.
         (Placement::Pod, Loopback | OwnAddress) => Advertised::Localhost,
         _ => Advertised::OfListener,
@@ -108,21 +110,26 @@ impl Aliases {
         match peer {
             _ if peer.is_loopback() => Origin::Loopback,
             _ if peer == local => Origin::OwnAddress,
-            IpAddr::V4(peer) if self.is_neighbour(peer) => Origin::Neighbour,
-            IpAddr::V4(_) => Origin::Forwarded,
+            IpAddr::V4(peer) => self.origin_by_route(peer),
             IpAddr::V6(_) => Origin::Unknown,
         }
     }
 
-    fn is_neighbour(&mut self, peer: Ipv4Addr) -> bool {
+    fn origin_by_route(&mut self, peer: Ipv4Addr) -> Origin {
         // Its network can be new. If descriptors are exhausted, the old routes stay.
         if !self.routes.as_ref().is_some_and(|routes| routes.is_attached(peer))
             && let Ok(routes) = (self.read_routes)()
         {
             self.routes = Some(routes);
         }
-        let is_neighbour = |routes: &Routes| routes.is_attached(peer) && !routes.is_gateway(peer);
-        peer != DOCKER_DESKTOP && self.routes.as_ref().is_none_or(is_neighbour)
+        match &self.routes {
+            _ if peer == DOCKER_DESKTOP => Origin::Forwarded,
+            None => Origin::Neighbour,
+            Some(routes) if routes.is_gateway(peer) => Origin::Forwarded,
+            Some(routes) if routes.is_attached(peer) => Origin::Neighbour,
+            Some(routes) if routes.is_of_docker_host() => Origin::Routed,
+            Some(_) => Origin::Forwarded,
+        }
     }
 }
 
@@ -174,6 +181,13 @@ mod tests {
         ] {
             assert_eq!(all.each_mut().map(|it| host(it, peer, local)), expected, "{peer}");
         }
+    }
+
+    #[test]
+    fn a_container_with_the_network_of_its_host_serves_distant_clients() {
+        let mut aliases = aliases(Container);
+        aliases.read_routes = || Ok(Routes::parse("docker0 006433C6 00000000 1 0 0 0 00FFFFFF"));
+        assert_eq!(host(&mut aliases, "203.0.113.9", OWN), OWN);
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub struct Routes(Vec<Route>);
 
 #[derive(Debug)]
 struct Route {
+    is_docker_bridge: bool,
     network: Ipv4Addr,
     gateway: Ipv4Addr,
     mask: Ipv4Addr,
@@ -17,10 +18,11 @@ impl Routes {
     pub fn parse(table: &str) -> Self {
         let route = |line: &str| {
             let mut fields = line.split_whitespace();
-            let network = address(fields.nth(1)?)?;
+            let is_docker_bridge = fields.next()? == "docker0";
+            let network = address(fields.next()?)?;
             let gateway = address(fields.next()?)?;
             let mask = address(fields.nth(4)?)?;
-            Some(Route { network, gateway, mask })
+            Some(Route { is_docker_bridge, network, gateway, mask })
         };
         Self(table.lines().filter_map(route).collect())
     }
@@ -38,6 +40,11 @@ impl Routes {
             address & route.mask == route.network && (address & !route.mask).to_bits() == 1
         };
         self.0.iter().any(|route| route.gateway == address) || self.attached().any(is_first)
+    }
+
+    /// True for the table of Docker's host, which a container has with `--network host`.
+    pub fn is_of_docker_host(&self) -> bool {
+        self.0.iter().any(|route| route.is_docker_bridge)
     }
 
     /// The default route of a tunnel has no gateway either, but is no network.

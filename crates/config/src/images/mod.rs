@@ -95,6 +95,8 @@ pub struct Container {
     pub host_name: String,
     /// True in a pod, where connections from the gateway are not those of the developer's computer.
     pub is_in_kubernetes: bool,
+    /// The same for a task of Amazon ECS.
+    pub is_in_ecs: bool,
 }
 
 impl Container {
@@ -137,6 +139,7 @@ pub fn complete(
     Ok(Container {
         host_name: canonical_name(&super::host_name(), &hosts),
         is_in_kubernetes: variables.get("KUBERNETES_SERVICE_HOST").is_some(),
+        is_in_ecs: variables.get("ECS_CONTAINER_METADATA_URI_V4").is_some(),
     })
 }
 
