@@ -138,5 +138,4 @@ def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
                 if not arguments.base_image:
                     docker("rmi", BASE_IMAGE)
     except NoEngine as reason:
-        print(f"Docker's engine does not run here: {reason}")
-        return 0, 0, 1
+        raise software.Missing(f"needs Docker's engine: {reason}") from reason

@@ -448,5 +448,4 @@ def run(arguments):
             with tempfile.TemporaryDirectory() as scratch:
                 return run_checks(Path(scratch))
     except NoEngine as reason:
-        print(f"Docker's engine does not run here: {reason}")
-        return 0, 0, 1
+        raise software.Missing(f"needs Docker's engine: {reason}") from reason

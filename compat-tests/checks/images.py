@@ -396,5 +396,4 @@ def run(arguments):
                 attempt("network", "rm", NETWORK)
                 attempt("rmi", IMAGE)
     except NoEngine as reason:
-        print(f"Docker's engine does not run here: {reason}")
-        return 0, 0, 1
+        raise software.Missing(f"needs Docker's engine: {reason}") from reason

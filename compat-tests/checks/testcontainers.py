@@ -68,6 +68,5 @@ def run(arguments):
             counts = [run_row(name, ready) for name, ready in programs.items()]
             docker("rmi", IMAGE)
     except NoEngine as reason:
-        print(f"Docker's engine does not run here: {reason}")
-        return 0, 0, 1
+        raise software.Missing(f"needs Docker's engine: {reason}") from reason
     return tuple(map(sum, zip(*counts)))
