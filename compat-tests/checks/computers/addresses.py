@@ -57,6 +57,22 @@ def the_names_that_systemd_resolves_work(computer: Computer) -> None:
             expect("book", computer.run(f"echo book | ottla produce orders --bootstrap-server {host}:9092; ottla consume orders --stop-at-end"))
 
 
+def dns_is_not_asked_before_systemd(computer: Computer) -> None:
+    conditions.nss_modules(computer)
+    with computer.serving("ottla --temporary --override advertised.listeners=PLAINTEXT://:9092"):
+        expect_advertised(computer, socket.gethostname(), bootstrap="127.0.0.1")
+    if computer.dns_queries:
+        raise RuntimeError(f"the name server was asked for {computer.dns_queries}")
+
+
+def listeners_on_localhost_have_both_addresses(computer: Computer) -> None:
+    conditions.ipv6_localhost(computer)
+    with computer.serving("ottla cluster --nodes 1 --http-port 9404 --schema-registry"):
+        for address in "127.0.0.1", "[::1]":
+            expect_advertised(computer, "localhost", bootstrap=address)
+            computer.run(f"curl --fail --retry 5 --retry-connrefused http://{address}:9404/metrics http://{address}:8081/subjects")
+
+
 def the_web_ui_avoids_a_taken_port(computer: Computer) -> None:
     with socket.create_server(("127.0.0.1", 9404)):
         for command in "ottla", "ottla cluster":
@@ -110,6 +126,7 @@ def a_container_gets_the_address_in_the_settings(computer: Computer) -> None:
             expect_advertised(computer, host, bootstrap="127.0.0.1")
 
 
-STEPS = [no_name_is_looked_up_without_need, the_names_that_systemd_resolves_work, the_web_ui_avoids_a_taken_port,
+STEPS = [no_name_is_looked_up_without_need, the_names_that_systemd_resolves_work, dns_is_not_asked_before_systemd,
+         listeners_on_localhost_have_both_addresses, the_web_ui_avoids_a_taken_port,
          a_port_that_docker_desktop_forwards_gets_localhost, a_container_reaches_the_broker_on_its_host,
          a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]

@@ -4,7 +4,7 @@ import contextlib
 import threading
 from collections.abc import Iterator
 
-from checks.computers import pages, programs
+from checks.computers import conditions, pages, programs
 from checks.computers.computer import TIMEOUT, Computer, Job
 from rig import wire
 from rig.steps import expect, until
@@ -101,5 +101,12 @@ def a_topic_comes_online_when_its_twin_leaves_a_macos_folder(computer: Computer)
         expect_only_record(computer, "orders", "lower")
 
 
-STEPS = [the_tutorial_works_in_a_windows_folder, busy_topics_are_recreated_in_a_windows_folder,
+def a_directory_of_root_is_named_with_the_way_out(computer: Computer) -> None:
+    conditions.no_root(computer)
+    expect("ottla-data.*--data-dir", computer.run("cd /usr; ! ottla 2>&1"))
+    expect("ottla-cluster.*--directory", computer.run("cd /usr; ! ottla cluster 2>&1"))
+
+
+STEPS = [a_directory_of_root_is_named_with_the_way_out,
+         the_tutorial_works_in_a_windows_folder, busy_topics_are_recreated_in_a_windows_folder,
          a_topic_is_recreated_while_a_virus_scanner_reads_its_windows_folder, a_topic_comes_online_when_its_twin_leaves_a_macos_folder]
