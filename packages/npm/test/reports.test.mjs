@@ -32,7 +32,8 @@ const SUITES = {
   vitest: {
     "suite.test.mjs": 'import * as t from "vitest"; import add from "./failing.cjs"; add(t.test, t.beforeAll, t.afterEach);',
     "vitest.config.mjs": 'export default { test: { setupFiles: ["ottla/vitest"], testTimeout: 60_000, hookTimeout: 60_000 } };',
-    args: ["node_modules/vitest/vitest.mjs", "run"],
+    // On GitHub, Vitest would add a reporter that repeats each failure.
+    args: ["node_modules/vitest/vitest.mjs", "run", "--reporter=default"],
   },
   jest: {
     "suite.test.js": 'require("./failing.cjs")(test, beforeAll, afterEach);',
