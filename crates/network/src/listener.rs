@@ -103,7 +103,8 @@ impl Listener {
         let Bound { mut address, sockets, is_ipv6_taken } =
             if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
         if is_ipv6_taken {
-            let (name, port) = (&info.name, address.port());
+            let name = &info.name;
+            let port = address.port();
             warn!(
                 "Listener {name} has only IPv4, because [::1]:{port} is in use. Clients of \
                  localhost:{port} may reach another program"

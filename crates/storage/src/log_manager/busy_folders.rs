@@ -89,7 +89,8 @@ impl LogStore {
 
     /// True if the old name is free, also after a power failure, or its directory is no longer used.
     fn retry(&self, folder: &Rename) -> bool {
-        let (disk, directory) = (&self.options.disk, &folder.directory);
+        let disk = &self.options.disk;
+        let directory = &folder.directory;
         if !directory.health().is_online() {
             self.report_freed_name();
             return true;

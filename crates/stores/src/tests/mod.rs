@@ -110,7 +110,8 @@ fn incomplete_credentials_do_not_lead_to_the_role_of_the_machine() {
         let variables = names.iter().map(|it| (format!("AWS_{it}"), "http://127.0.0.1:1".into()));
         settings.unwrap().open_with(&variables.collect::<Vec<_>>()).err()
     };
-    let (uri, file) = ("CONTAINER_CREDENTIALS_FULL_URI", "CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    let uri = "CONTAINER_CREDENTIALS_FULL_URI";
+    let file = "CONTAINER_AUTHORIZATION_TOKEN_FILE";
     assert!(open("Default", &[uri]).unwrap().contains(file));
     assert!(open("Container", &[file]).is_some());
     assert!(open("WebIdentityTokenFile", &["WEB_IDENTITY_TOKEN_FILE"]).is_some());
