@@ -7,6 +7,7 @@
 mod broker;
 mod delta;
 pub mod features;
+mod isr_history;
 pub mod map;
 mod orders;
 pub mod records;
@@ -22,6 +23,7 @@ pub use self::broker::{
     BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange,
 };
 pub use self::delta::{ChangedPartition, ClusterDelta};
+pub use self::isr_history::IsrHistory;
 pub use self::map::{Change, SharedMap};
 pub use self::orders::{SeenOrders, TopicOrders};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};

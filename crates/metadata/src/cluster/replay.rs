@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::isr_history::{IsrHistory, IsrStep};
 use super::records::MetadataRecord;
 use super::{
     BrokerRegistration, ClusterImage, ConfigResource, ControllerRegistration, Endpoint,
@@ -346,6 +347,7 @@ impl ClusterImage {
             leader_recovery_state: recovery_state(record.leader_recovery_state)?,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
+            isr_history: IsrHistory::decode(&record.unknown_tagged_fields),
         };
         let topic = self.topic_mut(id)?;
         let at = usize::try_from(number).map_err(|_| ReplayError::PartitionGap(id, number))?;
@@ -399,6 +401,9 @@ impl PartitionRegistration {
     /// even if the leader stays the same.
     pub fn merge(&mut self, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
         const UNCHANGED: i32 = -2;
+        let isr_before = self.isr.clone();
+        // The last member of an ISR stays in it when it is lost, so no record calls its election unclean.
+        let elects_lost = self.leader.is_none() && self.is_lost(BrokerId(record.leader));
         set_brokers(&mut self.replicas, record.replicas.as_deref());
         set_brokers(&mut self.isr, record.isr.as_deref());
         set_brokers(&mut self.removing_replicas, record.removing_replicas.as_deref());
@@ -416,6 +421,13 @@ impl PartitionRegistration {
             self.leader_recovery_state = recovery_state(record.leader_recovery_state)?;
         }
         self.partition_epoch = self.partition_epoch.saturating_add(1);
+        self.isr_history = self.isr_history.after(&IsrStep {
+            replicas: &self.replicas,
+            isr_before: &isr_before,
+            isr: &self.isr,
+            is_unclean: elects_lost
+                || self.leader_recovery_state == LeaderRecoveryState::Recovering,
+        });
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::IsrHistory;
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, TopicId};
 
 /// A topic with all its partitions.
@@ -53,6 +54,8 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// Increases with every change of this registration.
     pub partition_epoch: i32,
+    /// What the replicas outside the ISR have missed.
+    pub isr_history: IsrHistory,
 }
 
 impl PartitionRegistration {
@@ -64,8 +67,16 @@ impl PartitionRegistration {
     /// True if there is no leader, and the replica on this broker would be a candidate if it were not
     /// lost.
     pub fn waits_for_lost(&self, broker: BrokerId) -> bool {
-        let mut candidates = self.isr.iter().chain(&self.elr).chain(&self.last_known_elr);
-        self.leader.is_none() && self.is_lost(broker) && candidates.any(|id| *id == broker)
+        self.leader.is_none() && self.is_lost(broker) && self.is_candidate(broker)
+    }
+
+    /// True if the replica on this broker has all committed records, unless it has lost some.
+    pub fn was_last_in_sync(&self, broker: BrokerId, min_in_sync: usize) -> bool {
+        self.is_candidate(broker) || self.isr_history.missed_no_commit(broker, min_in_sync)
+    }
+
+    fn is_candidate(&self, broker: BrokerId) -> bool {
+        self.isr.iter().chain(&self.elr).chain(&self.last_known_elr).any(|id| *id == broker)
     }
 
     /// True if the replica on a broker that has just registered can be elected, although it is not
