@@ -5,7 +5,8 @@
 //!
 //! After a restart of the whole cluster all of these sessions belong to processes that have ended.
 //! They end in the order of [`Successor`], so that a broker that has stopped cleanly leaves the ISR last
-//! and leads without the others. The order only saves time: any other replica has the logs compared.
+//! and leads without the others. One that stays away leaves it first, or its partitions would wait for
+//! it as their last leader.
 
 use std::time::Duration;
 
@@ -14,10 +15,10 @@ use crate::types::{BrokerId, Offset, SortedMap};
 /// What is known of the next process of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Successor {
-    /// It may have lost records.
-    AfterCrash,
     /// None has tried to register. The broker may be alive.
     Missing,
+    /// It may have lost records.
+    AfterCrash,
     AfterCleanStop,
 }
 
@@ -78,10 +79,8 @@ impl Sessions {
 
     /// Records that another process wants a broker's id. Of several, the best one counts.
     pub fn note_successor(&mut self, broker: BrokerId, found: Successor) {
-        if let Some(Session { successor: Some(known), .. }) = self.by_broker.get_mut(&broker)
-            && (*known == Successor::Missing || *known < found)
-        {
-            *known = found;
+        if let Some(Session { successor: Some(known), .. }) = self.by_broker.get_mut(&broker) {
+            *known = found.max(*known);
         }
     }
 

@@ -61,9 +61,10 @@ fn after_a_restart_a_broker_that_has_stopped_cleanly_leaves_the_isr_last() {
     let mut rig = after_a_restart(NEXT);
     let clean = RegisterBroker { previous_epoch: rig.epoch(1), ..registration(1, 10) };
     assert!(!is_accepted(&mut rig, clean.clone()));
-    assert!(is_accepted(&mut rig, registration(2, NEXT)), "it is local");
+    assert!(!is_accepted(&mut rig, registration(2, NEXT)), "two brokers are missing");
     assert!(!is_accepted(&mut rig, registration(3, 11)));
     rig.beat(4, rig.epoch(4), |_| ());
+    assert!(is_accepted(&mut rig, registration(2, NEXT)), "it is local");
     assert!(!is_accepted(&mut rig, clean.clone()));
     let [third, fourth] =
         [3, 4].map(|id| FenceReplacedBroker { broker: BrokerId(id), epoch: rig.epoch(id) });
@@ -73,14 +74,14 @@ fn after_a_restart_a_broker_that_has_stopped_cleanly_leaves_the_isr_last() {
 }
 
 #[test]
-fn sessions_of_crashed_and_missing_brokers_expire_before_those_of_clean_ones() {
+fn sessions_of_missing_brokers_expire_first_and_those_of_clean_ones_last() {
     let mut rig = after_a_restart(NEXT);
     let clean = |id| RegisterBroker { previous_epoch: rig.epoch(id), ..registration(id, 10) };
     for request in [clean(1), clean(2), registration(4, 11)] {
         assert!(!is_accepted(&mut rig, request));
     }
     rig.now += Duration::from_secs(9);
-    for isr in [&[1, 2, 3][..], &[1, 2]] {
+    for isr in [&[1, 2, 4][..], &[1, 2]] {
         let decision = rig.machine.expire(rig.at());
         rig.carry_out(decision);
         let found = rig.machine.image().partition("a", 0).unwrap().isr.iter().map(|id| id.0);
