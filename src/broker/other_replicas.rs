@@ -49,7 +49,7 @@ pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Op
 
 /// The newest leader epochs of a replica, for a comparison of logs.
 pub fn last_epochs(partition: &Partition) -> Epochs {
-    let mut epochs = partition.in_log(|log| log.compared_epochs());
+    let mut epochs = partition.in_log(|log| log.epochs().clone());
     if let Some(first) = epochs.entries().iter().nth_back(LAST_EPOCHS - 1).copied() {
         epochs.truncate_from_start(first.start_offset);
     }

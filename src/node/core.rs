@@ -168,12 +168,13 @@ impl Core {
             &parts.controller.image(),
             &*platform.disk,
         )?;
+        let joined = parts.clock.monotonic();
         let registered = register(parts, endpoints).await?;
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
         unsupported::check_cluster(&wanted, &image, &*platform.disk)?;
         storage::load(store, &wanted, &image)?;
-        let marked = lost_replicas::start(parts, registered.is_clean, control);
+        let marked = lost_replicas::start(parts, registered.is_clean, joined, control);
         let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;
         match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {
             Ok((lifecycle, background, cleaner, repairs, tiering)) => {

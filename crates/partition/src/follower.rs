@@ -12,7 +12,7 @@ use super::{Partition, PartitionError, Position};
 use crate::log::{AppendError, LogError};
 use crate::records::batch::batches;
 use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{LeaderEpoch, Offset};
 
 /// What a leader has answered to a fetch of one partition.
@@ -222,7 +222,15 @@ impl PartitionState {
                 "truncating below the high watermark"
             );
         }
-        match self.log.truncate_to(to, why) {
+        // The high watermark alone does not tell: its checkpoint is seconds behind.
+        let may_be_acknowledged = self.missed_unclean_election || to < self.high_watermark;
+        let is_loss_accepted = self.log.config().unclean_leader_election_enable;
+        let truncated = if may_be_acknowledged && !is_loss_accepted {
+            self.log.set_aside_from(to, Finding::LeaderLacks)
+        } else {
+            self.log.truncate_to(to, why)
+        };
+        match truncated {
             Ok(true) => self.truncated(),
             Ok(false) => {}
             // Nothing has changed, and the follower tries again after the repair.

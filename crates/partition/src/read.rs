@@ -553,7 +553,10 @@ impl Partition {
             let (end, lags) = state.end_for(question);
             let epoch = match state.role {
                 // Only a debugger gets here. Brokers compare logs by this: `node/lost_replicas/`.
-                Role::Follower => state.log.confirmed_epoch(),
+                Role::Follower => {
+                    let last_record = state.log.log_end_offset() + -1;
+                    state.log.epochs().epoch_for_offset(last_record).unwrap_or(LeaderEpoch::NONE)
+                }
                 _ => state.leader_epoch,
             };
             return match lags {

@@ -37,6 +37,8 @@ pub struct Leadership {
     pub max_lag: Duration,
     /// The leader was elected uncleanly, so committed records may be lost.
     pub is_unclean: bool,
+    /// Some leader was elected uncleanly since this replica was last in sync.
+    pub missed_unclean_election: bool,
 }
 
 /// The state behind a partition's lock.
@@ -48,6 +50,8 @@ pub(super) struct PartitionState {
     pub(super) partition_epoch: i32,
     /// The last epoch since this broker's start that is known to have begun with an unclean election.
     pub(super) unclean_epoch: LeaderEpoch,
+    /// See [`Leadership::missed_unclean_election`].
+    pub(super) missed_unclean_election: bool,
     /// The end of the committed records, as far as this replica knows.
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
@@ -89,6 +93,7 @@ impl PartitionState {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: -1,
             unclean_epoch: LeaderEpoch::NONE,
+            missed_unclean_election: false,
             high_watermark,
             has_caught_up: false,
             epoch_ahead: None,
@@ -162,9 +167,6 @@ impl PartitionState {
         // Records that must be synced first do not count before.
         let held = self.log.acknowledgeable_end().max(before);
         if let Some(high_watermark) = replicas.advance(held, min_in_sync, now) {
-            if before < high_watermark && high_watermark <= replicas.epoch_start() {
-                self.log.commit_inherited(self.leader_epoch, high_watermark);
-            }
             self.high_watermark = high_watermark;
             self.log.high_watermark_advanced(high_watermark);
             self.committed.reached(high_watermark);
@@ -280,6 +282,7 @@ impl Partition {
         if leadership.is_unclean {
             state.unclean_epoch = leadership.leader_epoch;
         }
+        state.missed_unclean_election = leadership.missed_unclean_election;
         state.leader_epoch = leadership.leader_epoch;
         state.partition_epoch = leadership.partition_epoch;
         state.replicas_changed(now);

@@ -330,7 +330,8 @@ impl PartitionTable {
         if !has_same_logs {
             partition.reset_replicated_end(after.replicas.len());
         }
-        let leadership = leadership(&change.after, active, self.surroundings.max_lag);
+        let leadership =
+            leadership(&change.after, partition.local, active, self.surroundings.max_lag);
         partition.lead_or_follow(&leadership)?;
         Ok(partition)
     }
@@ -499,6 +500,7 @@ fn with_online_replica(
 
 fn leadership(
     registration: &PartitionRegistration,
+    local: BrokerId,
     active: &ActiveBrokers,
     max_lag: Duration,
 ) -> Leadership {
@@ -513,6 +515,7 @@ fn leadership(
         },
         max_lag,
         is_unclean: registration.leader_recovery_state == LeaderRecoveryState::Recovering,
+        missed_unclean_election: registration.isr_history.missed_unclean_election(local),
     }
 }
 

@@ -1,23 +1,23 @@
 //! Finds leaders for partitions of which no replica is known to be complete, by comparing the logs.
 //!
-//! Any replica can be the only one with some acknowledged records, so all on registered brokers must
-//! respond, until `ottla.unclean.recovery.timeout.ms` is over. The controller accepts the result only
-//! if the partition has not changed and the chosen broker has not restarted in the meantime.
+//! Each attempt gathers the facts, has `decision/` decide, and acts. The controller accepts the result
+//! only if the partition has not changed and the chosen broker has not restarted in the meantime.
 
 use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::log_ends::{self, LogEnds, Question, REQUEST_TIMEOUT, most_complete};
+use super::decision::{Action, Facts, Loss, Obstacle, WaitLimit, choose, decide};
+use super::log_ends::{self, LogEnds, Question};
 use super::selection::Selection;
-use super::{Replica, allows_unclean_election, and_others, unmark};
-use crate::broker::BrokerParts;
-use crate::cluster::{ClusterImage, LeaderRecoveryState, PartitionRegistration};
+use super::{Replica, Start, allows_unclean_election, and_others, unmark};
+use crate::broker::{BrokerParts, other_replicas};
+use crate::cluster::{ClusterImage, ConfigResource, LeaderRecoveryState, PartitionRegistration};
 use crate::config::keys;
 use crate::controller::AlterPartition;
 use crate::protocol::ErrorCode;
 use crate::sys::clock::within;
-use crate::types::{BrokerId, LeaderEpoch, Sort as _, SortedMap, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap, TopicId};
 
 /// Longest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,22 +29,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A partition without a leader.
 struct Case<'a> {
     replica: &'a Replica,
-    partition: &'a PartitionRegistration,
-    /// For how long this broker has been active and seen it so.
-    waited: Duration,
-    /// How long absent replicas are waited for; `None` without a limit.
-    limit: Option<Duration>,
-}
-
-/// Why a partition gets no leader now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Obstacle {
-    /// This broker is fenced or stops.
-    Absent(BrokerId),
-    /// This broker is active, but has not told the end of its log.
-    Silent(BrokerId),
-    /// This broker has the best log, but the controller does not support the request to elect it.
-    NotElected(BrokerId),
+    facts: Facts<'a>,
 }
 
 /// The result of a comparison.
@@ -57,7 +42,7 @@ struct Choice<'a> {
 }
 
 /// Runs as long as the broker.
-pub async fn run(parts: &BrokerParts) {
+pub async fn run(parts: &BrokerParts, start: &Start) {
     let mut leaderless =
         Selection::new(parts.node_id, parts.image.subscribe(), |partition, node| {
             partition.leader.is_none() && (partition.replicas.len() > 1 || partition.is_lost(node))
@@ -65,22 +50,23 @@ pub async fn run(parts: &BrokerParts) {
     let mut since = SortedMap::<(TopicId, i32, LeaderEpoch), Duration>::new();
     let mut next_warning = Duration::ZERO;
     while leaderless.update(RETRY_INTERVAL).await {
-        let (image, now) = (&*leaderless.image, parts.clock.monotonic());
+        let image = &*leaderless.image;
+        let now = parts.clock.monotonic();
         let before = std::mem::take(&mut since);
         let own = image.broker(parts.node_id);
         if !own.is_some_and(|own| own.is_active() && own.incarnation_id == parts.incarnation_id) {
             continue;
         }
-        let case = |(replica, partition): (_, _)| {
-            let key = key(replica, partition);
-            let begun =
-                *since.entry(key).or_insert_with(|| before.get(&key).copied().unwrap_or(now));
-            let limit = limit(parts, image, replica, partition);
-            Case { replica, partition, waited: now.saturating_sub(begun), limit }
-        };
-        let cases: Vec<_> = leaderless.iter().map(case).collect();
+        let mut cases = Vec::new();
+        for (replica, partition) in leaderless.iter() {
+            let key = (replica.topic_id, replica.name.partition, partition.leader_epoch);
+            let begun = before.get(&key).copied().unwrap_or(now);
+            since.insert(key, begun);
+            let facts = gather(parts, start, image, replica, partition, now.saturating_sub(begun));
+            cases.push(Case { replica, facts });
+        }
         let mut waiting = attempt(parts, image, &cases).await;
-        waiting.retain(|(_, case)| case.waited >= FIRST_WARNING);
+        waiting.retain(|(_, case)| case.facts.waited >= FIRST_WARNING);
         if !waiting.is_empty() && now >= next_warning {
             next_warning = now + WARNING_INTERVAL;
             warn_about(waiting);
@@ -88,99 +74,89 @@ pub async fn run(parts: &BrokerParts) {
     }
 }
 
-fn key(replica: &Replica, partition: &PartitionRegistration) -> (TopicId, i32, LeaderEpoch) {
-    (replica.topic_id, replica.name.partition, partition.leader_epoch)
-}
-
-fn limit(
+fn gather<'a>(
     parts: &BrokerParts,
+    start: &Start,
     image: &ClusterImage,
     replica: &Replica,
-    partition: &PartitionRegistration,
-) -> Option<Duration> {
-    // The controller elects any other replica of such a topic by itself.
-    if partition.is_lost(parts.node_id)
-        && allows_unclean_election(parts, image, &replica.name.topic)
-    {
-        return Some(Duration::ZERO);
-    }
-    let millis = parts.config.current().get(keys::OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS);
-    u64::try_from(millis).ok().map(Duration::from_millis)
+    partition: &'a PartitionRegistration,
+    waited: Duration,
+) -> Facts<'a> {
+    let node = parts.node_id;
+    let registered = || partition.replicas.iter().filter_map(|id| image.broker(*id));
+    let active = registered().filter(|it| it.is_active()).map(|it| it.id).collect();
+    // The operator has taken back the reassignment that added it.
+    let is_withdrawn =
+        |id| partition.adding_replicas.contains(&id) && partition.removing_replicas.contains(&id);
+    let absent = registered().find(|it| !it.is_active() && !is_withdrawn(it.id)).map(|it| it.id);
+
+    let hosted = parts.partitions.get_by_id(replica.topic_id, replica.name.partition).ok();
+    let is_intact = hosted.is_some_and(|it| it.in_log(|log| !log.marks().is_damaged()));
+    let own_loss = match start.losses.get(&replica.name) {
+        _ if !partition.is_lost(node) => Loss::NotShown,
+        Some(loss) if is_intact => *loss,
+        // A repair marks replicas too.
+        _ => Loss::Shown,
+    };
+
+    let topic = &replica.name.topic;
+    let limit = if partition.is_lost(node) && allows_unclean_election(parts, image, topic) {
+        // The controller elects any other replica of such a topic by itself.
+        WaitLimit::After(Duration::ZERO)
+    } else {
+        configured_limit(parts, start)
+    };
+    let min_in_sync = min_in_sync(parts, image, topic).min(partition.replicas.len());
+    Facts { node, partition, min_in_sync, own_loss, active, absent, waited, limit }
 }
 
-impl Case<'_> {
-    fn is_overdue(&self, grace: Duration) -> bool {
-        self.limit.is_some_and(|limit| self.waited >= limit.saturating_add(grace))
-    }
-
-    /// The replicas on registered brokers that are active, or those that are not.
-    fn replicas(&self, image: &ClusterImage, active: bool) -> Vec<BrokerId> {
-        let registered = self.partition.replicas.iter().filter_map(|id| image.broker(*id));
-        // The operator has taken back the reassignment that added it.
-        let is_withdrawn = |id| {
-            !active
-                && self.partition.adding_replicas.contains(id)
-                && self.partition.removing_replicas.contains(id)
-        };
-        registered
-            .filter(|it| it.is_active() == active && !is_withdrawn(&it.id))
-            .map(|it| it.id)
-            .collect()
-    }
-
-    /// One comparison is enough. Only the replica that the partition waits for can also lead without
-    /// the controller's support.
-    fn is_left_to_another(&self, image: &ClusterImage, node: BrokerId) -> bool {
-        let compares = |id: &BrokerId| self.partition.waits_for_lost(*id);
-        !compares(&node)
-            && !self.is_overdue(Duration::ZERO)
-            && self.replicas(image, true).iter().any(compares)
-    }
-
-    fn compare(
-        &self,
-        image: &ClusterImage,
-        answers: &SortedMap<BrokerId, LogEnds>,
-    ) -> Result<Choice<'_>, Obstacle> {
-        let (mut ends, mut without) = (Vec::new(), self.replicas(image, false).first().copied());
-        for id in self.replicas(image, true) {
-            match answers.get(&id).and_then(|ends| ends.get(&self.replica.name)) {
-                Some(end) => ends.push((id, end.clone())),
-                // An active broker may just be a moment behind with its metadata.
-                None if self.is_overdue(REQUEST_TIMEOUT) => without = Some(id),
-                None => return Err(Obstacle::Silent(id)),
-            }
-        }
-        // Of logs with the same end, one without signs of a loss is better.
-        ends.order_by_key(|(id, _)| self.partition.is_lost(*id));
-        match (most_complete(&ends), without) {
-            (best, Some(id)) if best.is_empty() => Err(Obstacle::Silent(id)),
-            (best, without) => Ok(Choice { case: self, best, without }),
-        }
-    }
+fn min_in_sync(parts: &BrokerParts, image: &ClusterImage, topic: &str) -> usize {
+    let settings = image.settings(&ConfigResource::topic(topic));
+    let own = settings.and_then(|it| it.get("min.insync.replicas")?.trim().parse().ok());
+    let minimum = own.unwrap_or_else(|| parts.config.current().get(keys::MIN_INSYNC_REPLICAS));
+    usize::try_from(minimum).unwrap_or(1)
 }
 
-/// Has leaders elected where that is possible, and returns the other partitions.
+fn configured_limit(parts: &BrokerParts, start: &Start) -> WaitLimit {
+    let config = parts.config.current();
+    let key = keys::OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS;
+    if config.origin(key.name).is_none() {
+        let end = start.joined + config.millis(keys::BROKER_SESSION_TIMEOUT_MS);
+        return WaitLimit::Default { is_over: parts.clock.monotonic() >= end };
+    }
+    let millis = u64::try_from(config.get(key));
+    millis.map_or(WaitLimit::Never, |millis| WaitLimit::After(Duration::from_millis(millis)))
+}
+
+/// Has leaders elected where that is possible, and returns the partitions that need a warning.
 async fn attempt<'a>(
     parts: &BrokerParts,
     image: &ClusterImage,
     cases: &'a [Case<'a>],
 ) -> Vec<(Obstacle, &'a Case<'a>)> {
-    let (mut ready, mut waiting) = (Vec::new(), Vec::new());
-    for case in cases.iter().filter(|case| !case.is_left_to_another(image, parts.node_id)) {
-        match case.replicas(image, false).first() {
-            Some(id) if !case.is_overdue(Duration::ZERO) => {
-                waiting.push((Obstacle::Absent(*id), case));
-            }
-            _ => ready.push(case),
+    let mut waiting = Vec::new();
+    let mut ready = Vec::new();
+    for case in cases {
+        // Nobody is asked while the responses of all would not be enough.
+        match decide(&case.facts, &case.facts.active) {
+            Action::Elect { .. } => ready.push(case),
+            Action::WaitAndWarn(obstacle) => waiting.push((obstacle, case)),
+            Action::Wait => {}
         }
     }
-    let answers = ask_all(parts, image, &ready).await;
+    let responses = ask_all(parts, image, &ready).await;
     let mut choices = Vec::new();
     for case in ready {
-        match case.compare(image, &answers) {
-            Ok(choice) => choices.push(choice),
-            Err(obstacle) => waiting.push((obstacle, case)),
+        let log_of =
+            |id: &BrokerId| Some((*id, responses.get(id)?.get(&case.replica.name)?.clone()));
+        let logs: Vec<_> = case.facts.active.iter().filter_map(log_of).collect();
+        let compared: Vec<_> = logs.iter().map(|(id, _)| *id).collect();
+        match decide(&case.facts, &compared) {
+            Action::Elect { without } => {
+                choices.push(Choice { case, best: choose(&case.facts, logs), without });
+            }
+            Action::WaitAndWarn(obstacle) => waiting.push((obstacle, case)),
+            Action::Wait => {}
         }
     }
     if !choices.is_empty() {
@@ -197,8 +173,8 @@ async fn ask_all(
 ) -> SortedMap<BrokerId, LogEnds> {
     let mut questions = SortedMap::<_, Vec<Question>>::new();
     for case in cases {
-        for id in case.replicas(image, true) {
-            let question = (case.replica.name.clone(), case.partition.leader_epoch);
+        for &id in &case.facts.active {
+            let question = (case.replica.name.clone(), case.facts.partition.leader_epoch);
             questions.entry(id).or_default().push(question);
         }
     }
@@ -206,13 +182,16 @@ async fn ask_all(
     let own =
         questions.remove(&parts.node_id).map(|own| (parts.node_id, log_ends::own(parts, own)));
     let tasks = questions.into_iter().filter_map(|(id, questions)| {
-        Some((id, tokio::spawn(log_ends::ask(log_ends::client(parts, image, id)?, questions))))
+        Some((
+            id,
+            tokio::spawn(log_ends::ask(other_replicas::client(parts, image, id)?, questions)),
+        ))
     });
-    let mut answers = SortedMap::from_iter(own);
+    let mut responses = SortedMap::from_iter(own);
     for (id, task) in tasks.collect::<Vec<_>>() {
-        answers.insert(id, task.await.unwrap_or_default());
+        responses.insert(id, task.await.unwrap_or_default());
     }
-    answers
+    responses
 }
 
 /// Names the chosen replicas to the controller. Returns the partitions for which it cannot do that.
@@ -226,23 +205,23 @@ async fn elect<'a>(
     let changes = choices.iter().map(|Choice { case, best, .. }| AlterPartition {
         topic_id: case.replica.topic_id,
         partition: case.replica.name.partition,
-        leader_epoch: case.partition.leader_epoch,
-        partition_epoch: case.partition.partition_epoch,
+        leader_epoch: case.facts.partition.leader_epoch,
+        partition_epoch: case.facts.partition.partition_epoch,
         isr: best.iter().take(1).map(|id| (*id, epoch(*id))).collect(),
         recovery: LeaderRecoveryState::Recovering,
     });
     let results = parts.controller.alter_partitions(node, epoch(node), changes.collect()).await;
-    let (mut elected, mut own, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+    let mut elected = Vec::new();
+    let mut own = Vec::new();
+    let mut waiting = Vec::new();
     for (mut choice, result) in choices.into_iter().zip(results.unwrap_or_default()) {
-        let partition = choice.case.partition;
+        let partition = choice.case.facts.partition;
         match result.err().map(|error| error.code) {
             Some(ErrorCode::NewLeaderElected) => elected.push(choice),
             // Kafka's controller takes the request only from a leader. It elects this replica
             // without its mark, unless it waits for an eligible one.
             Some(ErrorCode::InvalidRequest)
-                if choice.best.contains(&node)
-                    && partition.waits_for_lost(node)
-                    && partition.elr.iter().all(|id| *id == node) =>
+                if choice.best.contains(&node) && choice.case.facts.is_kafkas_choice() =>
             {
                 own.push((choice.case.replica, partition));
                 choice.best = vec![node];
@@ -280,8 +259,8 @@ fn report(elected: &[Choice<'_>]) {
             None => info!("Broker {leader} has the most complete log of {names}, and leads now"),
             Some(absent) => warn!(
                 "Broker {leader} has the most complete available log of {names}, and leads now. \
-                 Records that only broker {absent} or another absent one has, or knows to be \
-                 committed, are given up"
+                 If broker {absent} or another absent one has more records, it gives them up when \
+                 it returns"
             ),
         }
     }
@@ -308,8 +287,10 @@ fn warn_about(waiting: Vec<(Obstacle, &Case<'_>)>) {
         };
         warn!(
             "No leader for {names}: broker {id} {problem}, and may be the only one with some \
-             acknowledged records. Start or repair it. To give those records up, set \
-             ottla.unclean.recovery.timeout.ms, or run `ottla cluster unregister --id {id}`"
+             acknowledged records. Start or repair it. To go on without those records, run \
+             `ottla configs --alter --entity-type brokers --entity-default --add-config \
+             ottla.unclean.recovery.timeout.ms=10000`, and later remove that setting. If the broker \
+             never returns, run `ottla cluster unregister --id {id}`"
         );
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::ranking::LogEnd;
 use crate::broker::BrokerParts;
 use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG};
-pub use crate::broker::other_replicas::{REQUEST_TIMEOUT, client};
 use crate::log::epochs::Epochs;
 use crate::network::client::{CallError, NodeClient};
 use crate::protocol::RawTaggedField;
@@ -17,7 +17,7 @@ use crate::protocol::messages::list_offsets_request::{
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::records::batch::batches;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
+use crate::types::{LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;
@@ -27,28 +27,6 @@ const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.
 const AT_ONCE: usize = 2_000;
-
-#[derive(Clone, Debug)]
-pub struct LogEnd {
-    offset: Offset,
-    /// The newest leader epoch in the log; `None` if it is not known.
-    epoch: Option<LeaderEpoch>,
-    /// Where the last epochs begin. Kafka and older versions of Ottla do not tell that.
-    last: Epochs,
-}
-
-impl LogEnd {
-    /// True if this log has all records of `other`, or has deleted them, and goes further.
-    fn continues(&self, other: &Self) -> bool {
-        let at = other.offset + -1;
-        // If that record is deleted here, only a later one of the same leader proves that it was
-        // equal. A newer epoch may have begun before it.
-        let first = self.last.entries().first().map(|first| first.epoch);
-        let has = |epoch| self.last.epoch_for_offset(at).or(first).or(self.epoch) == Some(epoch);
-        self.offset > other.offset
-            && (other.offset == Offset::ZERO || other.last.epoch_for_offset(at).is_some_and(has))
-    }
-}
 
 /// A partition and its leader epoch, which has no leader. A replica that knows this epoch no longer
 /// changes its log, and others respond with an error.
@@ -173,71 +151,4 @@ async fn last_epochs(
         }
     }
     Ok(epochs)
-}
-
-/// All with the longest log, in their order, without those that end in an older epoch than another
-/// (KIP-966): what they have in addition was replaced by a later leader.
-///
-/// A leader that wrote nothing has replaced nothing, though. So a log that continues the winner's is better.
-pub fn most_complete(ends: &[(BrokerId, LogEnd)]) -> Vec<BrokerId> {
-    let newest = ends.iter().filter_map(|(_, end)| end.epoch).max();
-    let current = ends.iter().filter(|(_, end)| end.epoch.is_none() || end.epoch == newest);
-    let longest = current.clone().map(|(_, end)| end.offset).max();
-    let best = current.filter(|(_, end)| Some(end.offset) == longest);
-    let continues = |end: &LogEnd| best.clone().any(|(_, best)| end.continues(best));
-    let longer: Vec<_> = ends.iter().filter(|(_, end)| continues(end)).cloned().collect();
-    if longer.is_empty() {
-        best.map(|(broker, _)| *broker).collect()
-    } else {
-        most_complete(&longer)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_epoch_counts_before_the_length() {
-        let best = |ends: [(Option<i32>, i64); 3]| -> Vec<_> {
-            let ends = ends.map(|(epoch, end)| LogEnd {
-                epoch: epoch.map(LeaderEpoch),
-                offset: Offset(end),
-                last: Epochs::default(),
-            });
-            let best = most_complete(&(1..).map(BrokerId).zip(ends).collect::<Vec<_>>());
-            best.iter().map(|id| id.0).collect()
-        };
-        assert_eq!(best([(None, 0), (Some(1), 5), (Some(1), 9)]), [3]);
-        assert_eq!(best([(None, 0), (Some(2), 5), (Some(1), 9)]), [2]);
-        assert_eq!(best([(None, 0), (Some(1), 9), (Some(1), 9)]), [2, 3]);
-        assert_eq!(best([(None, 0), (Some(1), 5), (None, 9)]), [3], "retention has emptied it");
-        assert_eq!(best([(None, 0); 3]), [1, 2, 3]);
-    }
-
-    #[test]
-    fn an_epoch_without_records_beats_only_logs_that_diverge() {
-        let end = |starts: &[(i32, i64)], offset| {
-            let mut last = Epochs::default();
-            for (epoch, start) in starts {
-                last.assign(LeaderEpoch(*epoch), Offset(*start));
-            }
-            LogEnd { offset: Offset(offset), epoch: last.latest().map(|it| it.epoch), last }
-        };
-        let best = |other| {
-            most_complete(&[(BrokerId(1), end(&[(2, 0), (7, 8)], 8)), (BrokerId(2), other)])[0].0
-        };
-        assert_eq!(best(end(&[(2, 0)], 10)), 2);
-        assert_eq!(best(end(&[(2, 0), (5, 8)], 10)), 2);
-        assert_eq!(best(LogEnd { last: Epochs::default(), ..end(&[(2, 0)], 10) }), 2, "Kafka");
-        assert_eq!(best(end(&[(2, 0), (5, 7)], 10)), 1);
-        assert_eq!(best(end(&[(1, 0)], 10)), 1);
-        assert_eq!(best(end(&[(5, 8)], 10)), 1, "it may have diverged in what it has deleted");
-        assert_eq!(best(end(&[(2, 9), (5, 10)], 11)), 2, "it has a later record of that leader");
-        let many: Vec<_> = (2..18).zip(9..).collect();
-        assert!(end(&many, 30).continues(&end(&[(2, 0), (20, 8)], 8)));
-        assert_eq!(best(end(&[(1, 8)], 10)), 1, "an unclean election has replaced it");
-        let noted = LogEnd { epoch: Some(LeaderEpoch(2)), ..end(&[(1, 0)], 10) };
-        assert_eq!(best(noted), 1, "it has committed in that epoch, but written in another");
-    }
 }

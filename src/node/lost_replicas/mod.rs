@@ -6,11 +6,13 @@
 //! again when it has caught up with a leader, whoever has marked it.
 //!
 //! If the partition waits for this very replica, there will be no leader. Then the broker compares
-//! the logs of all replicas, and names the most complete one to the controller (`election.rs`).
+//! the logs of the replicas, and names the most complete one to the controller (`election.rs`).
 //! Brokers do that because they can reach each other, whereas a controller may not reach them.
 
+mod decision;
 mod election;
-pub(super) mod log_ends;
+mod log_ends;
+mod ranking;
 mod selection;
 
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
+use self::decision::Loss;
 use self::selection::Selection;
 use super::directories::assign;
 use crate::broker::BrokerParts;
@@ -52,22 +55,48 @@ impl Replica {
     }
 }
 
+/// A replica that may lack records.
+struct LostReplica {
+    replica: Replica,
+    /// The directory to assign it to.
+    mark: DirectoryId,
+    loss: Loss,
+}
+
+/// What elections must know of this broker's start.
+struct Start {
+    /// When it had found the active controller.
+    joined: Duration,
+    /// Of the replicas that it has marked.
+    losses: SortedMap<TopicPartition, Loss>,
+}
+
 /// Starts a task that marks the lost replicas once this process is registered, sends the signal, and
 /// restores them. The logs must be loaded, and none may be created before the signal. `is_clean` if
-/// they are those that the broker's previous process has closed.
-pub fn start(parts: &Arc<BrokerParts>, is_clean: bool, runtime: &Handle) -> oneshot::Receiver<()> {
+/// they are those that the broker's previous process has closed. `joined` is the time at which it had
+/// found the active controller.
+pub fn start(
+    parts: &Arc<BrokerParts>,
+    is_clean: bool,
+    joined: Duration,
+    runtime: &Handle,
+) -> oneshot::Receiver<()> {
     let (marked, signal) = oneshot::channel();
     let parts = Arc::clone(parts);
     runtime.spawn(async move {
-        if mark(&parts, is_clean).await.is_some() && marked.send(()).is_ok() {
-            tokio::join!(biased; restore(&parts), election::run(&parts));
+        if let Some(lost) = mark(&parts, is_clean).await
+            && marked.send(()).is_ok()
+        {
+            let losses = lost.into_iter().map(|it| (it.replica.name, it.loss)).collect();
+            let start = Start { joined, losses };
+            tokio::join!(biased; restore(&parts), election::run(&parts, &start));
         }
     });
     signal
 }
 
 /// `None` if the metadata log was closed.
-async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
+async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<Vec<LostReplica>> {
     let (node, mut images) = (parts.node_id, parts.controller.watch());
     let is_registered = |image: &Arc<ClusterImage>| {
         image.broker(node).is_some_and(|own| own.incarnation_id == parts.incarnation_id)
@@ -76,7 +105,7 @@ async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
     let lost = find(parts, &image, is_clean);
     drop(image);
     let unmarked = |image: &ClusterImage| -> Vec<_> {
-        let differing = lost.iter().filter_map(|(replica, mark)| {
+        let differing = lost.iter().filter_map(|LostReplica { replica, mark, .. }| {
             let assigned = replica.registration(image)?.directory_of(node)?;
             (assigned != *mark).then(|| replica.assigned_to(*mark))
         });
@@ -85,7 +114,7 @@ async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
     loop {
         let assignments = unmarked(&parts.controller.image());
         if assignments.is_empty() {
-            return Some(());
+            return Some(lost);
         }
         assign(parts.controller.clone(), node, assignments).await;
         let applied = async { drop(images.wait_for(|image| unmarked(image).is_empty()).await) };
@@ -93,8 +122,7 @@ async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
     }
 }
 
-/// The replicas that may lack records, each with the directory to assign it to.
-fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<(Replica, DirectoryId)> {
+fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<LostReplica> {
     let (node, store) = (parts.node_id, &*parts.log_store);
     let (mut lost, mut reasons) = (Vec::new(), SortedMap::new());
     if image.metadata_version() < level::DIRECTORY_ASSIGNMENT {
@@ -104,8 +132,14 @@ fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<(Repli
         for (number, partition) in (0..).zip(&topic.partitions) {
             let Some(assigned) = partition.directory_of(node) else { continue };
             let name = TopicPartition::new(Arc::clone(&topic.name), number);
-            let (reason, has_others) =
-                (sign_of_loss(store, &name, assigned), partition.replicas.len() > 1);
+            let has_others = partition.replicas.len() > 1;
+            let (loss, reason) = match sign_of_loss(store, &name, assigned) {
+                Some(sign) => (Loss::Shown, Some(sign)),
+                None if assigned == directory::LOST => {
+                    (Loss::Unknown, Some("was not restored before the last stop"))
+                }
+                None => (Loss::NotShown, None),
+            };
             // A log in an offline directory is judged when it returns: a mark would give it up.
             let is_doubtful = has_others
                 && partition.may_lead_unchecked(node, is_clean)
@@ -118,7 +152,7 @@ fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<(Repli
                 _ => directory::UNASSIGNED,
             };
             reasons.entry((reason, has_others)).or_insert_with(|| (name.clone(), 0)).1 += 1;
-            lost.push((Replica { name, topic_id: topic.id }, mark));
+            lost.push(LostReplica { replica: Replica { name, topic_id: topic.id }, mark, loss });
         }
     }
     for (kind, (first, count)) in reasons {
@@ -167,9 +201,6 @@ fn sign_of_loss(
     name: &TopicPartition,
     assigned: DirectoryId,
 ) -> Option<&'static str> {
-    if assigned == directory::LOST {
-        return Some("was not restored before the last stop");
-    }
     let Some(actual) = store.directory_of(name) else {
         // A log in an offline directory is not lost: it returns with its disk.
         let is_gone = store.all_online() || is_online(store, assigned);

@@ -64,6 +64,7 @@ fn leadership(brokers: Vec<BrokerId>, leader: i32, epoch: i32) -> Leadership {
         },
         max_lag: Duration::from_secs(30),
         is_unclean: false,
+        missed_unclean_election: false,
     }
 }
 
@@ -146,37 +147,6 @@ fn a_follower_stores_the_leaders_batches_unchanged() {
     assert_eq!(contents(&one), contents(&two));
     assert_eq!(two.offsets(), one.offsets());
     assert_eq!(epochs(&two), [(3, 0)]);
-}
-
-#[test]
-fn the_commit_of_inherited_records_outlasts_the_leaders_own_uncommitted_ones() {
-    let [one, two] = pair();
-    lead([&one, &two], 1, 0);
-    append(&one, &["inherited"]);
-    let asked = two.begin_to_follow(LeaderEpoch(0)).unwrap();
-    two.replicate(&asked, &fetch(&one, &asked).unwrap()).unwrap();
-    lead([&one, &two], 2, 5);
-    append(&two, &["own"]);
-    fetch(&two, &one.begin_to_follow(LeaderEpoch(5)).unwrap()).unwrap();
-    assert_eq!(two.offsets().high_watermark, Offset(1));
-    lead([&one, &two], 1, 6);
-    replicate(&one, &two);
-    assert_eq!(epochs(&two), [(0, 0)]);
-    assert_eq!(two.state.lock().log.confirmed_epoch(), LeaderEpoch(5));
-}
-
-/// A replica that has diverged can be assigned again.
-#[test]
-fn a_sole_replica_notes_the_commit_of_inherited_records_too() {
-    let [one, two] = pair();
-    lead([&one, &two], 1, 0);
-    append(&one, &["inherited"]);
-    one.lead_or_follow(&leadership(vec![BrokerId(1)], 1, 5)).unwrap();
-    assert_eq!(one.offsets().high_watermark, Offset(1));
-    let log = &mut one.state.lock().log;
-    // As a restart does, this removes the epoch without records.
-    log.truncate_to(Offset(1), Order::LeaderDiverges).unwrap();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(5));
 }
 
 #[test]
@@ -422,6 +392,7 @@ fn a_leader_with_older_metadata_than_its_log_keeps_its_epochs() {
                 assignment,
                 max_lag: Duration::from_secs(30),
                 is_unclean: false,
+                missed_unclean_election: false,
             };
             replica.lead_or_follow(&leadership).unwrap();
             let context = ProducerContext::of(AppendOrigin::Client);

@@ -66,6 +66,7 @@ fn leadership(leader: i32, epoch: i32, replicas: &[i32], isr: &[i32]) -> Leaders
         assignment: Assignment { replicas: brokers(replicas), isr: brokers(isr), active: active() },
         max_lag: Duration::from_secs(30),
         is_unclean: false,
+        missed_unclean_election: false,
     }
 }
 

@@ -237,7 +237,6 @@ impl Log {
     /// Updates everything besides the segment after batches were written.
     fn appended(&mut self, update: ProducersUpdate, outline: &Outline) -> io::Result<()> {
         self.settled = false;
-        self.unconfirmed_epoch = LeaderEpoch::NONE;
         self.log_end = outline.last_offset + 1;
         self.may_end_in_gap = false;
         self.marks.appended(self.log_end, outline.len as u64);

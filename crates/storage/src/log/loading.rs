@@ -14,7 +14,6 @@ use super::file_names::{
     FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, Phase, SegmentFile,
 };
 use super::files::Folder;
-use super::inherited::{INHERITED_COMMIT, InheritedCommit};
 use super::producer_files::ProducerFiles;
 use super::recovery::RecoveryReport;
 use super::segment::{Segment, SegmentFiles};
@@ -43,8 +42,6 @@ pub(super) struct Loader {
     pub(super) leader_epoch: LeaderEpoch,
     /// The segments with a batch for which the file had another epoch.
     pub(super) disputed: Vec<Offset>,
-    /// See [`Log::confirmed_epoch`].
-    pub(super) unconfirmed_epoch: LeaderEpoch,
     pub(super) gaps: KnownGaps,
 }
 
@@ -136,7 +133,6 @@ impl Loader {
             has_transactions: false,
             leader_epoch,
             disputed: Vec::new(),
-            unconfirmed_epoch: LeaderEpoch::NONE,
             gaps,
         };
         loader.rebuild_epochs()?;
@@ -158,9 +154,6 @@ impl Loader {
         loader.report.lacks_end = reached > Some(log_end);
         let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
-        if lists(entries, INHERITED_COMMIT) {
-            log.inherited = InheritedCommit::read(&log)?;
-        }
         disputed
             .into_iter()
             .try_for_each(|base| log.examine_epochs(base))
@@ -227,8 +220,6 @@ impl Loader {
             gaps: self.gaps,
             suspect: Offset::NONE,
             leader_epoch: self.leader_epoch,
-            unconfirmed_epoch: self.unconfirmed_epoch,
-            inherited: None,
             following: None,
             tiered: Default::default(),
         };

@@ -61,7 +61,6 @@ mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
-mod inherited;
 mod loading;
 mod marks;
 pub mod offset_index;
@@ -217,9 +216,6 @@ pub struct Log {
     suspect: Offset,
     /// The leader epoch of its partition, which no batch can exceed; the highest if it is unknown.
     leader_epoch: LeaderEpoch,
-    /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
-    unconfirmed_epoch: LeaderEpoch,
-    inherited: Option<inherited::InheritedCommit>,
     /// `None` unless its replica follows.
     following: Option<expiry::LastSeen>,
     tiered: tiered::TieredMarks,

@@ -159,12 +159,6 @@ impl Loader {
                 epochs.assign(entry.epoch, entry.start_offset);
             }
         }
-        // The file gets an epoch before its first batch is written.
-        if let Some(last) = epochs.latest().filter(|it| it.start_offset == vote.last_batch)
-            && self.epochs.get().entries().iter().all(|known| known.epoch != last.epoch)
-        {
-            self.unconfirmed_epoch = last.epoch;
-        }
         self.epochs.replace(&epochs);
     }
 

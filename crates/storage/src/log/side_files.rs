@@ -229,7 +229,6 @@ pub fn topic_id_file(folder: &Folder) -> io::Result<Arc<dyn DiskFile>> {
 /// producers whose batches were deleted. Nothing is synced.
 pub fn copy_side_files(source: &Log, copy: &Log) -> io::Result<()> {
     note_epochs(&copy.folder, source.epochs())?;
-    source.inherited.map_or(Ok(()), |it| it.write(&copy.folder))?;
     source.gaps.copy_to(&copy.folder)?;
     let snapshot = segment_file(copy.log_end_offset(), FileKind::ProducerSnapshot);
     // The copy's older snapshots know a transaction only by the records that are left of it. An index

@@ -10,7 +10,7 @@ use super::retention::{
 use super::segment::Segment;
 use super::{Log, LogError, LogKind, TieringConfig};
 use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::sys::removal::Order;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{Offset, Timestamp};
 
 /// Time until the removal of deleted files is tried again.
@@ -42,6 +42,51 @@ impl Log {
             self.truncate_files(offset, why).and_then(|cut| self.settle_damage().map(|()| cut));
         self.publish_marks();
         truncated.map_err(|error| self.broken(error))
+    }
+
+    /// As [`Self::truncate_to`], but the batches are set aside.
+    pub fn set_aside_from(&mut self, offset: Offset, why: Finding) -> Result<bool, LogError> {
+        self.check_online()?;
+        let first = self.segments_from(offset).next().filter(|_| offset < self.log_end);
+        if let Some((first, _)) = first {
+            let found = first.find(offset, OnMiss::Wait).map_err(|error| self.explain(error))?;
+            let position = found.map_or_else(|| first.size(), |batch| batch.position);
+            self.check_space_for_copy(first.size() - position)?;
+            self.set_tail_aside(first.base(), position, why)?;
+        }
+        self.truncate_to(offset, Order::SetAside)
+    }
+
+    /// A copy that filled the disk would take all logs of the directory offline.
+    fn check_space_for_copy(&self, bytes: u64) -> Result<(), LogError> {
+        let needed = bytes.saturating_mul(2);
+        let space = self.folder.files.disk().space(&self.folder.path);
+        if !space.is_ok_and(|(_, free)| free < needed) {
+            return Ok(());
+        }
+        let text = format!(
+            "it needs {needed} free bytes to set aside records that the leader lacks. Free that \
+             space, and restart the broker"
+        );
+        let source = io::Error::new(io::ErrorKind::StorageFull, text);
+        Err(LogError::Storage { path: self.folder.path.clone(), source })
+    }
+
+    /// Sets aside all that follows `position` in the segment at `base`. The log must be truncated next.
+    pub(super) fn set_tail_aside(
+        &mut self,
+        base: Offset,
+        position: u64,
+        why: Finding,
+    ) -> Result<(), LogError> {
+        // From the end, so that a crash leaves no hole.
+        let tail: Vec<_> = self.segments_from(base).map(|(segment, _)| segment).collect();
+        let kept = tail.iter().rev().try_for_each(|segment| match segment.base() == base {
+            true => segment.copy_aside(position..segment.size(), why),
+            false => segment.set_aside(None, why),
+        });
+        // Otherwise a power failure could keep the truncation, but not the copy.
+        kept.and_then(|()| self.sync_names()).map_err(|error| self.broken(error))
     }
 
     fn truncate_files(&mut self, offset: Offset, why: Order) -> io::Result<bool> {
@@ -150,9 +195,6 @@ impl Log {
 
     pub(super) fn move_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
-            if offset == self.log_end {
-                self.note_last_record();
-            }
             self.log_start = offset;
             self.settled = false;
             self.epochs.truncate_from_start(offset);

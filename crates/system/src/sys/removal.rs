@@ -58,6 +58,8 @@ pub enum Finding {
     Damage,
     #[error("records before it are missing")]
     AfterHole,
+    #[error("the leader lacks these records, which may have been acknowledged")]
+    LeaderLacks,
 }
 
 /// Gives a file or folder a name that nothing loads or deletes. The caller syncs the directory.

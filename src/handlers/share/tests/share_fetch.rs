@@ -494,6 +494,7 @@ fn a_leader_that_goes_on_in_a_new_epoch_stores_that() {
         assignment: Assignment { replicas: here.clone(), isr: here, active: Default::default() },
         max_lag: Duration::from_secs(30),
         is_unclean: false,
+        missed_unclean_election: false,
     };
     log.lead_or_follow(&leadership).unwrap();
     drop(log);

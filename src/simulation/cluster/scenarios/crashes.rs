@@ -11,9 +11,9 @@ use crate::types::Offset;
 
 const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 /// `min.insync.replicas`, and whether eligible leader replicas are enabled.
-const RULES: [(usize, bool); 4] = [(1, true), (2, true), (1, false), (2, false)];
+pub(super) const RULES: [(usize, bool); 4] = [(1, true), (2, true), (1, false), (2, false)];
 const SEGMENT: &str = "/data/copied-0/00000000000000000000.log";
-const TIMEOUT: &str = "ottla.unclean.recovery.timeout.ms";
+pub(super) const TIMEOUT: &str = "ottla.unclean.recovery.timeout.ms";
 
 /// Brokers 1 to 3 with ten committed records, led by the first. The controllers are apart, or not.
 pub(super) fn cluster(nodes: i32, (minimum, has_elr): (usize, bool)) -> World {
@@ -51,7 +51,7 @@ impl World {
     }
 
     /// The power fails, and only so many of the ten records have reached the disk.
-    fn lose_power(&mut self, id: i32, kept: usize) {
+    pub(super) fn lose_power(&mut self, id: i32, kept: usize) {
         let network = self.network.clone();
         self.host(id).end(End::PowerLost, &network, None);
         self.history.may_have_lost_records(id);
@@ -61,12 +61,12 @@ impl World {
         let _ = disk.shared().remove_file("/data/replication-offset-checkpoint".as_ref());
     }
 
-    fn kill_and_await_fencing(&mut self, id: i32) {
+    pub(super) fn kill_and_await_fencing(&mut self, id: i32) {
         self.kill(id);
         self.expect_within(15_000, |world| world.is_fenced(id));
     }
 
-    fn start_in_turn(&mut self, ids: impl IntoIterator<Item = i32>) {
+    pub(super) fn start_in_turn(&mut self, ids: impl IntoIterator<Item = i32>) {
         for id in ids {
             self.start(id);
             self.run(Duration::from_millis(700));
@@ -160,7 +160,7 @@ fn an_older_copy_of_a_volume_does_not_lead() {
 }
 
 /// Broker 1 has led last and has five records. Broker 2 has eight, and broker 3 all. All are down.
-fn with_three_lengths(rules: (usize, bool)) -> World {
+pub(super) fn with_three_lengths(rules: (usize, bool)) -> World {
     let mut world = cluster(2 * NODES, rules);
     [2, 3].into_iter().for_each(|id| world.kill_and_await_fencing(id));
     world.kill_and_await_fencing(1);
@@ -169,10 +169,12 @@ fn with_three_lengths(rules: (usize, bool)) -> World {
 }
 
 #[test]
-fn an_absent_replica_is_waited_for_through_stops_crashes_and_new_controllers() {
+fn without_a_limit_an_absent_replica_is_waited_for_through_stops_crashes_and_new_controllers() {
     for rules in [(1, true), (2, false)] {
         let mut world = with_three_lengths(rules);
+        world.set(ConfigResource::all_brokers(), TIMEOUT, "-1");
         world.start_in_turn([1, 2]);
+        world.run(Duration::from_secs(15));
         world.host(1).stop();
         world.expect_within(3000, |world| world.process(1).is_none());
         world.start_in_turn([1]);
@@ -187,7 +189,7 @@ fn an_absent_replica_is_waited_for_through_stops_crashes_and_new_controllers() {
 }
 
 /// Forgets which records were committed: some are given up.
-fn accept_losses(world: &mut World) {
+pub(super) fn accept_losses(world: &mut World) {
     world.history = History::new(1);
 }
 
@@ -260,7 +262,7 @@ fn a_leader_that_has_stopped_cleanly_waits_for_nobody() {
 /// No checksum covers it.
 #[test]
 fn a_damaged_epoch_does_not_make_a_short_log_the_best() {
-    let mut world = with_three_lengths((1, true));
+    let mut world = with_three_lengths((2, true));
     world.host(1).disk.tamper(SEGMENT.as_ref(), |bytes| {
         let epoch_of_last = bytes.len() / 5 * 4 + 12;
         bytes[epoch_of_last] ^= 1;

@@ -3,7 +3,6 @@
 
 use super::crashes::cluster;
 use super::replicas::TOPIC;
-use super::warnings::warnings_of;
 use super::*;
 use crate::log::ProducerContext;
 use crate::partition::Acks;
@@ -57,13 +56,17 @@ fn with_a_short_leader(has_own_epoch: bool) -> World {
         world.on(active, async move { controller.submit(election).await }).unwrap();
         world.expect_leader_of_copied(1);
     }
+    let_the_short_replica_lead(&mut world);
+    world
+}
+
+fn let_the_short_replica_lead(world: &mut World) {
     for (from, to) in [(2, 1), (1, 2), (3, 2), (2, 3)] {
         world.network.cut(from, to, FOREVER);
     }
     world.append_uncommitted(1, 2);
     world.kill(1);
     world.expect_leader_of_copied(2);
-    world
 }
 
 #[test]
@@ -116,21 +119,20 @@ fn an_emptied_log_beats_a_longer_one_that_has_diverged() {
     world.expect_records(&[1, 2, 3], 12);
 }
 
+/// The same with the loss of that leader's disk. Only the ISR's history shows which log has diverged.
 #[test]
-fn a_damaged_note_of_an_inherited_commit_is_reported_once() {
-    let mut world = with_a_short_leader(false);
+fn the_follower_of_a_leader_that_wrote_nothing_keeps_what_that_committed() {
+    let mut world = cluster(2 * NODES, (2, true));
+    let_the_short_replica_lead(&mut world);
+    world.append_uncommitted(2, 1);
     world.kill(2);
+    world.expect_leader_of_copied(3);
+    world.start(1);
     world.expect_commit_by_third();
-    let reports = [false, true, false].map(|is_damaged| {
-        world.kill(3);
-        if is_damaged {
-            world.disk(3).tamper("/data/copied-0/inherited-commit".as_ref(), |text| text[0] ^= 1);
-        }
-        let warnings = warnings_of(|| {
-            world.start(3);
-            world.run(Duration::from_secs(15));
-        });
-        warnings.iter().filter(|line| line.contains("inherited-commit")).count()
-    });
-    assert_eq!(reports, [0, 1, 0]);
+    [1, 3].into_iter().for_each(|id| world.kill_and_await_fencing(id));
+    world.history.may_have_lost_records(3);
+    world.disk(3).shared().remove_dir_all("/data/copied-0".as_ref()).unwrap();
+    world.network.heal();
+    (1..=3).for_each(|id| world.start(id));
+    world.expect_records(&[1, 2, 3], 12);
 }

@@ -1,5 +1,6 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
+mod absent_replicas;
 mod crashes;
 mod damage;
 mod damaged_metadata;

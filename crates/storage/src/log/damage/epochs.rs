@@ -38,8 +38,6 @@ pub(in crate::log) struct EpochVote {
     runs: Vec<Run>,
     /// The last batches, if their epoch is below that of the last run.
     lower: Option<Run>,
-    /// The base offset of the last batch.
-    pub last_batch: Offset,
 }
 
 impl EpochVote {
@@ -52,8 +50,7 @@ impl EpochVote {
             end: it.start_offset,
             votes: 1 + u64::from(it.epoch <= limit),
         });
-        let (runs, last_batch) = (runs.collect(), Offset::NONE);
-        Self { known: known.clone(), from, limit, runs, lower: None, last_batch }
+        Self { known: known.clone(), from, limit, runs: runs.collect(), lower: None }
     }
 
     /// Takes the next batch; true if the file has another epoch for it.
@@ -61,7 +58,6 @@ impl EpochVote {
         let first = EpochEntry { epoch: header.leader_epoch, start_offset: header.base_offset };
         let is_known = self.known.epoch_for_offset(first.start_offset) == Some(first.epoch);
         let is_possible = is_known || (LeaderEpoch(0)..=self.limit).contains(&first.epoch);
-        self.last_batch = first.start_offset;
         if header.magic == MAGIC_V2 && first.start_offset >= self.from && is_possible {
             let mut run = Run { first, end: header.next_offset(), votes: 1 + u64::from(is_known) };
             let join = |run: Run, before: Run| Run {

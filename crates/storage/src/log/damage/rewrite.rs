@@ -384,13 +384,7 @@ impl Log {
     pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
         let Some(torn) = self.first_torn().cloned() else { return Ok(false) };
         warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
-        // From the end, so that a crash leaves no other hole.
-        let rest: Vec<_> = self.segments_from(torn.base).map(|(segment, _)| segment).collect();
-        let kept = rest.iter().rev().try_for_each(|segment| match segment.base() == torn.base {
-            true => segment.copy_aside(torn.bytes.start..segment.size(), Finding::AfterHole),
-            false => segment.set_aside(None, Finding::AfterHole),
-        });
-        kept.map_err(|error| self.broken(error))?;
+        self.set_tail_aside(torn.base, torn.bytes.start, Finding::AfterHole)?;
         self.truncate_to(torn.offsets.start, Order::SetAside)
     }
 }

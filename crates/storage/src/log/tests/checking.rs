@@ -508,14 +508,14 @@ fn a_gap_that_nobody_can_fill_is_reported_once() {
 }
 
 #[test]
-fn an_epoch_that_only_the_last_batch_has_wins_no_comparison() {
+fn a_log_with_the_note_of_an_inherited_commit_from_an_earlier_release_opens() {
     let bench = Bench::small();
-    let (mut log, _) = bench.open();
-    fill(&mut log, 3);
-    append_in(&mut log, batch(&["first of its epoch"]), LeaderEpoch(2)).unwrap();
-    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(2));
-    bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[3 * 78 + 15] ^= 1);
-    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(0));
+    fill(&mut bench.open().0, 3);
+    let note = bench.path("inherited-commit");
+    crate::sys::disk::replace_file(&*bench.disk.shared(), &note, b"5 2 0\n").unwrap();
+    let log = checked(bench.open().0);
+    assert_eq!(log.health().damage_found(), 0);
+    assert_eq!(read_all(&log), values(0..3));
 }
 
 #[test]

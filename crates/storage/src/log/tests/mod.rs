@@ -3,12 +3,12 @@
 mod basics;
 mod checking;
 pub(crate) mod compacting;
-mod compared_epochs;
 mod crashes;
 mod damage;
 pub mod fuzz;
 mod lying_headers;
 mod recovering;
+mod setting_aside;
 mod tiers;
 mod timestamps;
 pub(crate) mod transactions;

@@ -43,7 +43,8 @@ fn a_stray_log_becomes_that_of_a_new_topic_and_stays_until_it_is_discarded() {
     stray.discard(&site.disk).unwrap();
     let (_store, held) = load_new_topic(&site);
     let log = held.0.lock();
-    assert_eq!((read_all(&log), log.confirmed_epoch()), (values(0..30), LeaderEpoch(0)));
+    assert_eq!(read_all(&log), values(0..30));
+    assert_eq!(log.epochs().latest().unwrap().epoch, LeaderEpoch(0));
     assert_eq!(log.health().damage_found(), 0);
     assert!(list(&site.disk, "/a".as_ref()).unwrap().is_empty());
 }

@@ -1,0 +1,160 @@
+//! What a broker does about one partition without a leader. `[P]`
+//!
+//! The first row that applies decides. A replica is *missing* if its broker is not active, or does not
+//! tell where its log ends. The *limit* is `ottla.unclean.recovery.timeout.ms`.
+//!
+//! | | case | action | reason |
+//! |---|---|---|---|
+//! | 1 | the partition waits for another active replica, and no limit is over | leave it to that one | Only that one knows whether its log shows a loss. |
+//! | 2 | no replica is missing | elect | All that exists is compared. |
+//! | 3 | a limit is set, and is over | elect | The operator has accepted a loss. |
+//! | 4 | a limit is set, also -1 | wait and warn | The operator has asked for that. |
+//! | 5 | Kafka would not elect this replica | wait and warn | Kafka waits too, for a replica that may be complete. |
+//! | 6 | this replica shows a loss | wait and warn | The missing one may have what it lacks. |
+//! | 7 | fewer than `min.insync.replicas` of those last in sync are compared | wait and warn | A loss need not show, and only they are sure to have a second copy. |
+//! | 8 | this broker is back for less than a session timeout | wait | Nodes start one by one. |
+//! | 9 | otherwise | elect | A record is lost only if all of those replicas have lost it. |
+//!
+//! `ranking.rs` says who is elected.
+
+use std::time::Duration;
+
+use super::ranking::{ComparedLog, best_logs};
+use crate::broker::other_replicas::REQUEST_TIMEOUT;
+use crate::cluster::PartitionRegistration;
+use crate::types::{BrokerId, Sort as _};
+
+/// Brokers that have waited for the controller together become active within this time.
+const ACTIVATION_TIME: Duration = Duration::from_secs(2);
+
+/// All that a decision depends on, apart from the logs.
+#[derive(Clone, Debug)]
+pub struct Facts<'a> {
+    /// The broker that decides.
+    pub node: BrokerId,
+    pub partition: &'a PartitionRegistration,
+    /// At most the number of replicas.
+    pub min_in_sync: usize,
+    pub own_loss: Loss,
+    /// The replicas on active brokers.
+    pub active: Vec<BrokerId>,
+    /// A replica on a broker that is registered, but not active.
+    pub absent: Option<BrokerId>,
+    /// For how long this broker has been active and seen the partition without a leader.
+    pub waited: Duration,
+    pub limit: WaitLimit,
+}
+
+/// Whether a replica lacks records that it had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    NotShown,
+    /// An earlier process has marked the replica, and signs of a loss do not outlast a restart.
+    Unknown,
+    Shown,
+}
+
+/// How long missing replicas are waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitLimit {
+    /// No limit is set. It is over a session timeout after this broker has joined the cluster.
+    Default {
+        is_over: bool,
+    },
+    After(Duration),
+    Never,
+}
+
+/// Why a partition gets no leader now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// This broker is fenced or stops.
+    Absent(BrokerId),
+    /// This broker is active, but has not told the end of its log.
+    Silent(BrokerId),
+    /// This broker has the best log, but the controller does not support the request to elect it.
+    NotElected(BrokerId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// No operator is needed, or another broker tells so.
+    Wait,
+    WaitAndWarn(Obstacle),
+    /// `without` is a replica that was not compared.
+    Elect {
+        without: Option<BrokerId>,
+    },
+}
+
+/// The action if the logs of `compared` are known.
+pub fn decide(facts: &Facts<'_>, compared: &[BrokerId]) -> Action {
+    debug_assert!(facts.partition.leader.is_none(), "{facts:?}");
+    debug_assert!(compared.iter().all(|id| facts.active.contains(id)), "{compared:?} {facts:?}");
+    if facts.is_left_to_another() {
+        return Action::Wait;
+    }
+    let silent = facts.active.iter().copied().find(|id| !compared.contains(id));
+    let (missing, obstacle, grace) = match (silent, facts.absent) {
+        (None, None) => return Action::Elect { without: None },
+        // An active broker may just be a moment behind with its metadata.
+        (Some(id), _) => (id, Obstacle::Silent(id), REQUEST_TIMEOUT),
+        (None, Some(id)) => (id, Obstacle::Absent(id), Duration::ZERO),
+    };
+    let elect = Action::Elect { without: Some(missing) };
+    let warn = Action::WaitAndWarn(obstacle);
+    match facts.limit {
+        WaitLimit::After(_) if facts.is_overdue(grace) && !compared.is_empty() => elect,
+        WaitLimit::After(_) | WaitLimit::Never => warn,
+        _ if !facts.is_kafkas_choice() || !compared.contains(&facts.node) => warn,
+        _ if facts.own_loss == Loss::Shown => warn,
+        _ if !facts.are_enough(compared) => warn,
+        WaitLimit::Default { is_over } if !is_over || facts.waited < grace.max(ACTIVATION_TIME) => {
+            Action::Wait
+        }
+        WaitLimit::Default { .. } => elect,
+    }
+}
+
+/// The replicas with the best log; the first is to lead.
+pub fn choose(facts: &Facts<'_>, mut logs: Vec<ComparedLog>) -> Vec<BrokerId> {
+    // Of logs with the same end, one without a mark is better.
+    logs.order_by_key(|(id, _)| facts.partition.is_lost(*id));
+    let was_in_sync = |id| facts.partition.was_last_in_sync(id, facts.min_in_sync);
+    let shows_loss = |id| id == facts.node && facts.own_loss == Loss::Shown;
+    // If none can be complete, having been in sync proves nothing.
+    let may_be_complete = logs.iter().any(|(id, _)| was_in_sync(*id) && !shows_loss(*id));
+    let best = best_logs(&logs, |id| was_in_sync(id) || !may_be_complete);
+    debug_assert_eq!(best.is_empty(), logs.is_empty());
+    best
+}
+
+impl Facts<'_> {
+    fn is_overdue(&self, grace: Duration) -> bool {
+        matches!(self.limit, WaitLimit::After(limit) if self.waited >= limit.saturating_add(grace))
+    }
+
+    fn is_left_to_another(&self) -> bool {
+        let is_waited_for = |id: &BrokerId| self.partition.waits_for_lost(*id);
+        !is_waited_for(&self.node)
+            && self.active.iter().any(is_waited_for)
+            && !self.is_overdue(Duration::ZERO)
+    }
+
+    /// True if the controller would elect this replica without its mark. It takes the last leader only
+    /// if no other replica is eligible.
+    pub fn is_kafkas_choice(&self) -> bool {
+        self.partition.waits_for_lost(self.node)
+            && self.partition.elr.iter().all(|id| *id == self.node)
+    }
+
+    fn are_enough(&self, compared: &[BrokerId]) -> bool {
+        // A restart must not turn a log that has shown a loss into the only one that counts.
+        let least = if self.own_loss == Loss::Unknown { 2 } else { 1 };
+        let needed = self.min_in_sync.max(least);
+        compared.iter().filter(|id| self.partition.was_last_in_sync(**id, needed)).count() >= needed
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,102 @@
+//! Crashes after which a broker stays away, and no limit of the wait is set.
+
+use super::crashes::{RULES, TIMEOUT, accept_losses, cluster, with_three_lengths};
+use super::warnings::warnings_of;
+use super::*;
+use crate::log_manager::set_aside;
+use crate::records::batch::batches;
+
+/// The session timeout, and time to elect a controller and to become active.
+const SHORT_WAIT_MS: u64 = 14_000;
+
+impl World {
+    fn stop_cleanly(&mut self, id: i32) {
+        self.host(id).stop();
+        self.expect_within(6000, |world| world.process(id).is_none());
+    }
+
+    #[track_caller]
+    fn expect_warning_instead_of_leader(&mut self, absent: i32) {
+        let warnings = warnings_of(|| self.run(Duration::from_secs(40)));
+        assert_eq!(self.copied(0).leader, None);
+        let cause = format!("broker {absent} is not available");
+        assert!(warnings.iter().any(|line| line.contains(&cause) && line.contains(TIMEOUT)));
+    }
+}
+
+#[test]
+fn two_killed_nodes_go_on_without_the_third_after_one_session_timeout() {
+    for rules in RULES {
+        for is_stopped_before in [true, false] {
+            let mut world = cluster(NODES, rules);
+            if is_stopped_before {
+                world.stop_cleanly(3)
+            } else {
+                world.kill(3)
+            }
+            [1, 2].into_iter().for_each(|id| world.kill(id));
+            let begun = world.now;
+            world.start_in_turn([1, 2]);
+            world.expect_records(&[1, 2], 10);
+            let waited = (world.now - begun).as_millis() as u64;
+            assert!((9000..SHORT_WAIT_MS).contains(&waited), "{waited} ms with {rules:?}");
+            world.fill_copied(0, 1, 10);
+        }
+    }
+}
+
+#[test]
+fn a_second_crash_during_the_wait_does_not_make_it_endless() {
+    for rules in [(1, true), (2, true)] {
+        let mut world = cluster(NODES, rules);
+        world.stop_cleanly(3);
+        for _ in 0..2 {
+            [1, 2].into_iter().for_each(|id| world.kill(id));
+            world.start_in_turn([1, 2]);
+            world.run(Duration::from_secs(4));
+        }
+        world.expect_records(&[1, 2], 10);
+    }
+}
+
+/// Broker 2 was back for a moment, so the controller no longer has it as eligible.
+#[test]
+fn a_replica_that_had_fallen_behind_does_not_stand_in_for_one_that_was_in_sync() {
+    for rules in [(2, true), (2, false)] {
+        let mut world = cluster(2 * NODES, rules);
+        world.kill_and_await_fencing(3);
+        world.fill_copied(0, 10, 10);
+        [2, 1].into_iter().for_each(|id| world.kill_and_await_fencing(id));
+        world.lose_power(1, 5);
+        world.start_in_turn([2]);
+        world.kill_and_await_fencing(2);
+        assert_eq!(world.copied(0).elr, []);
+        world.start_in_turn([1, 3]);
+        world.expect_warning_instead_of_leader(2);
+        world.start(2);
+        world.expect_records(&[1, 2, 3], 20);
+    }
+}
+
+#[test]
+fn a_late_replica_sets_aside_what_it_has_to_give_up() {
+    for rules in [(1, true), (1, false)] {
+        let mut world = with_three_lengths(rules);
+        // It keeps all records, but does not know that they were committed.
+        world.lose_power(3, 10);
+        accept_losses(&mut world);
+        world.start_in_turn([1, 2]);
+        world.expect_records(&[1, 2], 8);
+        world.fill_copied(0, 3, 10);
+        let warnings = warnings_of(|| {
+            world.start(3);
+            world.expect_records(&[1, 2, 3], 11);
+        });
+        assert!(warnings.iter().any(|line| line.contains("may have been acknowledged")));
+        let disk = world.disk(3);
+        let found = set_aside::list(&*disk.shared(), "/data".as_ref()).unwrap();
+        let bytes: Vec<_> = found.iter().flat_map(|file| disk.bytes(&file.path)).collect();
+        let offsets = batches(&bytes).map(|batch| batch.unwrap().header().base_offset.0);
+        assert_eq!(offsets.collect::<Vec<_>>(), [8, 9]);
+    }
+}
