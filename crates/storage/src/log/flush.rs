@@ -73,12 +73,6 @@ impl Log {
 
     pub(super) fn collect_flush(&mut self, up_to: Offset) -> io::Result<Flush> {
         let mut files = Vec::new();
-        self.note_topic_id()?;
-        let topic_id = self.topic_id_file == TopicIdFile::Noted;
-        if topic_id {
-            files.push(side_files::topic_id_file(&self.folder)?);
-        }
-        self.epochs.file_to_sync(&mut files)?;
         let from = self.recovery_point;
         // If an earlier sync ended with a segment, that was still active: its indexes are not durable.
         let first = self.closed.range(..from).next_back().map_or(from, |(base, _)| *base);
@@ -91,6 +85,20 @@ impl Log {
             self.active.files_to_sync(has_snapshot, &mut files)?;
         }
         self.producers.files_to_sync(&mut files)?;
+        let mut flush = self.collect_side_files()?;
+        flush.files.append(&mut files);
+        Ok(Flush { up_to, snapshot: self.producers.newest_unsynced(), ..flush })
+    }
+
+    /// A sync of the topic id, the leader epochs and the names of files, which stores no record.
+    fn collect_side_files(&mut self) -> io::Result<Flush> {
+        let mut files = Vec::new();
+        self.note_topic_id()?;
+        let topic_id = self.topic_id_file == TopicIdFile::Noted;
+        if topic_id {
+            files.push(side_files::topic_id_file(&self.folder)?);
+        }
+        self.epochs.file_to_sync(&mut files)?;
         let changes = self.folder.changes();
         let (path, changed) = (&*self.folder.path, changes > self.names_synced);
         let dir = Some(path).filter(|_| changed);
@@ -102,9 +110,9 @@ impl Log {
             files,
             dirs,
             changes,
-            up_to,
+            up_to: self.recovery_point,
             ticket: self.ticket([]),
-            snapshot: self.producers.newest_unsynced(),
+            snapshot: None,
             epochs_written: self.epochs.written(),
             topic_id,
             needs_checkpoint: false,
@@ -119,17 +127,17 @@ impl Log {
         if let Some(newest) = flush.snapshot {
             self.producers.synced(newest);
         }
+        self.dir_is_new = false;
+        self.names_synced = flush.changes;
+        self.epochs.synced(flush.epochs_written);
+        if flush.topic_id {
+            self.topic_id_file = TopicIdFile::Durable;
+        }
         if flush.up_to > self.recovery_point {
             self.recovery_point = flush.up_to;
-            self.dir_is_new = false;
-            self.names_synced = flush.changes;
-            self.epochs.synced(flush.epochs_written);
-            if flush.topic_id {
-                self.topic_id_file = TopicIdFile::Durable;
-            }
             self.last_flush = self.clock.wall();
-            self.publish_marks();
         }
+        self.publish_marks();
     }
 
     /// A disk for temporary data syncs nothing until a setting asks for it.
@@ -188,16 +196,21 @@ impl Log {
         noted.map_err(|error| self.explain(error))
     }
 
-    /// Up to where a periodic sync must go now: to the active segment after a roll; to the end if
-    /// `flush.ms` has passed, or if the topic id is not durable, without which the records would be
-    /// lost. `None` if nothing is due.
-    pub(super) fn flush_due(&self) -> Option<Offset> {
+    /// The periodic sync that Kafka would make too, if one is due: of all records once `flush.ms` has
+    /// passed, of closed segments after a roll, or of the topic id alone once a new log has records.
+    pub(super) fn begin_scheduled_flush(&mut self) -> Result<Option<Flush>, LogError> {
+        let has_unsynced = self.log_end > self.recovery_point;
         let age = self.clock.wall().0.saturating_sub(self.last_flush.0);
-        let asked = age >= self.config.flush_ms || self.topic_id_file == TopicIdFile::Noted;
-        if self.log_end > self.recovery_point && asked {
-            return Some(self.log_end);
+        if has_unsynced && age >= self.config.flush_ms {
+            self.begin_flush(self.log_end)
+        } else if !self.is_durable(self.active.base()) {
+            self.begin_flush(self.active.base())
+        } else if has_unsynced && self.topic_id_file == TopicIdFile::Noted {
+            self.check_online()?;
+            self.collect_side_files().map(Some).map_err(|error| self.explain(error))
+        } else {
+            Ok(None)
         }
-        Some(self.active.base()).filter(|rolled| !self.is_durable(*rolled))
     }
 
     /// Writes and syncs everything that the next start needs, so that it checks nothing. The log
@@ -284,7 +297,7 @@ impl Log {
     }
 
     /// Writes the topic id of a new log. Without it, the log would be stray after a crash. It
-    /// becomes durable with the first sync of records, so that appends do not wait for it.
+    /// becomes durable with the first sync after an append, so that appends do not wait for it.
     pub fn note_topic_id(&mut self) -> io::Result<()> {
         if let (Some(topic_id), TopicIdFile::Missing) = (self.topic_id, self.topic_id_file) {
             side_files::note_topic_id(&self.folder, topic_id)?;

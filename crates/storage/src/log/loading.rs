@@ -230,7 +230,7 @@ impl Loader {
         }
         log.high_watermark_advanced(self.options.high_watermark.min(log_end).max(local_start));
         log.note_recovered_damage(self.marker, self.has_transactions)?;
-        if is_unknown && !log.closed.is_empty() && log_end > log.recovery_point {
+        if is_unknown && log.active.base() > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
             sync_segments(&mut log)?;
@@ -265,10 +265,10 @@ fn load_epochs(
     }
 }
 
-/// One segment at a time, because a sync keeps its files open.
+/// Syncs the closed segments, one at a time, because a sync keeps its files open.
 fn sync_segments(log: &mut Log) -> io::Result<()> {
     let bases = log.closed.range(log.recovery_point + 1..).map(|(base, _)| *base);
-    for end in bases.chain([log.log_end]).collect::<Vec<_>>() {
+    for end in bases.chain([log.active.base()]).collect::<Vec<_>>() {
         let flush = log.collect_flush(end)?;
         flush.run()?;
         log.finish_flush(&flush);

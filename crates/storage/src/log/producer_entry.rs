@@ -156,6 +156,11 @@ impl ProducerEntry {
         entry
     }
 
+    /// True if it has an open transaction here, or a marker.
+    pub(super) fn is_transactional(&self) -> bool {
+        self.transaction_start.is_some() || self.coordinator_epoch >= 0
+    }
+
     /// True if the last batch is older than `expiration` and no transaction is open.
     pub fn is_expired(&self, now: Timestamp, expiration_ms: i64) -> bool {
         let silence = now.0.saturating_sub(self.last_timestamp.0);

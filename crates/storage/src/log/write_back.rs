@@ -10,6 +10,18 @@
 //! needs no file of its own for this. It begins at the newest producer snapshot before the recovery point,
 //! since a flush syncs a snapshot within a segment together with that segment's indexes. That does not hold
 //! for the snapshot of a process that was killed, so it checks the whole segment if they look torn.
+//!
+//! # Transactions
+//!
+//! A transaction is spread over its partitions and `__transaction_state`. If a power failure keeps only its
+//! records, nobody ends it, or the producer's next commit includes them. If it keeps only `CompleteCommit`,
+//! nobody writes the markers again. Steps would store one side long before the other, so **a log takes no
+//! steps while it knows a transactional producer**, and the broker gives `__transaction_state` none either.
+//! Both are synced when Kafka would do it.
+//!
+//! A truncation, a repair and a move to another directory still sync whatever the log has, since one power
+//! failure would otherwise corrupt it. And a step that is running can take along the log's first
+//! transactional batches.
 
 use std::io;
 
@@ -17,6 +29,7 @@ use super::damage::check::unless_damaged;
 use super::flush::Flush;
 use super::loading::Loader;
 use super::producer_files::read_snapshot;
+use super::producers::ProducerEntry;
 use super::{Log, LogError, LogKind};
 use crate::types::Offset;
 
@@ -55,7 +68,12 @@ impl Log {
     pub fn begin_due_flush(&mut self) -> Result<Option<Flush>, LogError> {
         self.marks.take_step();
         if !self.is_step_due() {
-            return self.flush_due().map_or(Ok(None), |up_to| self.begin_flush(up_to));
+            return self.begin_scheduled_flush();
+        }
+        if self.producers().iter().any(|(_, producer)| producer.is_transactional()) {
+            // The next look is a step later, when these producers may have expired.
+            self.write_back = Appended::default();
+            return self.begin_scheduled_flush();
         }
         self.check_online()?;
         let Appended { since_step, since_snapshot } = std::mem::take(&mut self.write_back);
@@ -94,24 +112,23 @@ impl Loader {
         let least = self.options.config.flush_bytes;
         let segment = self.segments.get_mut(&base).filter(|it| it.size() >= least);
         let Some((&offset, segment)) = inner.last().zip(segment) else { return Ok(None) };
-        let entries = unless_damaged(read_snapshot(&self.folder, offset))?.flatten();
-        let has_aborts = !segment.aborted().is_empty();
-        // An empty index of aborted transactions is never checked before use, and a recovery that was
-        // interrupted leaves one.
-        let is_certain =
-            entries.is_some_and(|all| has_aborts || all.iter().all(|it| it.coordinator_epoch < 0));
-        if is_certain
-            && let Some(position) = unless_damaged(segment.rewind_indexes(offset))?.flatten()
-        {
-            // A check of the whole segment would keep its producers, however old their records are.
-            self.producers.expiration_ms = None;
-            return Ok(Some(Resume { base, offset, position }));
-        }
-        if has_aborts {
-            // The index is emptied next, and the producers that would show that can have expired.
+        if !segment.aborted().is_empty() {
+            // The check empties this index first. If it is interrupted, the next one must not resume.
             inner.into_iter().try_for_each(|at| self.producers.forget_snapshot(at))?;
             self.folder.files.disk().sync_dir(&self.folder.path)?;
+            return Ok(None);
         }
-        Ok(None)
+        // Only a whole check shows that a segment with transactions is right to have no aborted ones.
+        let entries = unless_damaged(read_snapshot(&self.folder, offset))?.flatten();
+        let is_transactional = |it: &_| ProducerEntry::from_snapshot(it).is_transactional();
+        if entries.is_none_or(|all| all.iter().any(is_transactional)) {
+            return Ok(None);
+        }
+        let Some(position) = unless_damaged(segment.rewind_indexes(offset))?.flatten() else {
+            return Ok(None);
+        };
+        // A check of the whole segment would keep its producers, however old their records are.
+        self.producers.expiration_ms = None;
+        Ok(Some(Resume { base, offset, position }))
     }
 }

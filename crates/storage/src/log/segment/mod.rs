@@ -726,15 +726,9 @@ impl Segment {
         if self.index_fault(false)?.is_some() || !self.indexes_rise()? {
             return Ok(None);
         }
-        let aborts = self.aborted.entries()?;
-        if !aborts.is_sorted_by(|a, b| a.last_offset < b.last_offset)
-            || aborts.iter().any(|it| it.last_offset.min(it.last_stable_offset) <= Offset::ZERO)
-        {
-            return Ok(None);
-        }
+        debug_assert!(self.aborted.is_empty(), "a segment with aborts is checked as a whole");
         self.offsets.truncate_to(offset)?;
         self.times.truncate_to(offset)?;
-        self.aborted.truncate_to(offset)?;
         let indexed = self.offsets.last(OnMiss::Wait)?.position;
         let last = self.find(offset + -1, OnMiss::Wait)?.filter(|at| {
             at.header.next_offset() == offset

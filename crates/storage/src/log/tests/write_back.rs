@@ -1,4 +1,5 @@
-//! Recovery that begins within a segment derives the same as one that reads all of it.
+//! Syncs that Kafka does not make store no part of a transaction. Recovery that begins within a segment
+//! derives the same as one that reads all of it.
 
 use std::cell::RefCell;
 
@@ -54,9 +55,75 @@ fn recovery_reads_nothing_before_the_last_snapshot() {
 fn without_steps_only_a_roll_syncs() {
     let bench = Bench::new(LogConfig { flush_bytes: u64::MAX, ..LogConfig::default() });
     let (mut log, _) = bench.open();
-    // The first sync is for the topic id.
     fill(&bench, &mut log, 200);
-    assert_eq!(log.recovery_point(), Offset(1));
+    assert_eq!(log.recovery_point(), Offset::ZERO);
+}
+
+#[test]
+fn the_first_sync_stores_the_topic_id_and_no_record() {
+    let end_after_power_failure = |seed| {
+        let bench = bench(1 << 20);
+        let (mut log, _) = bench.open();
+        produce(&mut log, 1, &mut Producer::default()).unwrap();
+        flush(&bench, &mut log);
+        assert!(!log.marks().may_need_flush());
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(seed));
+        let (log, _) = bench.open_with(LogOptions { topic_id: None, ..bench.options() }).unwrap();
+        assert_eq!(log.topic_id(), bench.options().topic_id, "seed {seed}");
+        log.log_end_offset()
+    };
+    assert_eq!((0..20).map(end_after_power_failure).min(), Some(Offset::ZERO));
+}
+
+#[test]
+fn no_step_stores_a_transaction_on_a_leader_or_a_follower_or_after_a_kill() {
+    for has_marker in [false, true] {
+        let benches = [bench(1 << 20), bench(1 << 20)];
+        let [mut leader, mut follower] = benches.each_ref().map(|bench| bench.open().0);
+        let mut producer = Producer::default();
+        produce(&mut leader, 1, &mut producer).unwrap();
+        if has_marker {
+            end(&mut leader, 1, &mut producer, true, 2).unwrap();
+        }
+        let batches = benches[0].disk.bytes(&benches[0].path(FIRST_SEGMENT));
+        follower.append_as_follower(batches.into(), LeaderEpoch(0)).unwrap();
+        for (bench, mut log) in benches.iter().zip([leader, follower]) {
+            for _ in 0..3 {
+                fill(bench, &mut log, 30);
+                assert_eq!(log.recovery_point(), Offset::ZERO);
+                drop(log);
+                log = bench.open().0;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_log_with_transactions_is_synced_at_rolls_until_their_producers_expire() {
+    let bench = bench(3000);
+    let (mut log, _) = bench.open();
+    let mut producer = Producer::default();
+    produce(&mut log, 1, &mut producer).unwrap();
+    end(&mut log, 1, &mut producer, true, 2).unwrap();
+    fill(&bench, &mut log, 50);
+    let rolled = log.segments().nth(1).unwrap().base();
+    assert_eq!(log.recovery_point(), rolled);
+    bench.clock.advance(std::time::Duration::from_hours(48));
+    log.remove_expired_producers(86_400_000);
+    fill(&bench, &mut log, 2);
+    assert!(log.recovery_point() > rolled);
+}
+
+#[test]
+fn a_start_without_a_recovery_point_syncs_only_closed_segments() {
+    let bench = bench(3000);
+    let (mut log, _) = bench.open();
+    fill(&bench, &mut log, 50);
+    produce(&mut log, 1, &mut Producer::default()).unwrap();
+    drop(log);
+    let (log, _) = bench.open_with(LogOptions { recovery_point: None, ..bench.options() }).unwrap();
+    assert_eq!(log.recovery_point(), log.marks().active_base());
 }
 
 #[test]
@@ -71,7 +138,9 @@ fn crashes_between_steps_leave_nothing_wrong() {
             for _ in 0..random.below(80) {
                 let id = round * 3 + random.below(3) as usize;
                 time += random.below(5) as i64 - 1;
-                match random.below(5) {
+                // Steps end with the first transaction.
+                let has_transactions = round as u64 >= seed % 5;
+                match random.below(if has_transactions { 5 } else { 2 }) {
                     0 | 1 => {
                         append(&mut log, batch_at(Timestamp(time), &["a", "b"])).unwrap();
                     }
@@ -118,7 +187,9 @@ fn an_index_of_aborts_that_an_interrupted_recovery_has_emptied_is_rebuilt() {
     produce(&mut log, 1, &mut producer).unwrap();
     end(&mut log, 1, &mut producer, false, 2).unwrap();
     fill(&bench, &mut log, 50);
-    drop(log);
+    // This leaves a snapshot within the segment, as the steps of earlier releases did.
+    log.close_clean().unwrap();
+    bench.checkpoint.write();
     bench.disk.tamper(&bench.path("00000000000000000000.txnindex"), Vec::clear);
     check(&bench.open().0, "after the second kill");
 }

@@ -217,7 +217,7 @@ fn retention_checks_logs_again_later() {
         store.run_flush();
         held.0.lock().recovery_point()
     };
-    assert_eq!((flushed_to(), flushed_to()), (Offset(1), Offset(1)));
+    assert_eq!((flushed_to(), flushed_to()), (Offset(0), Offset(0)));
     site.clock.advance(Duration::from_secs(1));
     assert_eq!(flushed_to(), Offset(3));
     fill(&mut held.0.lock(), 40);
@@ -313,7 +313,7 @@ fn a_log_without_topic_id_is_not_a_stray() {
 }
 
 #[test]
-fn the_first_records_are_safe_after_the_next_sync() {
+fn the_topic_id_is_safe_after_the_next_sync() {
     for seed in 0..30 {
         let site = Site::new(&["/a"]);
         let (store, _) = site.loaded();
@@ -322,11 +322,12 @@ fn the_first_records_are_safe_after_the_next_sync() {
         assert_eq!(held[0].0.lock().recovery_point(), Offset(0), "nobody waited for the disk");
         store.run_flush();
         fill(&mut held[1].0.lock(), 3);
+        let written = site.text("/a/t-0/partition.metadata");
         drop((held, store));
         site.disk.power_lost(&Random::from_seed(seed));
-        let (store, report) = site.loaded();
+        assert_eq!(site.text("/a/t-0/partition.metadata"), written, "{seed}");
+        let (_, report) = site.loaded();
         assert!(report.unusable.is_empty() && report.strays == 0, "{seed}: {report:?}");
-        assert_eq!(read_all(&take(&store, 0).0.lock()), values(0..3), "{seed}");
     }
 }
 
@@ -435,8 +436,9 @@ fn an_append_to_a_new_log_schedules_a_flush() {
     let held = take(&store, 0);
     store.run_flush();
     fill(&mut held.0.lock(), 3);
+    assert!(held.0.lock().marks().may_need_flush());
     store.run_flush();
-    assert_eq!(held.0.lock().recovery_point(), Offset(3));
+    assert!(!held.0.lock().marks().may_need_flush());
 }
 
 #[test]
@@ -445,11 +447,11 @@ fn all_due_logs_are_flushed() {
     let (store, _) = site.loaded();
     let held = (0..120).map(|partition| take(&store, partition)).collect::<Vec<_>>();
     held.iter().for_each(|held| fill(&mut held.0.lock(), 1));
-    let synced = |to| held.iter().filter(|h| h.0.lock().recovery_point() == Offset(to)).count();
+    let synced = || held.iter().filter(|h| !h.0.lock().marks().may_need_flush()).count();
     store.run_flush();
-    assert!(synced(1) < 120, "a look has a limit");
+    assert!(synced() < 120, "a look has a limit");
     store.run_flush();
-    assert_eq!(synced(1), 120);
+    assert_eq!(synced(), 120);
     for held in &held {
         let config = LogConfig { flush_ms: 1000, ..LogConfig::clone(&small()) };
         held.0.lock().set_config(Arc::new(config));
