@@ -12,6 +12,7 @@ use crate::broker::tiering::RemoteStore;
 use crate::cluster::records::level;
 use crate::cluster::{ClusterImage, ConfigResource, is_internal_topic};
 use crate::config::{Config, RuntimeConfig, keys, topic};
+use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::log::LogConfig;
 use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
 use crate::network::client::Transport;
@@ -80,6 +81,10 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
     // No controller knows a broker's static defaults. The store would return a key that compaction has
     // deleted, and the list of objects has no keys.
     log.cleanup_policy.compact &= log.tiering.is_none() && name != METADATA_TOPIC;
+    if name == TRANSACTION_TOPIC {
+        // A step could store that a transaction is complete long before its markers: `log/write_back.rs`.
+        log.flush_bytes = u64::MAX;
+    }
     if name == METADATA_TOPIC {
         // Synced segments are deleted on the word of these records, so a power failure must not take them.
         log.flush_messages = 1;
