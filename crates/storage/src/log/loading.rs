@@ -32,6 +32,8 @@ pub(super) struct Loader {
     pub(super) epochs: EpochFile,
     pub(super) producers: ProducerFiles,
     pub(super) report: RecoveryReport,
+    /// Number of bytes of segments that recovery has read.
+    pub(super) bytes_checked: u64,
     /// Other replicas may have what a crash has taken.
     pub(super) has_replicas: bool,
     /// The last process has left the log with holes.
@@ -128,6 +130,7 @@ impl Loader {
             epochs,
             producers,
             report,
+            bytes_checked: 0,
             has_replicas,
             marker,
             has_transactions: false,
@@ -225,6 +228,8 @@ impl Loader {
         };
         log.publish_marks();
         log.require_syncs_for(&log.config);
+        // Otherwise a log that grows by less than a step between kills would take ever longer to check.
+        log.count_for_write_back(self.bytes_checked);
         if let Some(offset) = cleaned_to.filter(|offset| *offset <= log_end) {
             log.marks.set_cleaned_to(offset);
         }

@@ -141,7 +141,7 @@ impl Loader {
         }
         self.adopt_epochs(&vote);
         let log_end = self.drop_if_before(log_start)?;
-        self.finish_producers(log_end)?;
+        self.finish_producers(log_end, resume)?;
         self.epochs.write()?;
         Ok(log_end)
     }
@@ -195,7 +195,9 @@ impl Loader {
         }
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
-        walk.skip_to(resume.map_or(0, |resume| resume.position), from);
+        let position = resume.map_or(0, |resume| resume.position);
+        walk.skip_to(position, from);
+        self.bytes_checked += size.saturating_sub(position);
         if self.has_replicas && following.is_none() && self.marker.is_none() {
             // A copy of a compacted log can end after a gap.
             let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;
@@ -215,19 +217,8 @@ impl Loader {
         };
         let cut = holes.iter().position(is_cut).and_then(|at| holes.drain(at..).next());
         if let Some(cut) = &cut {
-            let is_torn_end = cut.bytes.end == size && cut.offsets.start >= torn_from;
-            let is_kept = !is_torn_end && is_partition;
-            if is_kept {
-                segment.copy_aside(cut.bytes.start..size, Finding::Damage)?;
-                self.options
-                    .health
-                    .note_damage(&self.folder.path, format_args!("{cut}. The log ends there"));
-            }
-            let why = if is_kept { Order::SetAside } else { Order::InterruptedWrite };
-            segment.cut(cut.bytes.start, why)?;
-            let cut = size - cut.bytes.start;
-            tracing::warn!(dir = %self.folder.path.display(), %base, cut, %next, "truncated a damaged segment");
-            self.report.bytes_truncated += cut;
+            self.report.bytes_truncated +=
+                cut_segment(segment, size, cut, torn_from, &self.options)?;
         }
         segment.finish_rebuild(cut.as_ref().map_or(size, |cut| cut.bytes.start))?;
         let is_synced = following.is_some_and(|following| following <= torn_from);
@@ -383,11 +374,13 @@ impl Loader {
         Ok(log_start)
     }
 
-    fn finish_producers(&mut self, log_end: Offset) -> io::Result<()> {
-        let bases = self.segments.keys().copied().collect::<Vec<_>>();
-        self.producers.remove_strays(&bases)?;
+    fn finish_producers(&mut self, log_end: Offset, resume: Option<Resume>) -> io::Result<()> {
+        let mut needed = self.segments.keys().copied().collect::<Vec<_>>();
+        // Recovery does not advance the recovery point, so the next one may have to begin there too.
+        needed.extend(resume.map(|resume| resume.offset));
+        self.producers.remove_strays(&needed)?;
         let now = self.options.clock.wall();
-        let first = bases.first().copied().unwrap_or(log_end);
+        let first = self.segments.keys().next().copied().unwrap_or(log_end);
         self.producers.reload(self.options.log_start.max(first), log_end, now)?;
         self.replay_producers(log_end, log_end)?;
         self.producers.take_snapshot()
@@ -406,6 +399,29 @@ impl Loader {
         self.producers.move_end(end);
         Ok(())
     }
+}
+
+/// Ends a segment, whose file has `size` bytes, where `hole` begins. Returns how many it loses.
+fn cut_segment(
+    segment: &mut Segment,
+    size: u64,
+    hole: &Damage,
+    torn_from: Offset,
+    options: &LogOptions,
+) -> io::Result<u64> {
+    let dir = segment.folder().path.clone();
+    let is_torn = hole.offsets.start >= torn_from;
+    let is_torn_end = is_torn && hole.bytes.end == size;
+    let is_kept = !is_torn_end && options.kind == LogKind::Partition;
+    if is_kept {
+        segment.copy_aside(hole.bytes.start..size, Finding::Damage)?;
+        options.health.note_damage(&dir, format_args!("{hole}. The log ends there"));
+    }
+    let why = if is_kept { Order::SetAside } else { Order::InterruptedWrite };
+    segment.cut(hole.bytes.start, why)?;
+    let cut = size - hole.bytes.start;
+    tracing::warn!(dir = %dir.display(), base = %hole.base, cut, next = %hole.offsets.start, "truncated a damaged segment");
+    Ok(cut)
 }
 
 /// Applies the batches of a segment that are before `end` and not in the producer state yet.

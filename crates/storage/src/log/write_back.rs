@@ -86,17 +86,30 @@ impl Log {
         } else {
             self.write_back.since_snapshot = since_snapshot;
         }
-        let mut flush = self.begin_flush(self.log_end)?;
-        flush.iter_mut().for_each(|flush| flush.needs_checkpoint = takes_snapshot);
-        Ok(flush)
+        // Recovery takes snapshots too, and a killed process can have left one unsynced.
+        let passed = self.inner_snapshots().filter(|at| *at > self.recovery_point).last();
+        if let Some(at) = passed {
+            self.producers.sync_again(at..=at).map_err(|error| self.explain(error))?;
+        }
+        let flush = self.begin_flush(self.log_end)?;
+        let needs_checkpoint = takes_snapshot || passed.is_some();
+        Ok(flush.map(|mut flush| {
+            flush.needs_checkpoint = needs_checkpoint;
+            flush
+        }))
     }
 
-    /// The previous one stays, since the checkpoint does not reach the new one yet.
+    /// The snapshots at which no segment begins, in order.
+    fn inner_snapshots(&self) -> impl Iterator<Item = Offset> {
+        self.producers.snapshots().filter(|at| self.segment(*at).is_none())
+    }
+
+    /// The newest one before the recovery point stays, since recovery cannot begin at a later one yet.
     fn take_inner_snapshot(&mut self) -> io::Result<()> {
-        let mut inner: Vec<_> =
-            self.producers.snapshots().filter(|at| self.segment(*at).is_none()).collect();
-        inner.pop();
-        inner.into_iter().try_for_each(|at| self.producers.forget_snapshot(at))?;
+        let mut outdated: Vec<_> =
+            self.inner_snapshots().filter(|at| *at <= self.recovery_point).collect();
+        outdated.pop();
+        outdated.into_iter().try_for_each(|at| self.producers.forget_snapshot(at))?;
         self.active.seal()?;
         self.producers.take_snapshot()
     }

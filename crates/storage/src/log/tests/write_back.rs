@@ -225,3 +225,26 @@ fn a_kill_and_then_a_power_failure_leave_no_wrong_index() {
         assert_eq!(check.run().unwrap().wrong_indexes, [], "seed {seed}");
     }
 }
+
+#[test]
+fn recovery_stays_short_after_each_of_many_kills() {
+    // Nothing between the kills, less than a step, and less than the steps for a snapshot.
+    for (batches, job_runs) in [(0, false), (0, true), (1, true), (5, true)] {
+        let bench = bench(1 << 20);
+        let path = bench.path(FIRST_SEGMENT);
+        fill(&bench, &mut bench.open().0, 200);
+        for kill in 0..50 {
+            // A recovery that read the 30th batch from the end would notice this.
+            let bytes = bench.disk.bytes(&path);
+            let position = bytes.len() - 30 * headers(&bytes)[0].total_len - 3;
+            bench.disk.flip(&path, position, 1);
+            let (mut log, report) = bench.open();
+            assert!(!report.has_hole && report.bytes_truncated == 0, "{batches}, kill {kill}");
+            bench.disk.flip(&path, position, 1);
+            if job_runs {
+                flush(&bench, &mut log);
+            }
+            fill(&bench, &mut log, batches);
+        }
+    }
+}
