@@ -148,8 +148,10 @@ impl Sources<'_, '_> {
         {
             return Some(all);
         }
-        if let Some(epoch) = search.last_epoch_of_whole() {
-            return Some(if self.reaches(broker, end, epoch).await? { all } else { known });
+        if let Some(epoch) = search.last_replaced_epoch()
+            && self.reaches(broker, end, epoch).await?
+        {
+            return Some(all);
         }
         let after = first_header(&self.read(broker, end, 1).await?);
         let mut is_same = after.is_some_and(|it| it.base_offset == end && search.has_epoch_of(&it));

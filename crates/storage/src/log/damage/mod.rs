@@ -229,7 +229,10 @@ impl Log {
         if damage.offsets.end <= self.log_start {
             return;
         }
-        if self.is_loss(damage) || damage.kind == DamageKind::Epoch {
+        if damage.kind == DamageKind::Torn {
+            // Any power failure can do this, so it says nothing about the disk.
+            tracing::warn!(dir = %self.folder.path.display(), "A crash has taken records that were not synced, which other replicas may have: {damage}");
+        } else if self.is_loss(damage) || damage.kind == DamageKind::Epoch {
             self.health.note_damage(&self.folder.path, damage);
         }
         self.marks.set_damaged(true);

@@ -124,7 +124,11 @@ impl Rewrite {
     /// Copies the rest, keeps the damaged bytes, and makes the new files durable.
     pub fn finish(&mut self) -> io::Result<()> {
         self.copy_until(self.check.segment.size())?;
-        for Damage { bytes, .. } in self.replaced.clone() {
+        for Damage { kind, bytes, .. } in self.replaced.clone() {
+            // The rest of an interrupted write is of no use once its batches are back.
+            if kind == DamageKind::Torn {
+                continue;
+            }
             self.reserve(bytes.end - bytes.start)?;
             self.check.segment.copy_aside(bytes, Finding::Damage)?;
         }
@@ -338,7 +342,8 @@ impl Log {
         if rewrite.is_whole || rewrite.has_other_epochs {
             self.rebuild_epochs()?;
         }
-        if rewrite.is_whole && self.recovery_point < end {
+        // Recovery would take a gap of the source's compaction for a torn end.
+        if (rewrite.is_whole || rewrite.is_compacted) && self.recovery_point < end {
             self.flush_and_checkpoint(end).map_err(io::Error::other)?;
         }
         self.marks.set_uncleanable(false);

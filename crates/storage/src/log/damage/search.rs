@@ -3,6 +3,9 @@
 //! Replicas compact independently, so another one's batches could lack a tombstone or a marker, or bring
 //! back what one has removed. In a compacted log they are therefore taken only if what is left of the
 //! damaged bytes identifies each of them, or if neither replica has removed anything there.
+//!
+//! A torn hole is different: this replica has compacted nothing from there on. It takes what a replica with
+//! the same history has left, as it would by fetching if the crash had taken the rest of the log too.
 
 use std::io;
 
@@ -69,9 +72,14 @@ impl<'a> Search<'a> {
         self.rewrite.is_compacted && self.damage.kind != DamageKind::Gap
     }
 
-    /// If it replaces whole segments: the epoch of their last offset.
-    pub fn last_epoch_of_whole(&self) -> Option<LeaderEpoch> {
-        self.epoch_at(self.anchor + -1).filter(|_| self.rewrite.is_whole)
+    /// True if it takes batches however their source has compacted them.
+    fn takes_compacted(&self) -> bool {
+        self.rewrite.is_whole || self.rewrite.is_compacted && self.damage.kind == DamageKind::Torn
+    }
+
+    /// If it takes compacted batches: the epoch of the last offset that they replace.
+    pub fn last_replaced_epoch(&self) -> Option<LeaderEpoch> {
+        self.epoch_at(self.anchor + -1).filter(|_| self.takes_compacted())
     }
 
     /// The leader epoch that the log has for an offset.
@@ -113,10 +121,10 @@ impl<'a> Search<'a> {
                 || self.had_with_epoch(&batch, len)
                 || trusts_epochs && possible.contains(&Some(header.leader_epoch));
             // A batch after the hole is not stored, and can have an epoch that this log has yet to fetch.
-            // The gap before it calls for a whole copy, and only that needs a source that has not diverged.
+            // Only a search that accepts the gap before it needs a source that has not diverged.
             let shows_gap = self.rewrite.is_compacted
                 && first >= offsets.end
-                && (trusts_epochs || !self.rewrite.is_whole);
+                && (trusts_epochs || !self.takes_compacted());
             if next >= offsets.end || !(is_in_order && fits && (has_epoch || shows_gap)) {
                 break;
             }
@@ -171,9 +179,7 @@ impl<'a> Search<'a> {
     fn judge(&self, failure: Option<Found>) -> io::Result<Found> {
         let Damage { kind, bytes, offsets, .. } = self.damage;
         let is_prefix = self.bytes > 0 && !self.has_gaps && !self.rewrite.is_compacted;
-        // What a crash has taken was not compacted here.
         let was_whole = self.bytes == bytes.end - bytes.start
-            || *kind == DamageKind::Torn
             || *kind == DamageKind::Gap && self.rewrite.check.around.cleaned_to <= offsets.start;
         let is_same = self.is_identified() || was_whole && !self.has_gaps;
         Ok(match failure {
@@ -184,7 +190,7 @@ impl<'a> Search<'a> {
                 let may_differ = self.rewrite.is_compacted && self.rewrite.has_orphan(offsets)?;
                 if may_differ { Found::SameGap } else { Found::Nowhere }
             }
-            None if is_same || !self.rewrite.is_compacted || self.rewrite.is_whole => Found::All,
+            None if is_same || !self.rewrite.is_compacted || self.takes_compacted() => Found::All,
             None => Found::Different,
         })
     }

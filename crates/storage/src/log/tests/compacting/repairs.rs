@@ -1,6 +1,7 @@
 //! Checks and repairs of a log that is compacted meanwhile.
 
 use super::*;
+use crate::log::damage::rewrite::Rewrite;
 use crate::log::damage::search::{self, Search};
 use crate::sys::memory_disk::Capacity;
 
@@ -43,9 +44,12 @@ fn search_in(log: &mut Log, source: &Log) -> search::Found {
     let mut check = log.begin_check(Offset::ZERO).unwrap();
     check.run().unwrap();
     log.finish_check(&check).unwrap();
-    let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+    search_for(&mut log.begin_rewrite(Offset::ZERO).unwrap().unwrap(), source)
+}
+
+fn search_for(rewrite: &mut Rewrite, source: &Log) -> search::Found {
     let damage = rewrite.damage[0].clone();
-    let mut search = Search::new(&mut rewrite, &damage).unwrap();
+    let mut search = Search::new(rewrite, &damage).unwrap();
     while search.is_open() {
         let slice = source.read(search.next, source.log_end_offset(), 1000, true).unwrap();
         search.take(&search.usable(&slice.read().unwrap(), false)).unwrap();
@@ -72,6 +76,40 @@ fn batches_of_a_compacted_log_are_not_taken_because_their_length_fits() {
         let (bench, mut log) = replica("a");
         bench.disk.flip(&bench.path("00000000000000000000.log"), 70, 1);
         assert_eq!(search_in(&mut log, source), expected);
+    }
+}
+
+/// A whole copy would leave a `-stray` folder after a plain power failure.
+#[test]
+fn a_torn_hole_takes_batches_that_their_source_has_compacted() {
+    for keys in [["a", "b"], ["b", "a"], ["a", "a"]] {
+        let replica = || {
+            let bench = bench();
+            let (mut log, _) = bench.open();
+            for segment in [keys, ["a", "c"]] {
+                for key in segment {
+                    put(&mut log, &[(key, Some("one size"))]);
+                }
+                log.roll_to(log.log_end_offset()).unwrap();
+            }
+            (bench, log)
+        };
+        let (other, mut source) = replica();
+        roll(&mut source);
+        compact(&other, &mut source);
+        let (bench, _) = replica();
+        bench.disk.tamper(&bench.path("00000000000000000000.log"), Vec::clear);
+        let open = || Log::open_replica(&bench.dir(), bench.options(), true).unwrap().0;
+        let mut log = open();
+        *bench.checkpoint.marks.lock() = Some(log.marks().clone());
+        let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+        assert_eq!(search_for(&mut rewrite, &source), search::Found::All);
+        rewrite.finish().unwrap();
+        assert!(log.finish_rewrite(&mut rewrite).unwrap());
+        drop(log);
+        let log = crate::log::tests::checking::checked(open());
+        assert_eq!(log.damage().next(), None, "{keys:?}");
+        assert_eq!(contents(&log), contents(&source));
     }
 }
 
