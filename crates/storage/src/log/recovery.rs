@@ -413,7 +413,10 @@ fn cut_segment(
     let is_torn = hole.offsets.start >= torn_from;
     let is_torn_end = is_torn && hole.bytes.end == size;
     let is_kept = !is_torn_end && options.kind == LogKind::Partition;
-    if is_kept {
+    if is_kept && is_torn {
+        // A power failure stores pages in any order, which says nothing about the disk.
+        segment.copy_aside(hole.bytes.start..size, Finding::AfterHole)?;
+    } else if is_kept {
         segment.copy_aside(hole.bytes.start..size, Finding::Damage)?;
         options.health.note_damage(&dir, format_args!("{hole}. The log ends there"));
     }

@@ -13,7 +13,9 @@ use crate::log::file_names::{
     PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
+use crate::sys::disk::Entry;
 use crate::sys::hash::HashSet;
+use crate::sys::removal::{DAMAGED_SUFFIX, Order};
 use crate::sys::tasks::spawn_scoped;
 use crate::types::{
     DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
@@ -304,12 +306,34 @@ impl LogStore {
             *(if stray { &mut report.strays } else { &mut report.logs }) += 1;
         }
         if stray {
-            if let Err(error) = self.make_stray(name, log) {
+            if let Err(error) = self.remove_stray(directory, name, log) {
                 tracing::error!(partition = %name, %error, "cannot rename a stray log");
             }
         } else if let Some(hosted) = self.hosted.lock().get_mut(name) {
             hosted.owner = Owner::Store(Arc::new(Mutex::new(Some(log))));
         }
+    }
+
+    /// Sets a stray log aside, unless its folder has neither a topic id nor data. A power failure leaves
+    /// such a folder of each new log.
+    fn remove_stray(
+        &self,
+        directory: &Arc<LogDirectory>,
+        name: &TopicPartition,
+        mut log: Log,
+    ) -> Result<(), LogError> {
+        let is_set_aside = |file: &Entry| file.name.ends_with(DAMAGED_SUFFIX);
+        let is_blank = log.topic_id().is_none()
+            && log.size() == 0
+            && self.options.disk.list(log.dir()).is_ok_and(|all| !all.iter().any(is_set_aside));
+        if !is_blank {
+            return self.make_stray(name, log);
+        }
+        self.hosted.lock().remove(name);
+        log.retire();
+        directory.forget(name);
+        directory.mark_checkpoints_stale();
+        self.delete_later(directory, name, log.dir(), 0, Order::Derived)
     }
 
     /// Removes directories that an earlier run has renamed for deletion.

@@ -8,6 +8,7 @@ mod misplaced;
 mod model;
 mod moving;
 mod portable;
+mod power;
 mod set_aside;
 
 use std::io;
@@ -627,7 +628,7 @@ fn logs_that_are_not_in_the_metadata_become_strays() {
     let known = take(&store, 0);
     fill(&mut unknown.0.lock(), 3);
     fill(&mut known.0.lock(), 3);
-    drop(store.open_log(&name(2), TOPIC, small(), ANYWHERE).unwrap());
+    fill(&mut store.open_log(&name(2), TOPIC, small(), ANYWHERE).unwrap(), 3);
     store.close_clean(1);
     drop((unknown, known, store));
     // The topic of t-2 is unknown, and other brokers may have its records.
