@@ -1,12 +1,12 @@
 //! Loads all logs at the start, in parallel, with some threads for each directory.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::directory::{LogDirectory, Offsets};
+use super::maintenance::on_threads;
 use super::{DeletedDirectory, LogStore, Owner, StoreError};
 use crate::log::file_names::{
     CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, METADATA_LOG,
@@ -218,31 +218,23 @@ impl LogStore {
         report: &Mutex<LoadReport>,
     ) {
         let Known { topic_of, has_replicas, .. } = *known;
-        let next = AtomicUsize::new(0);
         let current = &found.current;
-        let work = || {
-            while let Some(name) = current.get(next.fetch_add(1, Ordering::Relaxed)) {
-                if !directory.health().is_online() {
-                    return;
-                }
-                let options = self.options_for(directory, checkpoints, name, known);
-                let path = directory.path().join(name.to_string());
-                let opened = Log::open_replica(&path, options, has_replicas(name));
-                if let Some((log, _)) = opened.as_ref().ok().filter(|_| has_replicas(name)) {
-                    // The cleaner also finds a log that no partition takes.
-                    log.marks().set_replicated_end(Offset::ZERO);
-                }
-                if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
-                    self.incomplete.lock().insert(name.clone());
-                }
-                self.loaded_one(directory, name, opened, topic_of, report);
+        on_threads(self.options.recovery_threads_per_dir, current.len(), &|index| {
+            let name = &current[index];
+            if !directory.health().is_online() {
+                return;
             }
-        };
-        let threads = self.options.recovery_threads_per_dir.clamp(1, current.len().max(1));
-        std::thread::scope(|scope| {
-            // This thread is one of them.
-            (1..threads).for_each(|_| spawn_scoped(scope, work));
-            work();
+            let options = self.options_for(directory, checkpoints, name, known);
+            let path = directory.path().join(name.to_string());
+            let opened = Log::open_replica(&path, options, has_replicas(name));
+            if let Some((log, _)) = opened.as_ref().ok().filter(|_| has_replicas(name)) {
+                // The cleaner also finds a log that no partition takes.
+                log.marks().set_replicated_end(Offset::ZERO);
+            }
+            if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
+                self.incomplete.lock().insert(name.clone());
+            }
+            self.loaded_one(directory, name, opened, topic_of, report);
         });
         for (name, path) in &found.futures {
             let options = self.options_for(directory, checkpoints, name, known);

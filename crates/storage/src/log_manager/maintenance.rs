@@ -358,7 +358,7 @@ impl LogStore {
 }
 
 /// Calls `act` with each index below `count`, on at most so many threads, including this one.
-fn on_threads(threads: usize, count: usize, act: &(dyn Fn(usize) + Sync)) {
+pub(super) fn on_threads(threads: usize, count: usize, act: &(dyn Fn(usize) + Sync)) {
     let next = AtomicUsize::new(0);
     let work = || {
         let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
