@@ -106,7 +106,16 @@ impl Segment {
 
     /// A walk over its batches, whose offsets are below `following`.
     pub fn walk(&self, following: Option<Offset>) -> io::Result<SegmentWalk> {
-        Ok(SegmentWalk::new(self.file()?, self.size, self.base, following))
+        let mut walk = SegmentWalk::new(self.file()?, self.size, self.base, following);
+        // It must see a torn hole as recovery did. Batches within one are in neither indexes nor epochs.
+        if let Some(torn) = self.torn_holes().next() {
+            walk.unsynced_from = torn.offsets.start;
+        }
+        Ok(walk)
+    }
+
+    fn torn_holes(&self) -> impl Iterator<Item = &Damage> {
+        self.damage.iter().filter(|damage| damage.kind == DamageKind::Torn)
     }
 
     /// As [`Self::view`], without the index entries that are only in memory. The segment may grow.
@@ -117,7 +126,8 @@ impl Segment {
             time_index: Some(self.times.stored_size()),
             txn_index: Some(self.aborted.size()),
         };
-        Self { generation: self.generation, ..Self::open(folder, self.base, &files, now) }
+        let damage = self.torn_holes().cloned().collect();
+        Self { generation: self.generation, damage, ..Self::open(folder, self.base, &files, now) }
     }
 
     /// The entries in the file of its offset index.

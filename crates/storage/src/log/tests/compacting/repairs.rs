@@ -107,7 +107,7 @@ fn a_torn_hole_takes_batches_that_their_source_has_compacted() {
         rewrite.finish().unwrap();
         assert!(log.finish_rewrite(&mut rewrite).unwrap());
         drop(log);
-        let log = crate::log::tests::checking::checked(open());
+        let log = checking::checked(open());
         assert_eq!(log.damage().next(), None, "{keys:?}");
         assert_eq!(contents(&log), contents(&source));
     }
