@@ -236,12 +236,14 @@ impl Log {
 
     /// Updates everything besides the segment after batches were written.
     fn appended(&mut self, update: ProducersUpdate, outline: &Outline) -> io::Result<()> {
+        debug_assert!(outline.first_offset >= self.log_end, "an append reuses offsets");
         self.settled = false;
         self.log_end = outline.last_offset + 1;
         self.may_end_in_gap = false;
         self.marks.appended(self.log_end, outline.len as u64);
         self.count_for_write_back(outline.len as u64);
         self.producers.apply(update, self.log_end, self.active.aborted_mut())?;
+        self.debug_assert_offsets();
         Ok(())
     }
 

@@ -80,6 +80,7 @@ impl Epochs {
             self.entries.reserve_exact(1);
         }
         self.entries.push(EpochEntry { epoch, start_offset });
+        debug_assert!(is_ordered(&self.entries[kept.saturating_sub(1)..]), "{self:?}");
         true
     }
 
@@ -119,6 +120,7 @@ impl Epochs {
             Some(first) if last > 0 || first.start_offset != start => first.start_offset = start,
             _ => return false,
         }
+        debug_assert!(is_ordered(&self.entries), "{self:?}");
         true
     }
 
@@ -136,6 +138,11 @@ impl Epochs {
     pub fn clear(&mut self) {
         self.entries.clear();
     }
+}
+
+/// True if both epochs and start offsets increase, on which the binary searches rely.
+fn is_ordered(entries: &[EpochEntry]) -> bool {
+    entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset)
 }
 
 #[cfg(test)]

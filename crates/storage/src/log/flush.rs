@@ -138,6 +138,7 @@ impl Log {
             self.last_flush = self.clock.wall();
         }
         self.publish_marks();
+        self.debug_assert_offsets();
     }
 
     /// A disk for temporary data syncs nothing until a setting asks for it.

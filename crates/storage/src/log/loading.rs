@@ -162,6 +162,7 @@ impl Loader {
             .try_for_each(|base| log.examine_epochs(base))
             .map_err(io::Error::other)?;
         missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
+        log.debug_assert_offsets();
         Ok((log, report))
     }
 

@@ -298,6 +298,11 @@ impl Log {
     /// Applies a new high watermark: transactions that ended before it no longer hold back the last
     /// stable offset.
     pub fn high_watermark_advanced(&mut self, high_watermark: Offset) {
+        debug_assert!(
+            high_watermark <= self.log_end || self.check_online().is_err(),
+            "high watermark {high_watermark}, end {}",
+            self.log_end
+        );
         self.producers.get_mut().on_high_watermark(high_watermark);
         self.marks.set_high_watermark(high_watermark);
     }
@@ -383,6 +388,15 @@ impl Log {
 
     fn explain(&self, error: io::Error) -> LogError {
         self.health.explain(&self.folder.path, error)
+    }
+
+    /// What holds after each operation that succeeds. One that fails can leave anything, and takes the
+    /// directory offline.
+    #[track_caller]
+    fn debug_assert_offsets(&self) {
+        let Self { log_start, recovery_point, log_end, .. } = *self;
+        debug_assert!(log_start <= log_end, "log start {log_start}, end {log_end}");
+        debug_assert!(recovery_point <= log_end, "recovery point {recovery_point}, end {log_end}");
     }
 
     fn publish_marks(&self) {

@@ -118,6 +118,7 @@ impl Log {
         self.sync_names()?;
         self.epochs.truncate_from_end(offset);
         self.rebuild_producers(offset)?;
+        self.debug_assert_offsets();
         Ok(true)
     }
 
@@ -151,6 +152,7 @@ impl Log {
         self.epochs.clear();
         self.epochs.write()?;
         self.producers.restart(offset)?;
+        self.debug_assert_offsets();
         self.sync_names()?;
         self.store_tiered_start()
     }
@@ -199,6 +201,7 @@ impl Log {
             self.settled = false;
             self.epochs.truncate_from_start(offset);
             self.producers.log_start_moved(offset);
+            self.debug_assert_offsets();
             self.publish_marks();
         }
     }
