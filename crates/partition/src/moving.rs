@@ -69,9 +69,9 @@ impl PartitionState {
                 Step::Read(from) => break from,
                 Step::Truncate(offset) => {
                     let before = (copy.log_end_offset(), copy.epochs().latest());
-                    copy.truncate_to(offset, Order::Derived)?;
+                    copy.truncate_to(offset, Order::UnusedCopy)?;
                     if before == (copy.log_end_offset(), copy.epochs().latest()) {
-                        copy.truncate_fully_and_start_at(log_start, Order::Derived)?;
+                        copy.truncate_fully_and_start_at(log_start, Order::UnusedCopy)?;
                     }
                 }
             }
@@ -115,7 +115,7 @@ impl Piece {
     fn add_to(&self, copy: &mut Log, bytes: Bytes) -> Result<Progress, PartitionError> {
         let first = if bytes.is_empty() { self.from } else { self.slice.first_offset };
         if let Some(at) = restart_at(copy.log_end_offset(), self.from, first) {
-            copy.truncate_fully_and_start_at(at, Order::Derived)?;
+            copy.truncate_fully_and_start_at(at, Order::UnusedCopy)?;
         }
         let len = bytes.len();
         copy.append_as_follower(bytes, self.leader_epoch)?;
@@ -169,7 +169,7 @@ impl Partition {
         let state = self.state.lock();
         let mut copy = future.lock();
         if copy.marks().high_watermark() < state.log.compacted_before() {
-            copy.truncate_fully_and_start_at(state.log.log_start_offset(), Order::Derived)?;
+            copy.truncate_fully_and_start_at(state.log.log_start_offset(), Order::UnusedCopy)?;
         }
         Ok(())
     }

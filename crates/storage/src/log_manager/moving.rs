@@ -139,7 +139,7 @@ impl LogStore {
             (log.dir().to_owned(), log.config().file_delete_delay_ms)
         };
         if directory.health().is_online()
-            && let Err(error) = self.delete_later(directory, name, &path, delay, Order::Derived)
+            && let Err(error) = self.delete_later(directory, name, &path, delay, Order::UnusedCopy)
         {
             tracing::error!(partition = %name, %error, "cannot delete the copy of a log");
         }
@@ -225,7 +225,7 @@ impl LogStore {
             self.leave_future(name, future);
             let delay = source.config().file_delete_delay_ms;
             if let Err(LogError::Storage { source: error, .. }) =
-                self.delete_later(directory, name, &path, delay, Order::Derived)
+                self.delete_later(directory, name, &path, delay, Order::UnusedCopy)
             {
                 // Two logs must not have the same name.
                 directory.health().fail(&path, &error);
@@ -303,7 +303,7 @@ impl LogStore {
                     return;
                 }
                 None if log.size() == 0 => {
-                    self.delete_later(directory, name, path, 0, Order::Derived)
+                    self.delete_later(directory, name, path, 0, Order::UnusedCopy)
                 }
                 None => self.set_aside(directory, name, path, Finding::NotInMetadata),
             },

@@ -181,7 +181,7 @@ impl SetAside {
         let unique = random.uuid().simple().to_string();
         let unfinished = named(DirectoryState::Deleted(unique.clone()));
         if let Err(error) = self.copy_to(disk, &unfinished, topic_id.is_some() && !is_same_topic) {
-            let _ = disk.delete_dir(&unfinished, Order::Derived);
+            let _ = disk.delete_dir(&unfinished, Order::UnusedCopy);
             return Err(error);
         }
         if let Some(id) = topic_id {

@@ -43,7 +43,11 @@ pub enum Order {
     Earlier,
     /// The records were set aside first.
     SetAside,
-    /// The file can be made again from what stays: an index, a checkpoint or an unfinished copy.
+    /// The records are a copy that was never put in use, such as a future log. Their original stays, or
+    /// has an order of its own.
+    UnusedCopy,
+    /// The file can be made again from what stays: an index, a checkpoint or a temporary file. The disk
+    /// of tests panics if it is a segment with records, a metadata snapshot, or set aside.
     Derived,
 }
 
@@ -114,5 +118,5 @@ pub fn copy(disk: &dyn Disk, from: &Path, bytes: Range<u64>, to: &Path) -> io::R
         }
         target.sync()
     };
-    write().inspect_err(|_| drop(disk.delete_file(to, Order::Derived)))
+    write().inspect_err(|_| drop(disk.delete_file(to, Order::UnusedCopy)))
 }

@@ -96,7 +96,9 @@ impl Staging {
             return Ok(());
         }
         self.dirs().iter().filter(|dir| self.disk.exists(dir)).try_for_each(|dir| {
-            self.disk.delete_dir(dir, Order::Derived).map_err(|error| cannot("remove", dir, &error))
+            self.disk
+                .delete_dir(dir, Order::UnusedCopy)
+                .map_err(|error| cannot("remove", dir, &error))
         })
     }
 

@@ -111,7 +111,7 @@ fn a_transaction_whose_first_records_are_gone_does_not_look_like_damage_after_a_
     fill(&mut log, 30);
     produce(&mut log, 0, &mut producer).unwrap();
     let future = store.create_future(&name(0), &log, &store.directories()[1]).unwrap();
-    future.lock().truncate_fully_and_start_at(Offset(1), Order::Derived).unwrap();
+    future.lock().truncate_fully_and_start_at(Offset(1), Order::UnusedCopy).unwrap();
     copy(&log, &future);
     let mut new = store.promote(&name(0), &mut log, &future).unwrap();
     end(&mut new, 0, &mut producer, false, 2).unwrap();
