@@ -272,7 +272,7 @@ impl Repair<'_, '_> {
             // A move must not continue its copy with segments that are compacted differently.
             let future = store.future_of(name).filter(|_| rewrite.is_whole);
             if let Some(mut copy) = future.as_ref().map(|future| future.lock()) {
-                copy.truncate_fully_and_start_at(log.log_start_offset(), Order::Derived)?;
+                copy.truncate_fully_and_start_at(log.log_start_offset(), Order::UnusedCopy)?;
             }
             if log.finish_rewrite(rewrite)? {
                 rewrite.cost = 0;
