@@ -269,9 +269,10 @@ impl FileSlot {
         Ok(file)
     }
 
-    /// Gives a file with leases a name of its own when it is deleted. Successive segments with one
-    /// base offset would otherwise replace each other there.
-    pub fn keep_apart_if_leased(self: &Arc<Self>) {
+    /// Comes before the rename to [`Phase::Deleted`]. A file with leases gets a name of its own, since
+    /// successive segments with one base offset would otherwise replace each other there.
+    pub fn prepare_deletion(self: &Arc<Self>, why: Order) {
+        self.disk().check_order(&self.path(), why);
         let mut state = self.state.lock();
         if Arc::weak_count(self) > 0 && state.phase == Phase::Live {
             state.serial = (self.folder.next_generation() as u32).max(1);
@@ -365,7 +366,7 @@ mod tests {
         close_all();
         assert!(file.upgrade().is_none());
         assert_eq!(read(&lease).unwrap(), b"first");
-        first.keep_apart_if_leased();
+        first.prepare_deletion(Order::Replaced);
         first.rename(Phase::Deleted).unwrap();
 
         let second = written(1, "second");

@@ -115,6 +115,7 @@ impl LogStore {
         delay: i64,
         why: Order,
     ) -> Result<(), LogError> {
+        self.options.disk.check_order(path, why);
         let to = self.unique_path(directory, name, DirectoryState::Deleted);
         tracing::debug!(partition = %name, ?why, "deleting a log");
         let due = Timestamp(self.options.clock.wall().0.saturating_add(delay));

@@ -62,6 +62,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// A disk for temporary data makes its syncs real from now on.
     fn require_syncs(&self) {}
 
+    /// Shows the order for a file or directory that is renamed now, and deleted later as
+    /// [`Order::Earlier`]. Only the disk of tests checks it.
+    fn check_order(&self, _path: &Path, _why: Order) {}
+
     /// Removes a file, as an operator can.
     #[cfg(any(test, feature = "testing"))]
     fn remove_file(&self, path: &Path) -> io::Result<()> {

@@ -776,8 +776,8 @@ impl Segment {
     // ── deleting ──────────────────────────────────────────────────────────────
 
     /// Adds `.deleted` to the names of the files, which are then removed after a crash.
-    pub fn mark_deleted(&mut self, _: Order) -> io::Result<()> {
-        self.log.keep_apart_if_leased();
+    pub fn mark_deleted(&mut self, why: Order) -> io::Result<()> {
+        self.log.prepare_deletion(why);
         self.rename(Phase::Deleted)
     }
 

@@ -6,8 +6,12 @@
 //!   length of the file is between the old and the new one;
 //! * of the names created, renamed and removed in a directory since its last `sync_dir`, the first
 //!   ones are durable, in order (a rename is one step).
+//!
+//! It also checks the order of each removal: see `orders.rs`.
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
+
+mod orders;
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -572,7 +576,8 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn delete_file(&self, path: &Path, _: Order) -> io::Result<()> {
+    fn delete_file(&self, path: &Path, why: Order) -> io::Result<()> {
+        self.check_order(path, why);
         let mut volume = self.volume.lock();
         volume.file(path)?;
         volume.mutate_name(&normal(path))?;
@@ -581,7 +586,8 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn delete_dir(&self, path: &Path, _: Order) -> io::Result<()> {
+    fn delete_dir(&self, path: &Path, why: Order) -> io::Result<()> {
+        self.check_order(path, why);
         let path = normal(path);
         let mut volume = self.volume.lock();
         if !volume.directories.contains_key(&path) {
@@ -590,6 +596,10 @@ impl Disk for MemoryDisk {
         volume.mutate_name(&path)?;
         volume.directories.retain(|at, _| !at.starts_with(&path));
         Ok(())
+    }
+
+    fn check_order(&self, path: &Path, why: Order) {
+        self.volume.lock().check_deletion(&normal(path), why);
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -738,7 +748,8 @@ impl DiskFile for MemoryFile {
         failed.map_or(Ok(()), Err)
     }
 
-    fn resize(&self, len: u64, _: Order) -> io::Result<()> {
+    fn resize(&self, len: u64, why: Order) -> io::Result<()> {
+        self.volume.lock().check_cut(&self.contents, len, why);
         self.mutate().map_err(|(error, _)| error)?;
         let mut contents = self.contents.lock();
         contents.now.resize(len as usize, 0);
