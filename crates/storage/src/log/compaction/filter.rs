@@ -68,7 +68,7 @@ pub struct Filter<'m> {
     pub producers: &'m HashMap<ProducerId, LastOfProducer>,
     /// The batch that ends here is kept, because it determines the next offset.
     pub high_watermark: Offset,
-    /// The time of this compaction.
+    /// New horizons count from this time.
     pub now: Timestamp,
     /// Tombstones and markers whose horizon is before it are removed.
     pub expiry_time: Timestamp,

@@ -41,8 +41,10 @@ pub struct CleaningJob {
     pub(super) high_watermark: Offset,
     /// The time of the compaction.
     pub(super) now: Timestamp,
-    /// See [`Log::expiry_time`].
-    pub(super) expiry_time: Timestamp,
+    /// See [`Log::horizon_time`].
+    pub(super) horizon_time: Timestamp,
+    /// See [`Log::expired_horizon`].
+    pub(super) expired_horizon: Timestamp,
     /// The log is that of a follower.
     pub(super) follows: bool,
     /// See [`LogMarks::replicated_end`].
@@ -138,7 +140,8 @@ impl Log {
             producers: producers.collect(),
             high_watermark: self.marks.high_watermark(),
             now,
-            expiry_time: self.expiry_time(),
+            horizon_time: self.horizon_time(),
+            expired_horizon: self.expired_horizon(),
             follows: self.following.is_some(),
             replicated_end: self.marks.replicated_end().min(until),
         }

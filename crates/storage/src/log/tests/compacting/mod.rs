@@ -1,5 +1,6 @@
 //! Compaction of whole logs: results, and crashes during it.
 
+mod followers;
 mod repairs;
 
 use std::time::Duration;
