@@ -95,6 +95,7 @@ pub fn log_error(error: &LogError) -> ErrorCode {
         LogError::Storage { .. } | LogError::Offline { .. } | LogError::NameTaken { .. } => {
             ErrorCode::KafkaStorageError
         }
+        LogError::Retired { .. } => ErrorCode::NotLeaderOrFollower,
         LogError::Corrupt { .. } => ErrorCode::CorruptMessage,
         LogError::InconsistentTopicId { .. } => ErrorCode::InconsistentTopicId,
     }

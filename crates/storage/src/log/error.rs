@@ -37,6 +37,12 @@ pub enum LogError {
         /// The log's directory.
         path: PathBuf,
     },
+    /// A job or request has outlived its log. The disk has not failed.
+    #[error("{path}: the log was deleted, moved or closed")]
+    Retired {
+        /// The log's former directory.
+        path: PathBuf,
+    },
     /// Another log has the directory for now. The disk has not failed.
     #[error("{path}: {reason}")]
     NameTaken {

@@ -115,6 +115,11 @@ impl Folder {
         self.is_retired.store(true, Ordering::Release);
     }
 
+    /// True if its path may be gone, or belong to another log.
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Acquire)
+    }
+
     /// For a job that writes `.cleaned` files, until it has removed or renamed them.
     pub fn add_writer(&self) -> Arc<()> {
         Arc::clone(&self.writers)
@@ -259,7 +264,7 @@ impl FileSlot {
             }
             other => other?,
         };
-        if self.folder.is_retired.load(Ordering::Acquire) {
+        if self.folder.is_retired() {
             return Ok(file);
         }
         let (number, oldest) = self.folder.files.keep(file.clone());

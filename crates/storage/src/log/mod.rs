@@ -380,13 +380,21 @@ impl Log {
     }
 
     pub fn check_online(&self) -> Result<(), LogError> {
-        if self.retired || !self.health.is_online() {
+        if !self.health.is_online() {
             return Err(LogError::Offline { path: self.folder.path.clone() });
+        }
+        if self.retired {
+            return Err(LogError::Retired { path: self.folder.path.clone() });
         }
         Ok(())
     }
 
-    fn explain(&self, error: io::Error) -> LogError {
+    /// Converts an error of its files, as [`DirectoryHealth::explain`]. Those of a retired log can vanish
+    /// under a job, which says nothing about the disk.
+    pub fn explain(&self, error: io::Error) -> LogError {
+        if self.folder.is_retired() {
+            return LogError::Retired { path: self.folder.path.clone() };
+        }
         self.health.explain(&self.folder.path, error)
     }
 

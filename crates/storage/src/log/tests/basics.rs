@@ -499,7 +499,7 @@ fn a_closed_log_refuses_operations() {
     log.retire();
     assert!(matches!(
         append(&mut log, batch(&["x"])),
-        Err(AppendError::Log(LogError::Offline { .. }))
+        Err(AppendError::Log(LogError::Retired { .. }))
     ));
     assert!(log.read(Offset(0), Offset(3), 10, true).is_err());
 }
