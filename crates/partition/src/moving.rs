@@ -197,7 +197,7 @@ impl Partition {
         if !state.log.honours(&piece.ticket) {
             return Ok(Progress { bytes: 0, caught_up: false });
         }
-        let bytes = bytes.map_err(|error| state.log.health().explain(state.log.dir(), error))?;
+        let bytes = bytes.map_err(|error| state.log.explain(error))?;
         let mut copy = future.lock();
         drop(state);
         let added = piece.add_to(&mut copy, bytes);
@@ -227,7 +227,7 @@ impl Partition {
             let mut copy = future.lock();
             if let Some(piece) = state.next_piece(&mut copy, max_bytes)? {
                 let bytes = piece.slice.read();
-                let bytes = bytes.map_err(|e| state.log.health().explain(state.log.dir(), e))?;
+                let bytes = bytes.map_err(|e| state.log.explain(e))?;
                 let progress = piece.add_to(&mut copy, bytes)?;
                 bytes_copied = progress.bytes;
                 if !progress.caught_up {

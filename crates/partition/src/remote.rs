@@ -252,7 +252,7 @@ impl Partition {
         let Some((end, flush)) = flush.filter(|_| may_delete) else { return Ok(()) };
         let synced = flush.run();
         let log = &mut self.lock_as_in(view)?.log;
-        synced.map_err(|error| log.health().explain(log.dir(), error))?;
+        synced.map_err(|error| log.explain(error))?;
         log.finish_tiered_flush(end, &flush);
         Ok(())
     }
@@ -282,7 +282,7 @@ impl Partition {
         match failure {
             None => Ok(log.finish_upload(upload)?),
             Some(_) if !log.is_current(&upload.check) => Ok(false),
-            Some(error) => Err(log.health().explain(log.dir(), error).into()),
+            Some(error) => Err(log.explain(error).into()),
         }
     }
 

@@ -64,6 +64,12 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// True if a job just skips the log: it is no longer used, or the failure of its directory was
+    /// reported when it happened.
+    pub fn is_out_of_use(&self) -> bool {
+        matches!(self, Self::Retired { .. } | Self::Offline { .. })
+    }
+
     /// True if a retry can succeed, because a resource was exhausted.
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Storage { source, .. } if is_exhaustion(source))

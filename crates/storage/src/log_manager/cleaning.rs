@@ -98,7 +98,9 @@ impl LogStore {
         let mut bases = Vec::new();
         self.with_log(name, |log| bases.extend(log.segments().map(Segment::base)));
         let check = |base| check_segment(&|act| self.with_log(name, act), base, is_due);
-        if let Err(error) = bases.into_iter().try_for_each(check) {
+        if let Err(error) = bases.into_iter().try_for_each(check)
+            && !error.is_out_of_use()
+        {
             tracing::error!(partition = %name, %error, "cannot check the log");
         }
     }
@@ -112,6 +114,7 @@ impl LogStore {
             }
             let candidate = match log.cleaning_candidate() {
                 Ok(candidate) => candidate,
+                Err(error) if error.is_out_of_use() => None,
                 Err(error) => {
                     tracing::error!(partition = %name, %error, "cannot determine what to compact");
                     None
@@ -177,7 +180,7 @@ impl LogStore {
                     let source = source
                         .raw_os_error()
                         .map_or_else(|| source.kind().into(), io::Error::from_raw_os_error);
-                    log.health().explain(log.dir(), source);
+                    log.explain(source);
                 }
                 CleaningError::Damaged(_) => log.marks().set_uncleanable(true),
                 _ => {}

@@ -41,8 +41,8 @@ impl LogStore {
     pub fn run_retention(&self) {
         for name in self.names_where(|_| true) {
             match self.run_retention_of(&name) {
-                // The log was removed meanwhile, or its directory has failed, which is reported.
-                Ok(()) | Err(LogError::Offline { .. }) => {}
+                Ok(()) => {}
+                Err(error) if error.is_out_of_use() => {}
                 Err(error) => tracing::error!(partition = %name, %error, "retention failed"),
             }
         }
@@ -106,6 +106,7 @@ impl LogStore {
             let mut flush = None;
             self.with_log(&name, |log| match log.begin_due_flush() {
                 Ok(begun) => flush = begun,
+                Err(error) if error.is_out_of_use() => {}
                 Err(error) => tracing::error!(partition = %name, %error, "flush failed"),
             });
             // Logs that are not due yet do not count, or others would never be synced.

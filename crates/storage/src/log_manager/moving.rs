@@ -62,7 +62,7 @@ impl FutureLog {
         let Some(flush) = begun else { return Ok(()) };
         let synced = flush.run();
         let mut log = self.lock();
-        synced.map_err(|error| log.health().explain(log.dir(), error))?;
+        synced.map_err(|error| log.explain(error))?;
         log.finish_flush(&flush);
         let dir = log.dir().to_owned();
         drop(log);
@@ -166,7 +166,7 @@ impl LogStore {
         let futures: Vec<_> = self.futures.lock().values().cloned().collect();
         for future in futures {
             if let Err(error) = future.lock().close_clean() {
-                tracing::error!(%error, "the copy of a cannot close the log");
+                tracing::error!(%error, "cannot close the copy of a log");
                 future.directory.not_clean();
             }
         }

@@ -67,7 +67,7 @@ impl LogStore {
             log.check_online()?;
             let end = log.log_end_offset();
             if log.segments().last().is_some_and(|active| active.size() > 0) {
-                log.roll_to(end).map_err(|error| log.health().explain(log.dir(), error))?;
+                log.roll_to(end).map_err(|error| log.explain(error))?;
             }
             Ok(())
         })

@@ -87,3 +87,39 @@ fn a_deleted_segment_can_be_sent_until_it_is_removed_or_the_broker_restarts() {
     let _restarted = site.loaded();
     assert!(!site.entries("/a/t-0").iter().any(|name| name.ends_with(".deleted")));
 }
+
+#[test]
+fn a_log_that_is_no_longer_used_does_not_blame_its_directory() {
+    let endings: [fn(&mut Log); 2] = [Log::retire, |log| log.close_clean().unwrap()];
+    for end in endings {
+        let site = Site::new(&["/a"]);
+        let (store, _) = site.loaded();
+        let held = take(&store, 0);
+        // A partition does this before the store forgets its log, so jobs still find it.
+        end(&mut held.0.lock());
+        let error = store.retain_now(&name(0)).unwrap_err();
+        assert_eq!(error, "/a/t-0: the log was deleted, moved or closed");
+    }
+}
+
+#[test]
+fn a_copy_that_is_deleted_during_its_sync_fails_no_directory() {
+    let site = Site::new(&["/a", "/b"]);
+    let (store, _) = site.loaded();
+    let held = take(&store, 0);
+    let future = store.create_future(&name(0), &held.0.lock(), &store.directories()[1]).unwrap();
+    fill(&mut future.lock(), 3);
+    site.disk.stall_syncs();
+    std::thread::scope(|scope| {
+        let sync = scope.spawn(|| future.flush());
+        while site.disk.waits() == 0 && !sync.is_finished() {
+            std::thread::yield_now();
+        }
+        // As `drop_future`, without the syncs that would wait, too.
+        store.leave_future(&name(0), &future);
+        site.disk.rename(future.lock().dir(), Path::new("/b/deleted")).unwrap();
+        site.disk.resume();
+        assert!(sync.join().unwrap().is_err());
+    });
+    assert!(store.all_online());
+}
