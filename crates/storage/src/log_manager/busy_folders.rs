@@ -18,7 +18,7 @@ use crate::log::file_names::PARTITION_METADATA;
 use crate::sys::disk::{Open, is_busy};
 use crate::sys::predecessor::retry_while;
 use crate::sys::removal::{Finding, set_aside};
-use crate::types::{Timestamp, TopicPartition};
+use crate::types::{Timestamp, TopicId, TopicPartition};
 
 /// The rename that takes the folder of a log out of use.
 pub(super) struct Rename {
@@ -30,6 +30,13 @@ pub(super) struct Rename {
     pub(super) removal: Option<Timestamp>,
 }
 
+/// A rename that was refused.
+pub(super) struct BusyFolder {
+    rename: Rename,
+    /// The random topic id that was written into a folder to delete. No other folder has it.
+    mark: Option<TopicId>,
+}
+
 impl LogStore {
     /// Renames a folder now, or as soon as the file system allows it.
     pub(super) fn rename_when_free(&self, folder: Rename) -> io::Result<()> {
@@ -39,21 +46,22 @@ impl LogStore {
         }
         let path = folder.from.display();
         tracing::info!("Renaming {path} was refused, probably for an open file, and is retried");
-        if folder.removal.is_some()
-            && let Err(error) = self.invalidate_topic_id(&folder.from)
+        let mark = folder.removal.map(|_| self.options.random.uuid());
+        if let Some(mark) = mark
+            && let Err(error) = self.invalidate_topic_id(&folder.from, mark)
         {
             folder.directory.health().fail(&folder.from, &error);
             return Err(error);
         }
-        busy.push(folder);
+        busy.push(BusyFolder { rename: folder, mark });
         Ok(())
     }
 
     /// Makes a deleted log stray for any later start, also one of Kafka. Otherwise the old copy of a
     /// log that was moved could lead again, without the newer records.
-    fn invalidate_topic_id(&self, folder: &Path) -> io::Result<()> {
+    fn invalidate_topic_id(&self, folder: &Path, mark: TopicId) -> io::Result<()> {
         let disk = &self.options.disk;
-        let text = encode_partition_metadata(self.options.random.uuid());
+        let text = encode_partition_metadata(mark);
         // In place, since this can be the open file. All ids have the same length.
         let open = || disk.open(&folder.join(PARTITION_METADATA), Open::Create);
         let file = retry_while(is_busy, open)?;
@@ -88,27 +96,44 @@ impl LogStore {
     }
 
     /// True if the old name is free, also after a power failure, or its directory is no longer used.
-    fn retry(&self, folder: &Rename) -> bool {
+    fn retry(&self, folder: &BusyFolder) -> bool {
         let disk = &self.options.disk;
-        let directory = &folder.directory;
+        let directory = &folder.rename.directory;
         if !directory.health().is_online() {
             self.report_freed_name();
             return true;
         }
-        // The operator may have removed it.
-        if disk.list(&folder.from).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        let Ok(is_there) = self.is_still_there(folder) else { return false };
+        if !is_there {
             self.report_freed_name();
-        } else if !self.try_rename(folder).unwrap_or(false) {
+        } else if !self.try_rename(&folder.rename).unwrap_or(false) {
             return false;
         }
         directory.attempt(|| disk.sync_dir(directory.path())).is_ok()
+    }
+
+    /// False if the operator has removed the folder, or put another in place of one to delete.
+    fn is_still_there(&self, folder: &BusyFolder) -> io::Result<bool> {
+        let disk = &self.options.disk;
+        let path = &folder.rename.from;
+        let found = match folder.mark.map(encode_partition_metadata) {
+            Some(text) => disk
+                .open(&path.join(PARTITION_METADATA), Open::Read)
+                .and_then(|file| file.read_to_end_at(0, text.len()))
+                .map(|bytes| bytes == text.as_bytes()),
+            None => disk.list(path).map(|_| true),
+        };
+        match found {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            other => other,
+        }
     }
 
     /// A last attempt. A log that stays was not closed, so the next start must not trust its files.
     pub(super) fn leave_busy_folders(&self) {
         self.retry_busy_folders();
         for folder in self.busy_folders.lock().iter() {
-            folder.directory.not_clean();
+            folder.rename.directory.not_clean();
         }
     }
 
@@ -120,14 +145,14 @@ impl LogStore {
     ) -> Result<(), LogError> {
         // Held to the end, so that no retry frees the name between the check and the note below.
         let mut busy = self.busy_folders.lock();
-        let is_in_the_way = |folder: &Rename| {
-            folder.name.partition == name.partition
-                && folder.name.topic.eq_ignore_ascii_case(&name.topic)
+        let is_in_the_way = |folder: &BusyFolder| {
+            folder.rename.name.partition == name.partition
+                && folder.rename.name.topic.eq_ignore_ascii_case(&name.topic)
         };
         busy.retain(|folder| !(is_in_the_way(folder) && self.retry(folder)));
         let checked = if let Some(folder) = busy.iter().find(|it| is_in_the_way(it)) {
             let reason = "the folder of the partition's former log is still in use".to_owned();
-            Err(LogError::NameTaken { path: folder.from.clone(), reason })
+            Err(LogError::NameTaken { path: folder.rename.from.clone(), reason })
         } else {
             self.check_case_collision(directory, name)
         };

@@ -14,7 +14,7 @@ use crate::sys::removal::{self, Finding, Order};
 use crate::types::{Timestamp, TopicPartition};
 
 impl LogStore {
-    /// Deletes logs. Their directories are renamed at once and removed after
+    /// Deletes logs. Their directories are renamed as soon as they are not busy, and removed after
     /// `file.delete.delay.ms`. The logs return errors from now on. After an error, the other logs
     /// are still deleted.
     pub fn delete(&self, names: &[TopicPartition], why: Order) -> Result<(), LogError> {
@@ -94,7 +94,7 @@ impl LogStore {
         synced.map_err(|error| directory.health().explain(path, error))
     }
 
-    /// Deletes the directory of a log: it is renamed at once and removed after `delay` ms.
+    /// Deletes the directory of a log: it is renamed when it is not busy, and removed after `delay` ms.
     pub(super) fn delete_later(
         &self,
         directory: &Arc<LogDirectory>,

@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use self::busy_folders::Rename;
+use self::busy_folders::BusyFolder;
 use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
@@ -216,7 +216,7 @@ pub struct LogStore {
     pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
     /// Locked before `deleted`.
-    busy_folders: Mutex<Vec<Rename>>,
+    busy_folders: Mutex<Vec<BusyFolder>>,
     /// A log has been refused because another one had its folder.
     has_refused_name: AtomicBool,
     freed_name: Notify,

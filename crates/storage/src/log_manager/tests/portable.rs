@@ -188,6 +188,36 @@ fn a_new_log_is_not_deleted_in_place_of_a_busy_folder_that_was_removed_by_hand()
 }
 
 #[test]
+fn a_folder_that_an_operator_has_put_in_place_of_a_busy_one_stays() {
+    for has_topic_id in [true, false] {
+        let site = Site::new(&["/a"]);
+        let store = load(&site);
+        fill(&mut take(&store, 1).0.lock(), 30);
+        drop(delete_while_read(&store));
+        let folder = Path::new("/a/t-0");
+        site.disk.remove_dir_all(folder).unwrap();
+        site.disk.rename(Path::new("/a/t-1"), folder).unwrap();
+        if !has_topic_id {
+            site.disk.remove_file(&folder.join("partition.metadata")).unwrap();
+        }
+        store.remove_deleted_now();
+        assert!(store.all_online() && site.disk.exists(folder));
+    }
+}
+
+#[test]
+fn a_busy_folder_is_not_forgotten_while_its_topic_id_cannot_be_read() {
+    let site = Site::new(&["/a"]);
+    let store = load(&site);
+    drop(delete_while_read(&store));
+    site.disk.allow_open(0);
+    store.remove_deleted_now();
+    site.disk.allow_open(usize::MAX);
+    store.remove_deleted_now();
+    assert!(store.all_online() && !site.entries("/a").contains("t-0"));
+}
+
+#[test]
 fn a_folder_that_stays_busy_over_a_restart_is_set_aside_and_never_loaded() {
     let site = Site::new(&["/a"]);
     let store = load(&site);
