@@ -62,7 +62,8 @@ impl Node {
     /// Before a vote for the log at `best`, which has all that this node may have confirmed and lost.
     pub(super) fn remember_lost_records(&mut self, best: Position, turn: &mut Turn<'_>) {
         if self.recovery.is_some() && best > (turn.log.last_epoch(), turn.log.end()) {
-            self.begin_repair(best);
+            // This also ends an election of its own, which a lagging voter could let it win.
+            self.damaged(best, turn);
             turn.out.push(Output::BeginRepair(best));
         }
     }

@@ -31,7 +31,7 @@ impl Node {
         self.enter(role, turn);
     }
 
-    pub(super) fn begin_repair(&mut self, former: Position) {
+    fn begin_repair(&mut self, former: Position) {
         let former = self.repair.map_or(former, |repair| repair.former.max(former));
         self.repair = Some(Repair { former, target: Offset::NONE });
     }

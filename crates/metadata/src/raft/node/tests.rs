@@ -507,3 +507,21 @@ fn a_damaged_voter_does_not_stand_and_supports_no_shorter_log_until_it_has_caugh
         assert_eq!(node.is_repairing(), is_repairing);
     }
 }
+
+#[test]
+fn a_node_that_has_lost_its_files_ends_its_own_election_when_it_votes_for_a_longer_log() {
+    let log = log(&[1, 2, 3], &[1]);
+    let mut node = start(&log, ElectionState::NONE);
+    // Only node 2 has what this node had confirmed.
+    node.step(at(NOW), vote(2, 1, 1, 5, true), &log);
+    node.step(at(NOW), vote(3, 2, 1, 1, true), &log);
+    let later = at(NOW + Duration::from_secs(10));
+    let pre_vote = node.step(later, Event::Tick, &log).into_iter().find_map(|it| match it {
+        Output::Send(BrokerId(3), call, Request::Vote(_)) => Some(call),
+        _ => None,
+    });
+    let granted = response(&node.step(later, vote(2, 2, 1, 5, false), &log)).clone();
+    assert_eq!(granted.body, Body::Vote(true));
+    node.step(later, Event::Response(BrokerId(3), pre_vote.unwrap(), granted), &log);
+    assert!(matches!(node.role(), Role::Unattached { .. }), "{:?}", node.role());
+}
