@@ -66,6 +66,7 @@ impl Node {
 
     /// Begins an epoch and asks for votes.
     fn become_candidate(&mut self, turn: &mut Turn<'_>) {
+        debug_assert!(matches!(self.role, Role::Prospective(_)), "pre-votes come first");
         self.epoch = LeaderEpoch(self.epoch.0.saturating_add(1));
         (self.leader, self.voted) = (None, Some(self.me));
         self.persist(turn);
@@ -75,6 +76,8 @@ impl Node {
     }
 
     fn lead(&mut self, turn: &mut Turn<'_>) {
+        debug_assert!(self.leader.is_none(), "an epoch has one leader");
+        debug_assert!(!self.is_repairing(), "a node that may lack committed records does not lead");
         self.leader = Some(self.me.id);
         self.persist(turn);
         self.enter(Role::Leader(Leader::new(turn.log.end(), turn.now)), turn);

@@ -41,6 +41,10 @@ impl Follower {
 impl Node {
     /// Requests the next records, or the next part of a snapshot.
     pub(super) fn next_fetch(&self, log: &dyn super::LogView) -> Request {
+        debug_assert!(
+            !matches!(self.role, Role::Follower(Follower { is_writing: true, .. })),
+            "a fetch confirms the log, so that is durable first"
+        );
         if let Role::Follower(Follower { snapshot: Some((id, position)), .. }) = self.role {
             return Request::FetchSnapshot { replica: self.me, epoch: self.epoch, id, position };
         }
@@ -149,6 +153,7 @@ impl Node {
     }
 
     pub(super) fn commit(&mut self, offset: Offset, turn: &mut Turn<'_>) {
+        debug_assert!(offset <= turn.log.end(), "a node commits only what it has, not {offset}");
         if offset > self.high_watermark {
             self.high_watermark = offset;
             turn.out.push(Output::Committed(offset));

@@ -10,6 +10,7 @@
 mod early;
 mod election;
 mod follower;
+mod invariants;
 mod leader;
 mod messages;
 mod recovery;
@@ -374,6 +375,7 @@ impl Node {
     /// Handles an event.
     pub fn step(&mut self, at: Moment, event: Event, log: &dyn LogView) -> Vec<Output> {
         let mut turn = Turn { now: at.now, random: at.random, log, out: Vec::new() };
+        let before = self.promises();
         match event {
             Event::Started => self.started(&mut turn),
             Event::Tick => {}
@@ -398,6 +400,8 @@ impl Node {
         }
         self.run_timers(&mut turn);
         self.send_requests(&mut turn);
+        self.debug_assert_kept(before);
+        self.debug_assert_role();
         turn.out
     }
 
