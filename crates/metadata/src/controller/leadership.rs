@@ -113,6 +113,7 @@ impl PartitionChange<'_> {
         };
         self.elect(&mut target, &mut record);
         self.write(&target, &mut record);
+        self.debug_assert_rules(&target, &record);
         if record.leader_recovery_state == RECOVERY_UNCHANGED
             && self.recovery != self.partition.leader_recovery_state
         {
@@ -124,6 +125,36 @@ impl PartitionChange<'_> {
             ..Default::default()
         };
         (record != nothing).then_some(record)
+    }
+
+    /// What holds for each change, even of a registration that another controller has written.
+    fn debug_assert_rules(&self, target: &Target, record: &PartitionChangeRecord) {
+        if self.elr_enabled {
+            debug_assert!(
+                target.elr.iter().all(|replica| !target.isr.contains(replica)),
+                "a replica is in sync or eligible, never both: {record:?}"
+            );
+            debug_assert!(
+                self.unclean_shutdown.is_none_or(|broker| !target.elr.contains(&broker)),
+                "a replica that may have lost records is not eligible: {record:?}"
+            );
+        } else {
+            debug_assert!(
+                record.isr.as_ref().is_none_or(|isr| !isr.is_empty()),
+                "without an ELR, only the ISR remembers who has all records: {record:?}"
+            );
+        }
+        let leader = BrokerId(record.leader);
+        if record.leader < 0 || Some(leader) == self.partition.leader {
+            return;
+        }
+        debug_assert!((self.may_lead)(leader), "a new leader is active and online: {record:?}");
+        let isr = || record.isr.clone().unwrap_or_else(|| ids(&self.partition.isr));
+        debug_assert!(isr().contains(&leader.0), "a new leader is in the ISR: {record:?}");
+        debug_assert!(
+            self.isr.contains(&leader) || isr() == [leader.0],
+            "nobody is in sync with a leader from outside the ISR: {record:?}"
+        );
     }
 
     /// Below the minimum, replicas that leave the ISR stay eligible, except one that may have lost
