@@ -154,6 +154,10 @@ impl Partition {
         let info = state.log.append_plan(plan, of_batches, context)?;
         let required = LeaderOffset { epoch, offset: info.last_offset + 1 };
         if !info.duplicate {
+            debug_assert!(
+                info.first_offset >= state.high_watermark,
+                "no record gets an offset that is committed already: {info:?}"
+            );
             let records = info.last_offset.0 - info.first_offset.0 + 1;
             self.traffic.appended(records.unsigned_abs(), bytes as u64);
             let stable = state.last_stable();

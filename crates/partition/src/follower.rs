@@ -323,6 +323,7 @@ impl PartitionState {
     /// A new leader can know an older high watermark than this replica, which then keeps its own:
     /// what was committed once remains so.
     fn adopt(&mut self, fetched: &Fetched, stable: Offset) -> Result<(), PartitionError> {
+        debug_assert!(matches!(self.role, Role::Follower), "a leader computes its high watermark");
         let before = self.high_watermark;
         let high = fetched.high_watermark.min(self.log.log_end_offset());
         self.has_caught_up |= high == fetched.high_watermark;

@@ -58,6 +58,11 @@ impl Replicas {
         }
         let staying = self.isr.iter().filter(|broker| !lagging.contains(broker)).copied();
         let isr = staying.chain(joining).collect::<Vec<_>>();
+        debug_assert!(!lagging.contains(&self.local), "a leader never asks to leave the ISR");
+        debug_assert!(
+            isr.iter().all(|broker| self.isr.contains(broker) || self.has_committed(*broker)),
+            "a new member can be elected, so it has all committed records: {self:?}"
+        );
         let with_epochs = isr.iter().map(|&broker| (broker, self.epoch_of(broker))).collect();
         self.pending = Some(isr);
         Some(with_epochs)

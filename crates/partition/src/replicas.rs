@@ -217,7 +217,20 @@ impl Replicas {
             return None;
         }
         self.high_watermark = lowest;
+        debug_assert!(
+            self.isr.iter().all(|broker| self.has_committed(*broker)),
+            "all in-sync replicas have a record when it is committed: {self:?}"
+        );
+        debug_assert!(
+            self.pending.iter().flatten().all(|broker| self.has_committed(*broker)),
+            "a requested ISR may be in force already: {self:?}"
+        );
         Some(lowest)
+    }
+
+    /// False for a follower that is not known to have all records before the high watermark.
+    pub(super) fn has_committed(&self, broker: BrokerId) -> bool {
+        self.follower(broker).is_none_or(|it| it.log_end >= Some(self.high_watermark))
     }
 
     /// The lowest log start offset of this broker, given here, and the replicas on active brokers.
