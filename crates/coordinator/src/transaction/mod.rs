@@ -364,6 +364,10 @@ impl TransactionMachine {
         let due = self.timeouts.iter().take_while(|(times_out_at, _)| *times_out_at < now);
         for (_, id) in due {
             let transaction = self.transactions.get(id);
+            debug_assert!(
+                transaction.is_some_and(|it| it.times_out_at().is_some()),
+                "a timeout ends with its transaction: {id}"
+            );
             // If no new producer id is available, the next check retries.
             if let Some(Ok(aborted)) = transaction.map(|it| self.fenced(it, now)) {
                 out.notices.push(timeout_notice(id, &aborted));

@@ -98,6 +98,20 @@ impl TransactionState {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
+    /// The transitions that this coordinator makes. A compacted log can show any other.
+    fn may_become(self, next: Self) -> bool {
+        match self {
+            // An open transaction ends only by markers, or its partitions would wait for ever.
+            Self::Ongoing => next == Self::Ongoing || next.is_prepared(),
+            // Some markers may be written already, so the outcome is final.
+            Self::PrepareCommit => next == Self::CompleteCommit,
+            Self::PrepareAbort => next == Self::CompleteAbort,
+            Self::Empty | Self::CompleteCommit | Self::CompleteAbort => {
+                matches!(next, Self::Empty | Self::Ongoing | Self::PrepareAbort)
+            }
+        }
+    }
+
     fn is_complete(self) -> bool {
         matches!(self, Self::CompleteCommit | Self::CompleteAbort)
     }
@@ -209,6 +223,7 @@ impl Transaction {
     }
 
     fn step(&self, state: TransactionState, now: Timestamp) -> Self {
+        debug_assert!(self.state.may_become(state), "{:?} cannot become {state:?}", self.state);
         Self { state, previous_producer_id: self.producer_id, updated: now, ..self.clone() }
     }
 
@@ -249,6 +264,7 @@ impl Transaction {
         timeout_ms: i32,
         now: Timestamp,
     ) -> Self {
+        debug_assert!(self.is_epoch_exhausted(), "a producer keeps its id while it has epochs");
         let last_epoch = if expected.is_some() { self.epoch } else { ProducerEpoch::NONE };
         let epoch = ProducerEpoch(0);
         Self { producer_id, epoch, last_epoch, ..self.emptied(timeout_ms, now) }
@@ -337,6 +353,14 @@ impl Transaction {
         next_producer_id: ProducerId,
         now: Timestamp,
     ) -> Self {
+        debug_assert!(
+            self.state == TransactionState::Ongoing || client_version >= EPOCH_BUMP_FROM,
+            "only version 2 ends a transaction that is not open: {self:?}"
+        );
+        debug_assert!(
+            next_producer_id == ProducerId::NONE || self.is_epoch_exhausted(),
+            "a producer keeps its id while it has epochs: {self:?}"
+        );
         let outcome =
             if commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
         let mut next = self.step(outcome, now);
@@ -353,6 +377,7 @@ impl Transaction {
     /// Aborts without a request of the producer, which is fenced. `version` is the cluster's
     /// `transaction.version`.
     pub fn fenced(&self, version: i16, next_producer_id: ProducerId, now: Timestamp) -> Self {
+        debug_assert_eq!(self.state, TransactionState::Ongoing, "only an open one is aborted");
         if version >= EPOCH_BUMP_FROM {
             return self.prepared(false, version, next_producer_id, now);
         }
