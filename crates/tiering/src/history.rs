@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::log::epochs::Epochs;
 use crate::record::RemoteSegment;
 use crate::table::SegmentTable;
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// The offsets and epochs of a replica.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ pub fn shared_end(segment: &RemoteSegment, epochs: &Epochs, log_end: Offset) -> 
 impl History {
     pub fn of(table: &SegmentTable, log: &LogOutline) -> Self {
         let mut history = Self::default();
-        let mut covered = log.log_start;
+        let mut copies = Vec::new();
         for segment in table.finished() {
             let Some(end) = shared_end(segment, &log.epochs, log.log_end) else { continue };
             if end == segment.end {
@@ -67,20 +67,42 @@ impl History {
                     history.tiered_end = Some(end);
                 }
             }
-            if end > covered {
-                history.add_hole(covered..segment.start.min(log.local_start));
-                let offsets = segment.start.max(covered)..end;
-                history.extents.push(Extent { offsets, segment: Arc::clone(segment) });
-                covered = end;
-            }
+            copies.push(Extent { offsets: segment.start..end, segment: Arc::clone(segment) });
         }
-        history.add_hole(covered..log.local_start);
+        history.assign_offsets(copies, log);
         history.deleted_end = start_after_holes(table, log, &history);
         history
     }
 
-    fn add_hole(&mut self, hole: Range<Offset>) {
-        self.holes.extend(Some(hole).filter(|hole| !hole.is_empty()));
+    /// Gives each offset to the copy that ends first among those that span it, or else to a hole.
+    ///
+    /// A copy ends where the next local segment began. If the leader had lost segments in between, it
+    /// spans offsets that it does not have, and must not hide the earlier copies that have them.
+    fn assign_offsets(&mut self, mut copies: Vec<Extent>, log: &LogOutline) {
+        copies.order_by_key(|copy| copy.offsets.end);
+        // The offsets before `reached` that no copy has spanned so far, in order.
+        let mut unassigned: Vec<Range<Offset>> = Vec::new();
+        let mut reached = log.log_start;
+        for Extent { offsets, segment } in copies {
+            if offsets.end > reached {
+                unassigned.push(reached..offsets.end);
+                reached = offsets.end;
+            }
+            while let Some(free) = unassigned.pop_if(|free| free.end > offsets.start) {
+                let start = free.start.max(offsets.start);
+                self.extents
+                    .push(Extent { offsets: start..free.end, segment: Arc::clone(&segment) });
+                if free.start < start {
+                    unassigned.push(free.start..start);
+                }
+            }
+        }
+        self.extents.order_by_key(|extent| extent.offsets.start);
+        debug_assert!(self.extents.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
+
+        unassigned.push(reached..log.local_start);
+        let not_local = unassigned.iter().map(|free| free.start..free.end.min(log.local_start));
+        self.holes = not_local.filter(|hole| !hole.is_empty()).collect();
     }
 
     /// The extent with `offset`, or else the next one, and all after it.

@@ -78,6 +78,15 @@ fn each_of_two_histories_reads_its_own_segments() {
 }
 
 #[test]
+fn a_copy_serves_only_the_offsets_that_no_earlier_one_has() {
+    let table = finished(&[segment(&[(0, 50)], 100), segment(&[(0, 0)], 140)]);
+    let history = History::of(&table, &outline(140, 400, EPOCHS));
+    let read = history.extents.iter().map(|it| (it.segment.start.0, it.offsets.end.0));
+    assert_eq!(read.collect::<Vec<_>>(), [(0, 50), (50, 100), (0, 140)]);
+    assert!(history.holes.is_empty());
+}
+
+#[test]
 fn lost_and_wrong_epochs_are_taken_from_the_table() {
     let table = finished(&three());
     for wrong in
