@@ -88,6 +88,11 @@ impl Log {
         }
     }
 
+    /// In a tiered log, the end of the last records that the disk has lost. The store may have them.
+    pub fn local_gap_end(&self) -> Option<Offset> {
+        self.config.tiering.and_then(|_| self.gaps.lost_end())
+    }
+
     /// Notes that all local records before `end` have a committed copy. Retention may delete them after
     /// the sync that this returns, see [`Self::finish_tiered_flush`]: the log must be able to begin at
     /// the next segment, with its producer snapshot and the epochs.

@@ -59,6 +59,11 @@ impl KnownGaps {
         from_start.map(|known| known.end).fold(cleaned_to, Offset::max)
     }
 
+    /// The end of the last gap that no replica could fill. The range from offset 0 is that of compaction.
+    pub(in crate::log) fn lost_end(&self) -> Option<Offset> {
+        self.0.iter().filter(|known| known.start > Offset::ZERO).map(|known| known.end).max()
+    }
+
     /// For a copy of the log. The file is not synced: without it, gaps are only examined again.
     pub(in crate::log) fn copy_to(&self, folder: &Folder) -> io::Result<()> {
         let (disk, path) = (&**folder.files.disk(), folder.path.join(GAP_CHECKPOINT));

@@ -357,7 +357,10 @@ impl Log {
         let (dir, after) = (self.dir().display(), damage.offsets.end);
         match damage.kind {
             DamageKind::Gap if self.is_loss(damage) => {
-                error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
+                error!(
+                    "No replica has what is missing in {dir}, so consumers skip it: {damage}. Only remote \
+                     storage or a backup can still have the records: stop the node to put their files back"
+                );
             }
             DamageKind::Gap => {
                 warn!(
