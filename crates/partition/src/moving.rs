@@ -63,7 +63,7 @@ impl PartitionState {
         let from = loop {
             match self.next_step(copy) {
                 Step::CaughtUp => break log_end,
-                Step::Read(from) if self.is_remote(from) => {
+                Step::Read(from) if self.is_offloaded(from) => {
                     copy.continue_after_remote(&self.log.state_at_local_start()?)?;
                 }
                 Step::Read(from) => break from,

@@ -58,14 +58,33 @@ impl PartitionState {
     }
 
     /// True for an offset that only remote storage has.
-    pub(super) fn is_remote(&self, offset: Offset) -> bool {
+    pub(super) fn is_offloaded(&self, offset: Offset) -> bool {
         (self.log.log_start_offset()..self.log.local_start_offset()).contains(&offset)
+    }
+
+    /// True for an offset that is read from remote storage.
+    pub(super) fn is_remote(&self, offset: Offset) -> bool {
+        (self.log.log_start_offset()..self.local_reads_start()).contains(&offset)
+    }
+
+    /// The first offset that is read from the disk. After a local gap, the store serves all that it has
+    /// up to the gap's end: the markers of earlier transactions can be in the gap, too.
+    fn local_reads_start(&self) -> Offset {
+        let local_start = self.log.local_start_offset();
+        let Some(gap_end) = self.log.local_gap_end() else { return local_start };
+        let copied_end = match self.remote() {
+            Ok(remote) => remote.history.tiered_end.unwrap_or(local_start),
+            // Reads wait until the remote segments are known, or they would skip the gap.
+            Err(_) => gap_end,
+        };
+        gap_end.min(copied_end).max(local_start)
     }
 
     /// True if a follower at `offset` can skip to the end of a remote segment. Otherwise it is served
     /// like a consumer, because an unclean election has left only a part of that segment valid.
     pub(super) fn can_skip_from(&self, offset: Offset) -> bool {
-        self.is_remote(offset) && self.remote().is_ok_and(|it| it.history.restorable_end > offset)
+        self.is_offloaded(offset)
+            && self.remote().is_ok_and(|it| it.history.restorable_end > offset)
     }
 
     pub(super) fn wake_tiering(&self) {
@@ -91,7 +110,7 @@ impl Partition {
         misses: &mut CacheMisses,
     ) -> Result<Option<LogSlice>, PartitionError> {
         state.log.check_online()?;
-        let local_start = state.log.local_start_offset();
+        let local_start = state.local_reads_start();
         match state.remote()?.read((from, end), local_start, limits)? {
             RemoteRead::Batches { slice, .. } => Ok(Some(slice)),
             RemoteRead::Local => self.find_batches(state, (local_start, end), limits, misses),
@@ -106,7 +125,8 @@ impl Partition {
         range: (Offset, Offset),
         misses: &mut CacheMisses,
     ) -> Result<Option<Vec<AbortedTransaction>>, PartitionError> {
-        let (remote, local_start) = (state.remote()?, state.log.local_start_offset());
+        let remote = state.remote()?;
+        let local_start = state.local_reads_start();
         let mut aborted = Vec::new();
         let batches = remote.read(range, local_start, (usize::MAX, true))?;
         if matches!(batches, RemoteRead::Batches { has_transactions: false, .. })
@@ -114,7 +134,10 @@ impl Partition {
         {
             return Ok(Some(aborted));
         }
-        Ok(self.find_local_aborted(state, range, misses)?.map(|local| [aborted, local].concat()))
+        let Some(local) = self.find_local_aborted(state, range, misses)? else { return Ok(None) };
+        // The markers before a local gap are in both places.
+        aborted.extend(local.into_iter().filter(|it| it.last_offset >= local_start));
+        Ok(Some(aborted))
     }
 
     /// [`Self::offset_for`] in a tiered log.
@@ -158,7 +181,8 @@ impl Partition {
         if !state.is_remote(*next) {
             return Ok(None);
         }
-        let (remote, local_start) = (state.remote()?, state.log.local_start_offset());
+        let remote = state.remote()?;
+        let local_start = state.local_reads_start();
         *next = remote.start_for_time(target, *next, local_start)?;
         match remote.read((*next, local_start), local_start, (usize::MAX, true))? {
             RemoteRead::Batches { slice, .. } if !slice.regions.is_empty() => Ok(Some(slice)),

@@ -218,3 +218,41 @@ fn a_failed_upload_is_repeated_although_its_parts_cannot_be_removed() {
     store.set_condition(Condition::KeepsParts, Duration::MAX);
     world.offload(Kept);
 }
+
+/// One node with a segment for each of ten records. The store has 0 to 3, and the disk has lost 2 to 5.
+fn with_local_gap() -> World {
+    let mut world = World::with_store(1, &[]);
+    world.create_topic(Kept);
+    for settings in ["remote.storage.enable=true", "remote.log.copy.disable=true"] {
+        world.set_topic(Kept, settings);
+        world.let_rounds_pass();
+        world.fill(Kept);
+        world.let_rounds_pass();
+    }
+    world.host(1).stop();
+    world.let_rounds_pass();
+    world.history.may_have_lost_records(1);
+    for base in 2..6 {
+        let segment = format!("/data/{}-0/{base:020}.log", Kept.topic());
+        world.disk(1).shared().remove_file(segment.as_ref()).unwrap();
+    }
+    world.wait_until(World::check_health);
+    world
+}
+
+#[test]
+fn records_in_a_local_gap_are_read_from_the_store() {
+    let mut world = with_local_gap();
+    world.expect_offsets(0..4);
+    world.expect_offsets(6..10);
+}
+
+#[test]
+fn the_copy_of_a_segment_before_a_local_gap_hides_no_remote_records() {
+    let mut world = with_local_gap();
+    world.set_topic(Kept, "remote.log.copy.disable=false local.retention.bytes=1");
+    world.let_rounds_pass();
+    assert!(world.local_start(1, &format!("{}-0", Kept.topic())) > Some(Offset(6)));
+    world.expect_offsets(0..4);
+    world.expect_offsets(6..10);
+}
