@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
 use super::outcome::{self, Outcome, Reason};
+use super::reminder::Reminder;
 use super::throttle::{ThrottledBytes, Throttles};
 use crate::cluster::Endpoint;
 use crate::follower::{Fetched, LogRange};
@@ -23,7 +24,7 @@ use crate::protocol::messages::list_offsets_request::{
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::{Clock, within};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, TopicPartition};
 use crate::{Partition, Position};
 
 /// The longest pause of a partition whose rate is limited.
@@ -211,6 +212,9 @@ pub struct Fetcher {
     throttled_until: Duration,
     /// Requests that have failed since the last success.
     errors: u32,
+    /// Partitions that keep failing, each with its last error.
+    blocked: SortedMap<PartitionId, (TopicPartition, Reason)>,
+    reminder: Reminder,
 }
 
 impl Fetcher {
@@ -228,6 +232,8 @@ impl Fetcher {
             lagging: SortedSet::new(),
             throttled_until: Duration::ZERO,
             errors: 0,
+            blocked: SortedMap::new(),
+            reminder: Reminder::default(),
         }
     }
 
@@ -235,6 +241,7 @@ impl Fetcher {
     pub async fn run(mut self) {
         while self.take_orders() {
             let now = self.now();
+            self.log_blocked(now);
             self.pause_throttled(now);
             let contents = match self.client {
                 Some(_) => self.plan.next_request(now),
@@ -296,6 +303,7 @@ impl Fetcher {
                 Change::Leave(id) => {
                     self.partitions.remove(&id);
                     self.lagging.remove(&id);
+                    self.blocked.remove(&id);
                     self.plan.leave(id);
                 }
                 Change::Follow { id, partition, epoch, in_sync } => {
@@ -374,6 +382,19 @@ impl Fetcher {
         }
     }
 
+    fn log_blocked(&mut self, now: Duration) {
+        let describe = |(name, reason): &(TopicPartition, Reason)| format!("{name} ({reason})");
+        let Some(partitions) = self.reminder.list_if_due(now, self.blocked.values(), describe)
+        else {
+            return;
+        };
+        if self.blocked.values().any(|(_, reason)| reason.is_damage()) {
+            tracing::warn!(leader = %self.leader, partitions, "the leader's records are damaged; will fetch again. The leader's log says how to go on");
+        } else {
+            tracing::info!(leader = %self.leader, partitions, "will fetch again");
+        }
+    }
+
     /// Waits after a failed request, each time longer.
     async fn pause(&mut self) {
         let pause = pause_after(self.errors, self.surroundings.settings.backoff);
@@ -421,15 +442,15 @@ impl Fetcher {
     }
 
     fn settle(&mut self, id: PartitionId, outcome: Outcome) {
+        self.blocked.remove(&id);
         let name = || self.partitions.get(&id).map(|partition| partition.name().to_string());
         match outcome {
             Outcome::Continue(position) => self.plan.advance(id, position),
             Outcome::Retry(reason) => {
-                let keeps_failing = self.plan.keeps_failing(id);
-                if keeps_failing && reason.is_damage() {
-                    tracing::warn!(partition = name(), leader = %self.leader, %reason, "the leader's records are damaged; will fetch again");
-                } else if keeps_failing {
-                    tracing::info!(partition = name(), leader = %self.leader, %reason, "will fetch again");
+                if self.plan.keeps_failing(id)
+                    && let Some(partition) = self.partitions.get(&id)
+                {
+                    self.blocked.insert(id, (partition.name().clone(), reason));
                 }
                 self.plan.pause(id, self.now());
             }

@@ -14,6 +14,7 @@ pub mod fetch_plan;
 mod fetcher;
 pub mod isr_requests;
 pub mod outcome;
+pub mod reminder;
 pub mod throttle;
 
 use crate::sys::hash::HashMap;
