@@ -60,6 +60,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("broker.faults.handle", "faults"),
     ("broker.share.persister", "broker.share_state"),
     ("log_manager.deleting", "log_manager"),
+    ("node.repair.attempt", "node.repair"),
 ];
 
 /// How much a logger logs, with Kafka's names.

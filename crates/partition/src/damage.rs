@@ -89,6 +89,13 @@ impl Partition {
             false => state.log.give_up(hole),
         }
     }
+
+    /// Ends the log at the first hole that a crash has left, unless the segments of `ticket` have changed
+    /// or the log has matched a leader's meanwhile.
+    pub fn end_at_torn(&self, ticket: &Ticket) -> Result<(), LogError> {
+        let mut state = self.state.lock();
+        if state.log.honours(ticket) { state.cut_at_torn() } else { Ok(()) }
+    }
 }
 
 impl PartitionState {
