@@ -1,9 +1,11 @@
 //! Fetches the batches for a damaged range from the other replicas.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::decision::InGap;
 use crate::broker::other_replicas::OtherReplicas;
 use crate::cluster::{ClusterImage, PartitionRegistration};
 use crate::log::damage::rewrite::Rewrite;
@@ -26,15 +28,6 @@ pub struct Sources<'a, 'b> {
     pub brokers: Vec<BrokerId>,
     pub image: &'a ClusterImage,
     pub others: &'a mut OtherReplicas<'b>,
-}
-
-/// What the other replicas have in a gap.
-#[derive(Clone, Copy)]
-pub enum InGap {
-    Nothing,
-    /// At least this broker has records there, from this offset.
-    Records(BrokerId, Offset),
-    Unknown,
 }
 
 pub fn registration<'a>(
@@ -67,27 +60,29 @@ impl Sources<'_, '_> {
 
     /// Asks the brokers for a batch anywhere in a gap. A search does not show that there is none, since it
     /// ends at the first offset that all of them lack.
-    pub async fn probe(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<InGap> {
-        let search = Search::new(rewrite, gap)?;
+    pub async fn probe(&mut self, gap: &Range<Offset>, log_start: Offset) -> InGap {
         for broker in self.brokers.clone() {
-            match self.probe_one(broker, &search).await {
-                Some(InGap::Nothing) => {}
-                found => return Ok(found.unwrap_or(InGap::Unknown)),
+            let found = self.probe_one(broker, gap, log_start).await.unwrap_or(InGap::Unknown);
+            if found != InGap::Nothing {
+                return found;
             }
         }
-        Ok(InGap::Nothing)
+        InGap::Nothing
     }
 
     /// Reads at the start of a gap, and after each part of it that the broker lacks too.
-    async fn probe_one(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<InGap> {
-        let (gap, from) = (&search.damage.offsets, search.next);
+    async fn probe_one(
+        &mut self,
+        broker: BrokerId,
+        gap: &Range<Offset>,
+        log_start: Offset,
+    ) -> Option<InGap> {
+        let wanted = gap.start.max(log_start)..gap.end;
         let starts = self.others.readable_starts(self.image, broker, self.partition).await?;
-        for &at in std::iter::once(&from).chain(&starts).filter(|at| (from..gap.end).contains(at)) {
+        for &at in std::iter::once(&wanted.start).chain(&starts).filter(|at| wanted.contains(at)) {
+            // Its epoch does not matter: this log may have lost its own epochs with the gap.
             let first = first_header(&self.read(broker, at, 1).await?);
-            let Some(first) = first.filter(|it| gap.contains(&it.base_offset)) else { continue };
-            // Only an older epoch shows that it has diverged. A newer one can have been lost with the gap.
-            let is_newer = Some(first.leader_epoch) > search.epoch_at(first.base_offset);
-            if is_newer || search.has_epoch_of(&first) {
+            if let Some(first) = first.filter(|it| gap.contains(&it.base_offset)) {
                 return Some(InGap::Records(broker, first.base_offset.max(at)));
             }
         }
@@ -98,7 +93,8 @@ impl Sources<'_, '_> {
 
     /// The batch that each broker has at an offset, and whether all have responded.
     pub async fn headers(&mut self, at: Offset) -> (Vec<BatchHeader>, bool) {
-        let (mut headers, mut has_all) = (Vec::new(), true);
+        let mut headers = Vec::new();
+        let mut has_all = true;
         for broker in self.brokers.clone() {
             let records = self.read(broker, at, 1).await;
             has_all &= records.is_some();
@@ -109,7 +105,9 @@ impl Sources<'_, '_> {
 
     /// The batches that continue a search best.
     async fn best(&mut self, search: &Search<'_>) -> Result<Bytes, Found> {
-        let (mut nearest, mut is_answered) = (None::<(Offset, Bytes)>, true);
+        // If all brokers skip the next offset, the one that skips the least loses no record.
+        let mut nearest: Option<(Offset, Bytes)> = None;
+        let mut is_answered = true;
         for broker in self.brokers.clone() {
             let Some(records) = self.usable(broker, search).await else {
                 is_answered = false;
@@ -135,35 +133,40 @@ impl Sources<'_, '_> {
     /// The next batches of a broker that belong to this log; `None` if it cannot say.
     async fn usable(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<Bytes> {
         let records = self.read(broker, search.next, FETCH_BYTES).await?;
-        let (known, all) = (search.usable(&records, false), search.usable(&records, true));
-        if known.len() == all.len() {
-            return Some(all);
-        }
-        // Compaction or a crash can have taken an epoch from this log. Two logs with the same batch
-        // after the hole, or with the same epoch at its end, have the same ones in it.
+        let with_known_epochs = search.usable(&records, false);
+        let all = search.usable(&records, true);
+        // Compaction or a crash can have taken an epoch from this log.
+        let takes_all =
+            with_known_epochs.len() == all.len() || self.has_same_history(broker, search).await?;
+        Some(if takes_all { all } else { with_known_epochs })
+    }
+
+    /// True if a broker's log has not diverged from this one before the end of the hole. Two logs with the
+    /// same epoch at an offset have the same records up to there.
+    async fn has_same_history(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<bool> {
         let end = search.anchor;
-        // The epoch shows that even if the other one has compacted that batch away.
+        // Its list of epochs shows that even if it has compacted the batch after the hole away.
         if let Some(epoch) = search.epoch_at(end)
             && self.reaches(broker, end + 1, epoch).await == Some(true)
         {
-            return Some(all);
+            return Some(true);
         }
+        // No batch need follow compacted ones, so their last offset counts.
         if let Some(epoch) = search.last_replaced_epoch()
             && self.reaches(broker, end, epoch).await?
         {
-            return Some(all);
+            return Some(true);
         }
+        // Otherwise its batches must show it: the one after the hole, or the last one in it.
         let after = first_header(&self.read(broker, end, 1).await?);
-        let mut is_same = after.is_some_and(|it| it.base_offset == end && search.has_epoch_of(&it));
-        if !is_same {
-            // So has one that reaches that batch's epoch. One that just ends there would lead instead.
-            let last = first_header(&self.read(broker, end + -1, 1).await?);
-            is_same = last.filter(|last| last.next_offset() == end).is_some_and(|last| {
-                after.is_none() && search.damage.kind == DamageKind::Torn
-                    || search.epoch_at(end) == Some(last.leader_epoch)
-            });
+        if after.is_some_and(|it| it.base_offset == end && search.has_epoch_of(&it)) {
+            return Some(true);
         }
-        Some(if is_same { all } else { known })
+        let last = first_header(&self.read(broker, end + -1, 1).await?);
+        let Some(last) = last.filter(|last| last.next_offset() == end) else { return Some(false) };
+        // If this log were cut at a torn hole, one that ends just after the hole would lead anyway.
+        let would_lead = after.is_none() && search.damage.kind == DamageKind::Torn;
+        Some(would_lead || search.epoch_at(end) == Some(last.leader_epoch))
     }
 
     /// True if a replica's records of `epoch` go on to `end`.
@@ -189,9 +192,12 @@ impl Sources<'_, '_> {
         last_fetched_epoch: LeaderEpoch,
         max_bytes: i32,
     ) -> Option<PartitionData> {
-        let (current_leader_epoch, log_start) = (LeaderEpoch::NONE, Offset::NONE);
-        let position =
-            Position { fetch_offset, current_leader_epoch, last_fetched_epoch, log_start };
+        let position = Position {
+            fetch_offset,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch,
+            log_start: Offset::NONE,
+        };
         let data =
             self.others.fetch(self.image, broker, self.partition, &position, max_bytes).await?;
         let lacks = [ErrorCode::OffsetOutOfRange, ErrorCode::CorruptMessage].map(ErrorCode::code);

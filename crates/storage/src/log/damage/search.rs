@@ -28,10 +28,8 @@ pub enum Found {
     Nowhere,
     /// The same, but the first batches were found.
     Partly,
-    /// The others have batches there, but may have compacted them differently.
+    /// The others may have compacted these offsets differently, or compacted a lost segment away.
     Different,
-    /// The others have nothing in place of a lost segment. They have compacted it away, or lost it too.
-    SameGap,
     /// A replica that may have it is not available.
     Unanswered,
 }
@@ -188,7 +186,7 @@ impl<'a> Search<'a> {
             None if self.bytes == 0 && *kind == DamageKind::Gap => {
                 // A lost segment can have had a tombstone, whose key the others have removed with it.
                 let may_differ = self.rewrite.is_compacted && self.rewrite.has_orphan(offsets)?;
-                if may_differ { Found::SameGap } else { Found::Nowhere }
+                if may_differ { Found::Different } else { Found::Nowhere }
             }
             None if is_same || !self.rewrite.is_compacted || self.takes_compacted() => Found::All,
             None => Found::Different,

@@ -1,6 +1,7 @@
 //! Damaged files of partitions, and their repair from other replicas.
 
 mod compacted;
+mod reminders;
 
 use std::path::PathBuf;
 
