@@ -5,8 +5,8 @@ use std::io;
 
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
+use crate::log::damage::Trust;
 use crate::log::damage::check::{are_sound, check_segment};
-use crate::log::damage::{Damage, DamageKind, Trust};
 use crate::log::{LogError, ReadError, Ticket};
 use crate::log_manager::LogHolder;
 use crate::sys::page_cache::{CacheMiss, OnMiss};
@@ -71,23 +71,6 @@ impl Partition {
     /// True once this replica has matched a leader's log. A hole in it is then no reason to end it.
     pub fn has_matched_leader(&self) -> bool {
         self.state.lock().has_caught_up
-    }
-
-    /// Applies that no replica can fill a hole. If a crash has left it, the log ends there, unless a
-    /// leader has matched it or may yet have it truncated before the hole.
-    pub fn give_up(
-        &self,
-        ticket: &Ticket,
-        hole: &Damage,
-        has_leader: bool,
-    ) -> Result<(), LogError> {
-        let mut state = self.state.lock();
-        match hole.kind == DamageKind::Torn && !state.has_caught_up {
-            _ if !state.log.honours(ticket) => Ok(()),
-            true if has_leader => Ok(()),
-            true => state.cut_at_torn(),
-            false => state.log.give_up(hole),
-        }
     }
 
     /// Ends the log at the first hole that a crash has left, unless the segments of `ticket` have changed
