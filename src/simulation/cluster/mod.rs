@@ -21,7 +21,7 @@
 //! `single_node.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
 //! `planted.rs` has the errors that test the simulation itself.
 //!
-//! `SEEDS=1000 cargo test --release --lib a_cluster_keeps` runs that many seeds, `SEED=17` only one, and
+//! `SEEDS=1000 cargo test --profile seeds --lib a_cluster_keeps` runs that many seeds, `SEED=17` only one, and
 //! `SEED=17 TRACE=1` shows what happened.
 
 mod admin;

@@ -6,7 +6,7 @@
 //! each replica is read. No record that was acknowledged or read is lost or replaced, `invariants.rs` holds,
 //! and in the end all replicas are in sync and equal.
 //!
-//! `SEEDS=1000 cargo test --release --lib replicas_keep` runs that many seeds.
+//! `SEEDS=1000 cargo test --profile seeds --lib replicas_keep` runs that many seeds.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! failure, often while a transaction ends. After each of these events all of `../model.rs` is checked,
 //! and a group coordinator that is loaded from the log must equal the running one.
 //!
-//! `SEEDS=1000 cargo test --release --lib a_single_node_keeps` runs that many seeds.
+//! `SEEDS=1000 cargo test --profile seeds --lib a_single_node_keeps` runs that many seeds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! record is lost, held twice at once, or delivered after its acceptance (`deliveries.rs`). When the
 //! faults end, everything gets an owner and all records are consumed.
 //!
-//! `SEEDS=0..5000 cargo test --release --lib groups_keep` runs these seeds.
+//! `SEEDS=0..5000 cargo test --profile seeds --lib groups_keep` runs these seeds.
 
 mod classic;
 mod client;

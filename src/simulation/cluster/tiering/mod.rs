@@ -9,7 +9,7 @@
 //! Each call of the store and each step on the disk takes a drawn time. For a while that can be seconds,
 //! in which any other job overtakes a copy or an expiry.
 //!
-//! `SEEDS=2000 cargo test --release --lib a_tiered_cluster_keeps` runs that many seeds.
+//! `SEEDS=2000 cargo test --profile seeds --lib a_tiered_cluster_keeps` runs that many seeds.
 
 mod older_metadata;
 mod orders;
