@@ -2,25 +2,30 @@
 //!
 //! A check first finds that a rule is broken, and only then asks for an excuse. So the counts, which a
 //! run with `SEEDS` prints at its end, are those of real deviations. An excuse that never applies can go,
-//! and one that applies in most seeds hides too much.
+//! and one that applies in most seeds hides too much. The losses that the seeds have drawn are counted too.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use crate::testing::fuzz;
 
-macro_rules! excuses {
-    ($($(#[$cause:meta])+ $name:ident,)+) => {
+/// An enum whose variants are counted by their names.
+macro_rules! counted {
+    ($kind:ident: $($(#[$comment:meta])+ $name:ident,)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Excuse {
-            $($(#[$cause])+ $name,)+
+        pub enum $kind {
+            $($(#[$comment])+ $name,)+
         }
 
-        const ALL: &[Excuse] = &[$(Excuse::$name,)+];
+        impl $kind {
+            const NAMES: &'static [&'static str] = &[$(stringify!($name),)+];
+        }
     };
 }
 
-excuses! {
+counted! {
+    Excuse:
     // What clients see
     /// A batch is acknowledged while its topic is deleted or created, so it may be of either.
     BatchOfRecreatedTopic,
@@ -90,8 +95,6 @@ excuses! {
     DataDestroyed,
     /// A log lacks its first leader epochs, after they were damaged on some replica.
     FirstEpochsMissing,
-    /// A log ends at a batch that no disk has after a power failure of all nodes.
-    NoCopyLeft,
     /// Too few replicas can be elected, because a broker has restarted.
     CandidateRestarted,
     /// The same after a reassignment.
@@ -122,7 +125,25 @@ excuses! {
     StrayAfterDamage,
 }
 
-/// How often an excuse has applied.
+counted! {
+    Loss:
+    /// A node loses what it has not synced.
+    Power,
+    /// A node gets an empty disk, or loses one of its log directories.
+    Disk,
+    /// A volume is restored from a snapshot.
+    OlderVolume,
+    /// A file is removed.
+    File,
+    /// A file is damaged.
+    FlippedBit,
+    /// Other nodes are killed at the moment of one of these.
+    WithKills,
+    /// After one of these, a broker stays away for more than two session timeouts.
+    WithAbsentNode,
+}
+
+/// How often an excuse has applied, or a loss has happened.
 #[derive(Clone, Copy, Default)]
 struct Count {
     times: u64,
@@ -131,17 +152,27 @@ struct Count {
 }
 
 thread_local! {
-    static COUNTS: RefCell<Vec<Count>> = RefCell::new(vec![Count::default(); ALL.len()]);
+    static COUNTS: RefCell<BTreeMap<&'static str, Count>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+fn count(name: &'static str) {
+    COUNTS.with_borrow_mut(|counts| {
+        let count = counts.entry(name).or_default();
+        count.times += 1;
+        count.seeds += u64::from(!std::mem::replace(&mut count.in_this_seed, true));
+    });
+}
+
+impl Loss {
+    pub fn count(self) {
+        count(Self::NAMES[self as usize]);
+    }
 }
 
 impl Excuse {
     /// Counts a deviation.
     pub fn applies(self) {
-        COUNTS.with_borrow_mut(|counts| {
-            let count = &mut counts[self as usize];
-            count.times += 1;
-            count.seeds += u64::from(!std::mem::replace(&mut count.in_this_seed, true));
-        });
+        count(Self::NAMES[self as usize]);
     }
 
     /// Returns `has_cause`, and counts the deviation if so.
@@ -158,7 +189,7 @@ pub fn each_seed(usual: u64, mut run: impl FnMut(u64)) {
     let mut report = Report { seeds: 0 };
     fuzz::each_seed(usual, |seed| {
         report.seeds += 1;
-        COUNTS.with_borrow_mut(|counts| counts.iter_mut().for_each(|it| it.in_this_seed = false));
+        COUNTS.with_borrow_mut(|counts| counts.values_mut().for_each(|it| it.in_this_seed = false));
         run(seed);
     });
 }
@@ -173,9 +204,13 @@ impl Drop for Report {
         if std::env::var_os("SEEDS").is_none() {
             return;
         }
-        let mut text = format!("\n{:32}   times   of {} seeds\n", "excuse", self.seeds);
-        for (excuse, count) in ALL.iter().zip(COUNTS.with_borrow(Clone::clone)) {
-            text += &format!("{:32}{:8}{:8}\n", format!("{excuse:?}"), count.times, count.seeds);
+        let mut text = String::new();
+        for (title, names) in [("excuse", Excuse::NAMES), ("loss", Loss::NAMES)] {
+            text += &format!("\n{title:32}   times   of {} seeds\n", self.seeds);
+            for name in names {
+                let count = COUNTS.with_borrow(|all| all.get(name).copied()).unwrap_or_default();
+                text += &format!("{name:32}{:8}{:8}\n", count.times, count.seeds);
+            }
         }
         // Unlike `eprintln!`, this is shown for a test that passes.
         std::io::stderr().write_all(text.as_bytes()).unwrap();

@@ -220,7 +220,7 @@ impl Model {
         }
     }
 
-    /// No replica has the batch at this offset any more, so the log may end there.
+    /// A replica that can be elected has lost the batch at this offset, so the log may end there.
     pub fn forget_from(&mut self, place: Place, offset: i64) {
         let lost = self.partitions.entry(place).or_default().acknowledged.split_off(&offset);
         self.sending(place, &lost.into_values().collect::<Vec<_>>());

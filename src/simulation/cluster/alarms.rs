@@ -23,8 +23,6 @@ use crate::types::{BrokerId, Offset};
 pub struct Alarms {
     /// Since the last time that a process had loaded its logs and knew of no damage.
     pub has_lost_power: bool,
-    /// The same when its volumes were copied, so the copy can have torn files.
-    pub backup_is_torn: bool,
     has_ever_lost_power: bool,
     /// The folders of logs in which a file was damaged or removed, by name, since logs move.
     damaged_logs: BTreeSet<String>,

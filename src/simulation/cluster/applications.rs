@@ -57,7 +57,9 @@ impl World {
 
     /// Reassigns these partitions and elects their leaders, again and again.
     pub(super) fn spawn_moves(&self, moved: Vec<(&'static str, i32)>) {
-        let removes = !self.deployment.hazards.outages;
+        // The model promises to survive a loss only with three replicas.
+        let hazards = self.deployment.hazards;
+        let removes = hazards.beyond_model || !hazards.destroy_copies();
         self.spawn(move_replicas(moved, removes, self.connection(), self.around.clone()));
     }
 

@@ -1,9 +1,9 @@
 //! Which batches were committed, and which disks still have an intact copy of each.
 //!
-//! Faults that destroy data ask here what they may destroy, and what they have destroyed. The disks are
+//! Faults that destroy data ask here what they have destroyed, and whether it is back. The disks are
 //! read without the broker's code for logs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -48,11 +48,8 @@ impl Committed {
         })
     }
 
-    /// The batches from this offset on were lost, and others take their place.
-    pub fn forget_from(&mut self, log: &str, offset: Offset) {
-        let log = self.logs.get_mut(log).unwrap();
-        log.batches.split_off(&offset);
-        (log.start, log.end) = (log.start.min(offset), offset);
+    pub fn has_expired_records(&self, log: &str) -> bool {
+        self.logs.get(log).is_some_and(|it| it.start > Offset::ZERO)
     }
 }
 
@@ -158,31 +155,6 @@ impl World {
         batches.collect()
     }
 
-    /// The committed batches of which any of these nodes has an intact copy.
-    pub(super) fn copies_of(&self, ids: impl IntoIterator<Item = i32>) -> BTreeSet<BatchId> {
-        ids.into_iter().flat_map(|id| self.copies(id).into_keys()).collect()
-    }
-
-    /// True if all committed records of a log have expired, so that [`Self::copies`] shows none.
-    pub(super) fn has_wholly_expired(&self, log: &str) -> bool {
-        self.committed.logs.get(log).is_some_and(|it| it.end > Offset::ZERO && it.start >= it.end)
-    }
-
-    /// The logs that now end before an earlier log start, with their ends. [`Self::copies`] leaves out
-    /// expired batches, so it does not show their loss.
-    pub(super) fn logs_ending_before_their_start(&self) -> BTreeMap<String, Offset> {
-        let ends = self.committed.logs.iter().filter_map(|(name, log)| {
-            let (topic, number) =
-                name.rsplit_once('-').filter(|it| it.0 == Kind::Expiring.topic())?;
-            let number = number.parse().ok()?;
-            let replicas =
-                self.processes().filter_map(|it| it.parts.partitions.get(topic, number).ok());
-            let end = replicas.map(|replica| replica.offsets().log_end).max()?;
-            (end < log.start).then(|| (name.clone(), end))
-        });
-        ends.collect()
-    }
-
     /// The brokers to which the log in a folder with this name is assigned.
     fn replicas(&self, log: &str) -> Vec<i32> {
         let image = self.brokers.image();
@@ -191,57 +163,22 @@ impl World {
         partition.iter().flat_map(|it| &it.replicas).map(|id| id.0).collect()
     }
 
-    /// The logs of a node in which a segment is missing whose index is still there.
-    fn logs_without_a_segment(&self, id: i32) -> Vec<(i32, String)> {
-        let files = self.log_files(id);
-        let indexes = files.iter().filter(|it| file_name(it).ends_with(".index"));
-        let orphans = indexes.filter(|it| !files.contains(&it.with_extension("log")));
-        orphans.map(|it| (id, folder_name(it).to_owned())).collect()
-    }
-
-    /// The copies of a node that must not be destroyed: no other replica has the batch. While replicas
-    /// move, any of the others can be removed, so all of them must have it.
-    ///
-    /// In a compacted log, copies beside a damaged batch or a missing segment are not enough. Replicas
-    /// compact independently, so the other log may need all of this one for its repair.
-    pub(super) fn last_copies(&self, id: i32) -> BTreeSet<BatchId> {
-        let others = self.deployment.brokers().filter(|other| *other != id);
-        let usable = |other| {
-            let mut copies = self.copies(other);
-            // The next start sets a log aside whose topic id a power failure has taken.
-            if self.process(other).is_none() {
-                copies.retain(|_, it| has_topic_id(self.disk(other), it.segment.parent().unwrap()));
-            }
-            (other, copies)
-        };
-        let others: BTreeMap<_, _> = others.map(usable).collect();
-        let mut damaged = self.flips.lock().damaged_logs();
-        damaged.extend(others.keys().flat_map(|other| self.logs_without_a_segment(*other)));
-        let is_last = |batch: &BatchId| {
-            let replicas = self.replicas(&batch.0);
-            let has = |other: &&i32| others.get(other).is_some_and(|it| it.contains_key(batch));
-            let needed = if self.deployment.hazards.outages { 1 } else { replicas.len() - 1 };
-            let is_damaged = |other: &i32| damaged.contains(&(*other, batch.0.clone()));
-            replicas.iter().filter(has).count() < needed.max(1)
-                || is_compacted(&batch.0) && replicas.iter().filter(has).all(is_damaged)
-        };
-        self.copies(id).into_keys().filter(is_last).collect()
-    }
-
     /// Each replica has each committed batch, unless the log is compacted, and no damaged one.
     pub(super) fn check_copies(&self) -> Result<(), String> {
         self.flips.lock().check_repairs()?;
-        for id in self.deployment.brokers() {
-            let copies = self.copies(id);
-            let disowned = self.flips.lock().disowned_logs(id);
-            let logs = self.committed.logs.iter().filter(|(name, _)| !is_compacted(name));
-            let logs = logs.filter(|(name, _)| !disowned.contains(*name));
-            for (name, log) in logs.filter(|(name, _)| self.replicas(name).contains(&id)) {
-                let start = log.start.max(self.local_start(id, name).unwrap_or_default());
-                let mut bases = log.batches.range(start..).map(|(base, _)| *base);
-                if let Some(base) = bases.find(|it| !copies.contains_key(&(name.clone(), *it))) {
-                    return Err(format!("{name} on {id} lacks the batch at {base}"));
-                }
+        self.deployment.brokers().try_for_each(|id| self.check_copies_on(id))
+    }
+
+    pub(super) fn check_copies_on(&self, id: i32) -> Result<(), String> {
+        let copies = self.copies(id);
+        let disowned = self.flips.lock().disowned_logs(id);
+        let logs = self.committed.logs.iter().filter(|(name, _)| !is_compacted(name));
+        let logs = logs.filter(|(name, _)| !disowned.contains(*name));
+        for (name, log) in logs.filter(|(name, _)| self.replicas(name).contains(&id)) {
+            let start = log.start.max(self.local_start(id, name).unwrap_or_default());
+            let mut bases = log.batches.range(start..).map(|(base, _)| *base);
+            if let Some(base) = bases.find(|it| !copies.contains_key(&(name.clone(), *it))) {
+                return Err(format!("{name} on {id} lacks the batch at {base}"));
             }
         }
         Ok(())

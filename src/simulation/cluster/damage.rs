@@ -1,7 +1,8 @@
 //! Damage to files: flipped bits in every kind of them, and segments and checkpoints that vanish.
+//! `losses.rs` decides when.
 //!
 //! Left out, because no broker could keep its promises:
-//! * the last intact copy of a committed batch or of a compacted log, and batches that are not committed;
+//! * batches that are not committed;
 //! * the metadata of a second voter before the first has recovered;
 //! * the oldest segment of a log, whose removal looks like retention;
 //! * a base offset that moves its batch into a gap of compaction, where it contradicts nothing.
@@ -27,7 +28,7 @@ use crate::log::file_names::{
     RECOVERY_POINT_CHECKPOINT,
 };
 use crate::records::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
-use crate::simulation::excuses::Excuse;
+use crate::simulation::excuses::{Excuse, Loss};
 use crate::sys::memory_disk::MemoryDisk;
 use crate::testing::fuzz::pick;
 use crate::types::Offset;
@@ -167,12 +168,6 @@ impl Flips {
         flips.filter(|it| it.remains()).map(|it| folder_name(&it.file).to_owned()).collect()
     }
 
-    /// The nodes and logs in which a batch is damaged.
-    pub fn damaged_logs(&self) -> BTreeSet<(i32, String)> {
-        let flips = self.0.iter().filter(|it| it.is_in(".log") && it.remains());
-        flips.map(|it| (it.node, folder_name(&it.file).to_owned())).collect()
-    }
-
     pub fn are_in_file(&self, node: i32, file: &Path) -> bool {
         self.0.iter().any(|it| it.node == node && it.file == file && it.remains())
     }
@@ -238,7 +233,10 @@ impl World {
         for _ in 0..1 + self.random.below(4) {
             self.damage_file(id, *pick(&self.random, ALL));
         }
-        if self.random.below(2) == 0 {
+        if self.unhealed.is_some() && self.random.below(2) == 0 {
+            self.end_others(id);
+            self.restart_after_loss();
+        } else if self.random.below(2) == 0 {
             self.disk(id).repair();
             self.start(id);
         }
@@ -258,10 +256,6 @@ impl World {
                 let mut files = self.log_files(id);
                 files.retain(|it| file_name(it).ends_with(suffix));
                 files.retain(|it| folder_name(it) != METADATA_LOG);
-                if suffix == PARTITION_METADATA {
-                    let last = self.last_copies(id);
-                    files.retain(|it| last.iter().all(|(log, _)| log != folder_name(it)));
-                }
                 self.flip_any_bit(id, files)?;
             }
             Damage::MetadataFile(suffix) => {
@@ -277,8 +271,6 @@ impl World {
             }
             Damage::NoSegment if is_down => self.remove_any_segment(id)?,
             Damage::NoRecoveryPoints if is_down => {
-                // Without them, what a later power failure tears is damage, perhaps of the only copy.
-                self.disk(id).write_back(Path::new("/"));
                 self.remove_files(id, self.checkpoints(id, RECOVERY_POINT_CHECKPOINT));
             }
             Damage::NoSegment | Damage::NoRecoveryPoints => return None,
@@ -301,14 +293,14 @@ impl World {
         files.filter(|it| file_name(it).trim_end_matches(".copy").ends_with(suffix)).collect()
     }
 
-    fn any_of<T>(&self, mut all: Vec<T>) -> Option<T> {
+    pub(super) fn any_of<T>(&self, mut all: Vec<T>) -> Option<T> {
         let at = self.random.below(all.len() as u64) as usize;
         (!all.is_empty()).then(|| all.swap_remove(at))
     }
 
     fn damage_batch(&mut self, id: i32, internal: bool) -> Option<()> {
-        let (mut copies, last) = (self.copies(id), self.last_copies(id));
-        copies.retain(|batch, _| batch.0.starts_with("__") == internal && !last.contains(batch));
+        let mut copies = self.copies(id);
+        copies.retain(|batch, _| batch.0.starts_with("__") == internal);
         let stored = self.any_of(copies.into_values().collect())?;
         // The members of share groups do not check checksums, but read the headers.
         let first = if self.has_only_groups && !internal { HEADER_LEN } else { 0 };
@@ -355,18 +347,17 @@ impl World {
             return flip.disk.flip(file, at, bit);
         }
         self.note(format!("on {node}, {bit:#04x} of byte {position}+{byte} in {file:?} flips"));
-        self.host(node).alarms.damaged(file);
+        self.note_damage(node, file, Loss::FlippedBit);
         self.flips.lock().0.push(flip);
     }
 
     /// Removes a segment, with or without its indexes.
     fn remove_any_segment(&mut self, id: i32) -> Option<()> {
-        let (files, copies, last) = (self.log_files(id), self.copies(id), self.last_copies(id));
-        let needed: BTreeSet<_> = last.iter().map(|batch| &copies[batch].segment).collect();
+        let files = self.log_files(id);
         let segments: Vec<_> = files.iter().filter(|it| file_name(it).ends_with(".log")).collect();
         let later = segments.windows(2).filter(|it| it[0].parent() == it[1].parent());
         let later = later.map(|it| it[1]).filter(|it| folder_name(it) != METADATA_LOG);
-        let segment = self.any_of(later.filter(|it| !needed.contains(it)).collect())?;
+        let segment = self.any_of(later.collect())?;
         // Without its indexes, a segment of a compacted log could have been compacted away.
         let has_trace = is_compacted(folder_name(segment)) || self.random.below(2) == 0;
         let is_removed = |file: &&PathBuf| {
@@ -380,7 +371,7 @@ impl World {
         for file in files {
             self.note(format!("on {id}, {file:?} is removed"));
             self.disk(id).lose(&file);
-            self.host(id).alarms.damaged(&file);
+            self.note_damage(id, &file, Loss::File);
         }
     }
 }

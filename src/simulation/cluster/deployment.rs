@@ -43,10 +43,10 @@ pub struct Hazards {
     pub surroundings: bool,
     /// See `damage.rs`.
     pub damage: bool,
-    /// See `outages.rs`. No reassignment removes a replica, which could have the last copy of a batch.
+    /// See `outages.rs`.
     pub outages: bool,
-    /// In the end, power failures take committed records from all nodes.
-    pub losses: bool,
+    /// See `beyond_model.rs`.
+    pub beyond_model: bool,
     /// See `jobs.rs`.
     pub busy_jobs: bool,
 }
@@ -129,12 +129,9 @@ impl Deployment {
             ("metadata.max.retention.bytes", "1"),
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        // The others restore the metadata of a single voter.
-        let outages = planted == Planted::MetadataNotSynced;
-        let hazards = Hazards { surroundings: outages, outages, ..Hazards::default() };
         let quorum = Quorum::InitialControllers;
         let has_eligible_replicas = planted != Planted::NoEligibleReplicas;
-        Self { quorum, settings, has_eligible_replicas, planted, hazards, ..Self::shipped(NODES) }
+        Self { quorum, settings, has_eligible_replicas, planted, ..Self::shipped(NODES) }
     }
 
     /// Every third seed keeps the shipped settings.
@@ -145,15 +142,38 @@ impl Deployment {
         if seed.is_multiple_of(3) { deployment } else { deployment.with_drawn_settings(random) }
     }
 
-    /// Of five seeds, one has damage, one outages, and one both. Every fourth has losses.
+    /// Of five seeds, one has damage, one outages, and one both.
     pub fn with_hazards(mut self, seed: u64) -> Self {
-        let (damage, outages) = (matches!(seed % 5, 0 | 3), matches!(seed % 5, 2 | 3));
-        let losses = seed % 4 == 2;
-        self.hazards = Hazards { surroundings: true, damage, outages, losses, busy_jobs: false };
-        if self.hazards.destroy_copies() {
-            self.settings.insert("ottla.log.verify.interval.ms".into(), "10000".into());
-            self.settings.insert("ottla.log.verify.bytes.per.second".into(), "100000000".into());
+        self.hazards.surroundings = true;
+        self.hazards.damage = matches!(seed % 5, 0 | 3);
+        self.hazards.outages = matches!(seed % 5, 2 | 3);
+        if !self.hazards.destroy_copies() {
+            return self;
         }
+        // The model promises to survive a loss only with three replicas, of which two acknowledge.
+        for (key, value) in &mut self.settings {
+            if key.ends_with("replication.factor") {
+                *value = "3".to_owned();
+            } else if key.as_str() == "min.insync.replicas" && value.as_str() == "1" {
+                *value = "2".to_owned();
+            }
+        }
+        self.with_quick_check()
+    }
+
+    /// All kinds of losses, on any number of nodes and with any settings.
+    pub fn beyond_model(mut self) -> Self {
+        self.hazards.surroundings = true;
+        self.hazards.damage = true;
+        self.hazards.outages = true;
+        self.hazards.beyond_model = true;
+        self.with_quick_check()
+    }
+
+    /// The background check finds damage within a seed.
+    fn with_quick_check(mut self) -> Self {
+        self.settings.insert("ottla.log.verify.interval.ms".into(), "10000".into());
+        self.settings.insert("ottla.log.verify.bytes.per.second".into(), "100000000".into());
         self
     }
 

@@ -21,8 +21,7 @@ impl World {
     pub(super) fn disturb(&mut self) {
         let Hazards { surroundings, damage, outages, .. } = self.deployment.hazards;
         if damage || outages {
-            self.voters_are_sound = self.voters_are_sound
-                || self.all_voters_agree() && !self.flips.lock().are_in_metadata();
+            self.note_healing();
         }
         if outages {
             self.back_up();
@@ -30,13 +29,13 @@ impl World {
         match if surroundings { self.random.below(24) } else { u64::MAX } {
             0 => self.disturb_proxies(),
             1 | 2 => self.skew_clock(),
-            3..9 if damage => self.damage(),
-            9..12 if outages => self.outage(),
+            3..9 if damage && self.prepare_loss() => self.damage(),
+            9..15 if outages && self.prepare_loss() => self.outage(),
             _ => self.disturb_process_or_network(),
         }
     }
 
-    fn disturb_process_or_network(&mut self) {
+    pub(super) fn disturb_process_or_network(&mut self) {
         let id = match self.random.below(4) {
             0 => self.controller(),
             _ => self.any_node(),

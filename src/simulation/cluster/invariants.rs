@@ -68,12 +68,6 @@ impl History {
         }
     }
 
-    /// All replicas of a partition have lost the batch at this offset.
-    pub fn forget_from(&mut self, image: &ClusterImage, topic: &str, number: i32, offset: Offset) {
-        let committed = self.committed.entry((image.topic(topic).unwrap().id, number)).or_default();
-        *committed = offset.min(*committed);
-    }
-
     /// Checks a change of the committed metadata, and notes which replicas it assigns and removes.
     pub fn check_change(
         &mut self,

@@ -95,7 +95,9 @@ impl World {
         match self.random.below(16) {
             0 => self.stay_away(id),
             1..6 => self.move_some_logs(id),
-            6..10 if damage && !outages && self.little_room.is_none() => {
+            6..10
+                if damage && !outages && self.little_room.is_none() && self.unhealed.is_none() =>
+            {
                 self.leave_little_room(id);
                 self.damage_any_batch(id);
             }

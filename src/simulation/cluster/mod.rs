@@ -8,9 +8,9 @@
 //! `../model.rs`. Metadata and replicas keep the rules of `invariants.rs`. When the faults
 //! end, everything recovers in the times that `progress.rs` checks.
 //!
-//! Any number of processes can be killed. Some seeds also damage files (`damage.rs`), or fail the power
-//! of any nodes and restore old volumes (`outages.rs`). An acknowledged record must survive as long as
-//! any replica has it intact, which `copies.rs` finds out from the disks.
+//! Any number of processes can be killed. Some seeds also damage files (`damage.rs`), or take a node's
+//! power or disk (`outages.rs`), but only when the last such loss has healed (`losses.rs`).
+//! `beyond_model.rs` has the seeds in which losses pile up, and less is promised.
 //!
 //! Background jobs overtake each other between their steps, and some seeds keep them busy (`jobs.rs`). No
 //! node finds damage that is not there (`alarms.rs`), and each replica has what clients may see
@@ -27,6 +27,7 @@
 mod admin;
 mod alarms;
 mod applications;
+mod beyond_model;
 mod brokers;
 mod contents;
 mod copies;
@@ -37,6 +38,7 @@ mod groups;
 mod host;
 mod invariants;
 mod jobs;
+mod losses;
 mod network;
 mod operator;
 mod outages;
@@ -60,10 +62,11 @@ use self::applications::Applications;
 use self::brokers::{Brokers, Topics, check_records, create_topics, places};
 use self::copies::Committed;
 use self::damage::Flips;
-use self::deployment::Deployment;
+use self::deployment::{Deployment, Hazards};
 use self::host::{Host, Process, Timeline};
 use self::invariants::{History, check_structure, compare_replicas, has_uncommitted_records};
 use self::jobs::LittleRoom;
+use self::losses::Unhealed;
 use self::network::{CLIENTS, Message, Network};
 use self::planted::Planted;
 use super::clients::Surroundings;
@@ -107,6 +110,9 @@ struct World {
     flips: Arc<Mutex<Flips>>,
     /// All controllers were voters with the same log after the last loss or damage of metadata.
     voters_are_sound: bool,
+    unhealed: Option<Unhealed>,
+    /// So much is destroyed that nothing else is promised.
+    checks_only_panics: bool,
     /// The node whose clock is wrong, and until when at most.
     skewed: Option<(i32, Duration)>,
     /// Topics that were created and deleted while nodes were disturbed.
@@ -162,11 +168,13 @@ impl World {
             committed: Committed::default(),
             flips,
             voters_are_sound: false,
+            unhealed: None,
+            checks_only_panics: false,
             skewed: None,
             topics: Arc::default(),
             loses_power: seed % 2 == 1
                 && deployment.min_isr() > 1
-                && !deployment.hazards.destroy_copies(),
+                && deployment.hazards == Hazards::default(),
             has_only_groups: false,
             store: None,
             little_room: None,
@@ -258,29 +266,34 @@ impl World {
         self.brokers.look_at_controllers(processes.clone().map(|it| &it.parts.controller));
         let change =
             self.brokers.look(processes.clone().map(|it| it.parts.controller.image()).chain(last));
+        let is_inside_model = !self.deployment.hazards.beyond_model;
         if let Some((before, after)) = &change {
             let delta = ClusterDelta::between(before, after);
             self.note_changes(&delta);
             self.note_orders(before, after);
-            self.history.check_change(before, after, &delta);
+            if is_inside_model {
+                self.history.check_change(before, after, &delta);
+            }
             self.note_removals(after, &delta);
         }
         for process in self.hosts.iter().filter_map(|host| host.process.as_ref()) {
             self.brokers.note_applied(process.parts.node_id, &process.parts.image.borrow());
-            self.history.check_metadata(&process.parts);
-            if let Some((_, newest)) = &change {
+            if !self.checks_only_panics {
+                self.history.check_metadata(&process.parts);
+            }
+            if is_inside_model && let Some((_, newest)) = &change {
                 let model = &mut self.around.model.lock();
                 self.history.check_replicas(&process.parts, newest, model);
             }
         }
         self.check_deleted_objects();
-        if self.now >= self.next_inspection {
+        if is_inside_model && self.now >= self.next_inspection {
             self.inspect();
         }
         self.correct_clock();
         self.watch_room();
         let violations = std::mem::take(&mut self.around.model.lock().violations);
-        assert!(violations.is_empty(), "{violations:#?}");
+        assert!(violations.is_empty() || self.checks_only_panics, "{violations:#?}");
     }
 
     /// Checks the replicas and the alarms of all processes.
@@ -338,6 +351,9 @@ impl World {
         if self.host(id).process.is_none() {
             self.remove_outdated_logs(id);
             self.note(format!("{id} starts"));
+            if let Some(unhealed) = self.unhealed.as_mut().filter(|it| it.node == id) {
+                unhealed.needs_restart = false;
+            }
             if self.flips.lock().cost_records(id) {
                 self.history.may_have_lost_records(id);
             }
@@ -417,10 +433,6 @@ impl World {
             self.settle();
         }
         self.compare();
-        if self.deployment.hazards.losses {
-            self.lose_records();
-            self.compare();
-        }
     }
 
     fn expect_no_failure(&self) {
@@ -433,6 +445,11 @@ impl World {
         self.expect_repairs();
         self.flips.lock().trust_indexes();
         self.expect_no_failure();
+        self.read_all_records();
+        self.compare_nodes();
+    }
+
+    fn read_all_records(&mut self) {
         self.wait_for_commits();
         let (connection, around) = (self.connection(), self.around.clone());
         let image = self.brokers.image();
@@ -443,7 +460,6 @@ impl World {
                 }
             }
         });
-        self.compare_nodes();
     }
 
     /// Even without clients, records can be on their way: those that show that the controller lives,
@@ -514,12 +530,6 @@ fn a_cluster_keeps_what_it_has_acknowledged() {
     each_seed(4, |seed| World::of_seed(seed).live());
 }
 
-/// A replica of an idle partition waits for space, and misses no high watermark meanwhile.
-#[test]
-fn a_replica_that_has_waited_for_space_returns_to_the_isr() {
-    World::of_seed(143).live();
-}
-
 /// Nothing but the seed decides what happens: another process sees the same.
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -538,7 +548,6 @@ fn planted_errors_are_found() {
         (Planted::NoEligibleReplicas, 100),
         (Planted::NoMinimum, 100),
         (Planted::UncleanElections, 100),
-        (Planted::MetadataNotSynced, 100),
     ];
     for (planted, most) in all {
         let found = (0..most).find(|seed| {

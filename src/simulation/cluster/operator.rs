@@ -14,6 +14,7 @@ use super::copies::is_compacted;
 use super::deployment::Quorum;
 use super::host::NODES;
 use crate::raft::{QuorumView, ReplicaKey};
+use crate::simulation::excuses::Loss;
 use crate::simulation::host::End;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::testing::fuzz::pick;
@@ -23,6 +24,9 @@ impl World {
     /// One random action.
     pub(super) fn operate(&mut self) {
         self.note("the operator waits for a healthy cluster");
+        if self.deployment.hazards.destroy_copies() {
+            self.await_healing();
+        }
         self.network.heal();
         self.wait_until(Self::check_health);
         self.discard_backups();
@@ -52,7 +56,7 @@ impl World {
         }
         if self.deployment.hazards.destroy_copies() {
             self.note_committed();
-            if !self.last_copies(id).is_empty() || self.flips.lock().are_in_metadata() {
+            if self.unhealed.is_some() || self.flips.lock().are_in_metadata() {
                 return self
                     .note(format!("{id} may have what others have lost, and is left alone"));
             }
@@ -103,6 +107,7 @@ impl World {
 
     pub(super) fn replace_disk(&mut self, id: i32) {
         self.note(format!("{id} gets a new disk"));
+        self.note_loss(id, Loss::Disk);
         self.disk(id).restore(MemoryDisk::new().snapshot(), Path::new("/"));
         self.history.may_have_lost_records(id);
         self.format(id, self.deployment.format_flags());
@@ -110,6 +115,7 @@ impl World {
 
     pub(super) fn remove_metadata_log(&mut self, id: i32) {
         self.note(format!("the metadata log of {id} is removed"));
+        self.note_loss(id, Loss::File);
         let log = Path::new(&self.deployment.node(id).metadata_dir).join("__cluster_metadata-0");
         self.host(id).disk.shared().remove_dir_all(&log).unwrap();
     }
@@ -148,6 +154,7 @@ impl World {
     fn remove_log_dir(&mut self, id: i32) {
         let dir = self.deployment.node_mut(id).log_dirs.pop().unwrap();
         self.note(format!("{id} loses {dir}"));
+        self.note_loss(id, Loss::Disk);
         self.flips.lock().forget_under(id, Path::new(&dir));
         self.history.may_have_lost_records(id);
     }

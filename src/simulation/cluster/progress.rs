@@ -143,7 +143,7 @@ impl World {
 
     /// Waits until all replicas have what was damaged or lost.
     pub(super) fn expect_repairs(&mut self) {
-        if self.deployment.hazards.destroy_copies() || self.deployment.hazards.losses {
+        if self.deployment.hazards.destroy_copies() {
             let end = self.now + RECOVERY;
             loop {
                 self.note_committed();

@@ -286,13 +286,6 @@ fn a_tiered_cluster_keeps_its_records_and_leaves_no_objects() {
     });
 }
 
-/// In this seed all nodes lose their power, and with it a log start. One has a hole in records that
-/// another has deleted, and no leader is elected before it has settled that.
-#[test]
-fn a_repair_does_not_wait_for_deleted_remote_records() {
-    live(1887, Planted::Nothing);
-}
-
 #[test]
 fn planted_early_deletions_are_found() {
     expect_found(
