@@ -65,24 +65,20 @@ impl Alarms {
         };
     }
 
-    /// The excuse for damage in the folder of a log, or in a log directory, without a power failure.
-    pub fn cause(&self, folder: &Path, forged: &BTreeSet<String>) -> Option<Excuse> {
+    /// True if a file in the folder of a log was damaged, or a checkpoint of its log directory.
+    pub fn was_damaged(&self, folder: &Path) -> bool {
         let log = log_name(folder).unwrap_or_default();
-        let causes = [
-            (Excuse::AlarmAfterDamage, self.damaged_logs.contains(&log)),
-            (Excuse::AlarmAfterForgery, forged.contains(&log)),
-            (
-                Excuse::AlarmAfterCheckpointDamage,
-                log != METADATA_LOG
-                    && self.damaged_directories.iter().any(|it| folder.starts_with(it)),
-            ),
-        ];
-        causes.into_iter().find_map(|(excuse, has_cause)| has_cause.then_some(excuse))
+        let has_checkpoints = log != METADATA_LOG;
+        self.damaged_logs.contains(&log)
+            || has_checkpoints && self.damaged_directories.iter().any(|it| folder.starts_with(it))
     }
 
     fn is_excused(&self, folder: &Path, has_lost_power: bool, forged: &BTreeSet<String>) -> bool {
-        let cause = self.cause(folder, forged).inspect(|excuse| excuse.applies());
-        cause.is_some() || Excuse::AlarmAfterPowerFailure.applies_if(has_lost_power)
+        // Followers copy a wrong base offset or epoch from another node's disk.
+        let is_forged = log_name(folder).is_some_and(|log| forged.contains(&log));
+        self.was_damaged(folder)
+            || Excuse::FlipWithoutChecksum.applies_if(is_forged)
+            || Excuse::AlarmAfterPowerFailure.applies_if(has_lost_power)
     }
 }
 
@@ -100,7 +96,7 @@ impl Host {
         let failures: Vec<_> = directories.clone().filter_map(|it| it.first_failure()).collect();
         let before = std::mem::replace(&mut alarms.failed_directories, failures.len());
         assert!(
-            failures.len() == before || Excuse::DiskFault.applies_if(has_disk_fault),
+            failures.len() == before || has_disk_fault,
             "{id} has given up a directory: {failures:?}"
         );
         let mut counted: BTreeMap<_, _> = directories.flat_map(|it| it.damage_by_path()).collect();
@@ -184,10 +180,10 @@ impl World {
                 };
                 let has_id = has_topic_id(disk, path);
                 let is_new = alarms.has_ever_lost_power || texts(".log").all(|it| it.is_empty());
-                let is_excused = Excuse::StrayAfterAbsence.applies_if(alarms.missed.contains(&log))
-                    || Excuse::StrayAfterDamage.applies_if(alarms.disowned.contains(&log))
+                let is_excused = alarms.missed.contains(&log)
+                    || alarms.disowned.contains(&log)
                     || Excuse::StrayWithoutTopicId.applies_if(!has_id && is_new)
-                    || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log))
+                    || alarms.moved.contains(&log)
                     // A repair that replaces all segments keeps the old ones in such a folder.
                     || is_compacted(&log)
                         && alarms.is_excused(path, alarms.has_ever_lost_power, forged);

@@ -65,7 +65,8 @@ impl World {
                 // A read would find damage, which is the job of the node.
                 let host = &self.hosts[id as usize - 1];
                 let folder = replica.in_log(|log| log.dir().to_owned());
-                if host.alarms.cause(&folder, &self.history.forged).is_none() {
+                let is_forged = self.history.forged.contains(&replica.name().to_string());
+                if !host.alarms.was_damaged(&folder) && !is_forged {
                     let _ = self.check_replica(place, (id, &replica), false);
                 }
             }

@@ -31,7 +31,6 @@ use crate::node::storage::Platform;
 use crate::node::{StartError, open_storage};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::simulation::connection::{answer, info, info_of};
-use crate::simulation::excuses::Excuse;
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot};
@@ -311,15 +310,11 @@ impl Host {
         let process = self.process.as_ref()?;
         let reason = match &*process.standing.lock() {
             Standing::Stopped => None,
-            Standing::Failed(reason) if !Excuse::DiskFault.applies_if(self.has_disk_fault()) => {
+            Standing::Failed(reason) if !self.has_disk_fault() => {
                 self.unexplained_failures.push(reason.clone());
                 Some(reason.clone())
             }
-            Standing::Failed(reason) => Some(reason.clone()),
-            Standing::TimedOut(reason) => {
-                Excuse::RegistrationTimedOut.applies();
-                Some(reason.clone())
-            }
+            Standing::Failed(reason) | Standing::TimedOut(reason) => Some(reason.clone()),
             Standing::Starting
             | Standing::Running(_)
             | Standing::Unregistered

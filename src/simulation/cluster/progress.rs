@@ -11,7 +11,6 @@ use super::{RECOVERY, World};
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::simulation::clients::{GROUP, PARTITIONS, fetch_offset};
-use crate::simulation::excuses::Excuse;
 use crate::simulation::model::{Client, Kind, Progress, TRANSACTIONAL};
 use crate::types::BrokerId;
 
@@ -206,10 +205,7 @@ impl World {
         let connection = self.connection_to(before);
         let offset = async move { fetch_offset((Kind::Kept, 0), &connection).await };
         let offset = self.finish("offsets are fetched", offset);
-        assert!(
-            offset.is_some() || Excuse::CoordinatorMoved.applies_if(coordinator(self) != before),
-            "the first OffsetFetch fails"
-        );
+        assert!(offset.is_some() || coordinator(self) != before, "the first OffsetFetch fails");
         for id in 1..=NODES {
             let connection = self.connection_to(id);
             let exists = async move { create(&connection, &named(&[Kind::Kept]), NODES).await };

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::MEMBERS_PER_GROUP;
 use crate::cluster::ClusterImage;
-use crate::simulation::excuses::Excuse;
 
 /// A partition of a topic. Each subtopology has the name of its source, so it is also a task.
 pub type Partition = (&'static str, i32);
@@ -75,7 +74,7 @@ impl Model {
         members.insert(slot, belief.clone());
         for (other, it) in members.iter().filter(|(at, _)| **at != slot && group != Group::Share) {
             if let Some(partition) = it.owned.intersection(&belief.owned).next()
-                && !Excuse::LeaseExpired.applies_if(belief.lease_end.min(it.lease_end) <= now)
+                && now < belief.lease_end.min(it.lease_end)
             {
                 return Err(format!("{partition:?} has two owners in {group:?}: {slot}, {other}"));
             }

@@ -334,7 +334,7 @@ impl Member {
                 }
                 session.held.insert(place);
                 let Some(leader_epoch) = term else {
-                    Excuse::DeliveryOfReplacedLeader.applies();
+                    Excuse::ReplacedServer.applies();
                     continue;
                 };
                 let end = asked_at + client.rules.lock_duration;
