@@ -52,10 +52,6 @@ counted! {
     /// A share group is slow. As in Kafka, a last delivery has one record, and its acknowledgement waits for
     /// followers whose fetches do not reach `replica.fetch.min.bytes`.
     SlowLastDeliveries,
-    /// A node finds damage in the start after a power failure, or before it has repaired that.
-    AlarmAfterPowerFailure,
-    /// A node sets a log aside whose topic id was not on the disk yet: it was empty, or the power has failed.
-    StrayWithoutTopicId,
 }
 
 counted! {

@@ -73,12 +73,10 @@ impl Alarms {
             || has_checkpoints && self.damaged_directories.iter().any(|it| folder.starts_with(it))
     }
 
-    fn is_excused(&self, folder: &Path, has_lost_power: bool, forged: &BTreeSet<String>) -> bool {
+    fn may_find_damage(&self, folder: &Path, forged: &BTreeSet<String>) -> bool {
         // Followers copy a wrong base offset or epoch from another node's disk.
         let is_forged = log_name(folder).is_some_and(|log| forged.contains(&log));
-        self.was_damaged(folder)
-            || Excuse::FlipWithoutChecksum.applies_if(is_forged)
-            || Excuse::AlarmAfterPowerFailure.applies_if(has_lost_power)
+        self.was_damaged(folder) || Excuse::FlipWithoutChecksum.applies_if(is_forged)
     }
 }
 
@@ -107,9 +105,11 @@ impl Host {
         let grown = counted
             .iter()
             .filter(|(at, count)| **count > alarms.counted.get(*at).map_or(0, |it| *it));
-        for folder in grown.map(|it| it.0).chain(repairing.difference(&alarms.repairing)) {
+        // What a power failure has torn needs a repair, but must not be counted as damage.
+        let repairs = repairing.difference(&alarms.repairing).filter(|_| !alarms.has_lost_power);
+        for folder in grown.map(|it| it.0).chain(repairs) {
             assert!(
-                alarms.is_excused(folder, alarms.has_lost_power, forged),
+                alarms.may_find_damage(folder, forged),
                 "{id} raises a false alarm in {folder:?}: it has counted {counted:?}, and repairs {repairing:?}"
             );
         }
@@ -157,11 +157,12 @@ impl World {
     pub(super) fn check_what_is_set_aside(&self) {
         let forged = &self.history.forged;
         for Host { id, disk, alarms, .. } in &self.hosts {
+            let may_have_hole = |folder: &Path| {
+                alarms.has_ever_lost_power || alarms.may_find_damage(folder, forged)
+            };
             let files = disk.files(Path::new("/"));
             for file in files.iter().filter(|it| file_name(it).ends_with(".damaged")) {
-                let is_excused =
-                    alarms.is_excused(file.parent().unwrap(), alarms.has_ever_lost_power, forged);
-                assert!(is_excused, "{id} has set {file:?} aside");
+                assert!(may_have_hole(file.parent().unwrap()), "{id} has set {file:?} aside");
             }
             for path in files.iter().filter_map(|it| it.parent()).collect::<BTreeSet<_>>() {
                 let folder =
@@ -172,22 +173,21 @@ impl World {
                     continue;
                 };
                 let log = partition.to_string();
-                let texts = |suffix: &'static str| {
-                    let files = disk.files(path).into_iter();
-                    files
-                        .filter(move |it| file_name(it).ends_with(suffix))
-                        .map(|it| disk.bytes(&it))
-                };
-                let has_id = has_topic_id(disk, path);
-                let is_new = alarms.has_ever_lost_power || texts(".log").all(|it| it.is_empty());
-                let is_excused = alarms.missed.contains(&log)
+                let has_data = disk.files(path).iter().any(|file| {
+                    let name = file_name(file);
+                    name.ends_with(".damaged")
+                        || name.ends_with(".log") && !disk.bytes(file).is_empty()
+                });
+                // A power failure can store the records of a new log, and not its topic id.
+                let has_lost_id = alarms.has_ever_lost_power && !has_topic_id(disk, path);
+                let has_cause = alarms.missed.contains(&log)
                     || alarms.disowned.contains(&log)
-                    || Excuse::StrayWithoutTopicId.applies_if(!has_id && is_new)
+                    || has_lost_id && has_data
                     || alarms.moved.contains(&log)
                     // A repair that replaces all segments keeps the old ones in such a folder.
                     || is_compacted(&log)
-                        && alarms.is_excused(path, alarms.has_ever_lost_power, forged);
-                assert!(is_excused, "{id} has set {path:?} aside");
+                        && may_have_hole(path);
+                assert!(has_cause, "{id} has set {path:?} aside");
             }
         }
     }
