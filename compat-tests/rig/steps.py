@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import time
+from collections.abc import Callable, Sequence
 
 from rig import software
 
@@ -25,6 +26,14 @@ def skip(name, missing):
 def total(counts):
     """Adds up counts of passed, failed and skipped steps."""
     return tuple(map(sum, zip((0, 0, 0), *counts)))
+
+
+def select_steps(steps: Sequence[Callable[..., None]], texts: Sequence[str] | None) -> list[Callable[..., None]]:
+    """The steps with one of the texts in their names; all if there is no text."""
+    selected = [step for step in steps if any(text.replace(" ", "_") in step.__name__ for text in texts or [""])]
+    if not selected:
+        raise RuntimeError(f"no step has one of {texts} in its name")
+    return selected
 
 
 def run_steps(steps, *arguments):

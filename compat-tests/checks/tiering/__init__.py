@@ -9,7 +9,7 @@ from pathlib import Path
 
 from checks.tiering import failures, replicas, retention, sample
 from rig import software
-from rig.steps import run_steps
+from rig.steps import run_steps, select_steps
 
 
 def options(parser: argparse.ArgumentParser) -> None:
@@ -25,10 +25,7 @@ def prepare(_: argparse.Namespace) -> None:
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
-    steps = [step for module in (sample, retention, replicas, failures) for step in module.STEPS
-             if any(text.replace(" ", "_") in step.__name__ for text in arguments.scenario or [""])]
-    if not steps:
-        raise RuntimeError(f"no step has one of {arguments.scenario} in its name")
+    steps = select_steps([*sample.STEPS, *retention.STEPS, *replicas.STEPS, *failures.STEPS], arguments.scenario)
     prepare(arguments)
     arguments.binary = arguments.binary or software.ottla()
     return tuple(run_steps(steps, arguments))
