@@ -57,6 +57,7 @@ DEBIAN = {
     "iptables": "iptables",
     "nc": "netcat-openbsd",
     "ps": "procps",
+    "mkfs.ext4": "e2fsprogs",
     "gpg": "gnupg",
     "htpasswd": "apache2-utils",
     "buildah": "buildah",
