@@ -9,6 +9,7 @@ from pathlib import Path
 
 from rig import software
 from rig.broker import Broker
+from rig.steps import until
 
 # The image is sparse.
 IMAGE_BYTES = 4 << 30
@@ -20,7 +21,7 @@ EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 @contextlib.contextmanager
 def on_volumes(*brokers: Broker) -> Iterator[None]:
     """Gives each broker an empty volume as its data directory. Kills the brokers at the end."""
-    software.need_linux("it mounts ext4")
+    software.need_linux("ext4")
     if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
         raise software.Missing("needs root and loop devices")
     software.need("mkfs.ext4")
@@ -29,7 +30,6 @@ def on_volumes(*brokers: Broker) -> Iterator[None]:
             with _image(broker).open("xb") as image:
                 image.truncate(IMAGE_BYTES)
             software.sh(["mkfs.ext4", "-q", "-E", "lazy_journal_init", _image(broker)])
-            broker.data.mkdir()
             _mount(broker)
             stack.callback(_unmount, broker)
             # Kafka refuses a folder that is not a partition.
@@ -59,12 +59,17 @@ def _image(broker: Broker) -> Path:
 
 
 def _mount(broker: Broker) -> None:
+    broker.data.mkdir()
     software.sh(["mount", "-o", "loop,noinit_itable", _image(broker), broker.data])
 
 
 def _unmount(broker: Broker) -> None:
     broker.kill()
     software.sh(["umount", broker.data])
+    # A mount namespace that was made meanwhile has a copy of the mount, which ends with its folder. Until then the file system lives on, and the
+    # next mount would get it as it is.
+    broker.data.rmdir()
+    until("the loop device is free", lambda: not software.sh(["losetup", "--associated", _image(broker)]))
 
 
 def _shut_down(mount_point: Path) -> None:
