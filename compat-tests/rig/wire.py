@@ -53,13 +53,13 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def batch(values, key=None):
-    """A record batch of format 2 without codec or producer."""
+def batch(values, key=None, timestamp=None):
+    """A record batch of format 2 without codec or producer. A value of None is a tombstone."""
     records, key = b"", varint(-1) if key is None else varint(len(key)) + key
     for number, value in enumerate(values):
-        record = b"\0\0" + varint(number) + key + varint(len(value)) + value + b"\0"
+        record = b"\0\0" + varint(number) + key + (varint(-1) if value is None else varint(len(value)) + value) + b"\0"
         records += varint(len(record)) + record
-    now = int(time.time() * 1000)
+    now = int(time.time() * 1000) if timestamp is None else timestamp
     covered = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, -1, -1, -1, len(values)) + records
     return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
 

@@ -4,11 +4,11 @@ Steps with a power failure need root, to mount a volume (rig/volume.py). The fil
 
 from argparse import ArgumentParser, Namespace
 
-from checks.recovery import false_alarms
+from checks.recovery import absent_node, false_alarms, repeated_kills, tombstones, transactions
 from rig import software
 from rig.steps import run_steps, select_steps
 
-STEPS = [*false_alarms.STEPS]
+STEPS = [*transactions.STEPS, *absent_node.STEPS, *tombstones.STEPS, *repeated_kills.STEPS, *false_alarms.STEPS]
 
 
 def options(parser: ArgumentParser) -> None:
