@@ -134,7 +134,7 @@ def the_followers_are_killed_and_the_leader_loses_power(binary: str) -> None:
 
 
 def an_absent_replica_is_waited_for_until_a_limit_is_set(binary: str) -> None:
-    with with_records(binary, 20, nodes=5) as cluster:
+    with with_records(binary, 20, "ottla.unclean.recovery.timeout.ms=-1", nodes=5) as cluster:
         first, second = cluster.nodes[:2]
         kill_followers_then_leader(cluster)
         start(first, second)
