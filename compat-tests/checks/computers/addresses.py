@@ -2,9 +2,10 @@
 
 import re
 import socket
+from pathlib import Path
 
 from checks.computers import conditions, pages
-from checks.computers.computer import Computer, ip
+from checks.computers.computer import Computer, bind, ip
 from checks.computers.first_use import NO_REBALANCE_DELAY, exchange_with_librdkafka, with_properties_file
 from rig.steps import expect
 
@@ -81,8 +82,29 @@ def the_web_ui_avoids_a_taken_port(computer: Computer) -> None:
                 pages.fetch_web_ui(computer, re.findall(r"http://[\w.]+:\d+", broker.output())[0])
 
 
+def set_kernel(computer: Computer, release: str) -> None:
+    file = computer.new_directory("kernel") / "osrelease"
+    file.write_text(release)
+    bind(file, Path("/proc/sys/kernel/osrelease"))
+
+
+def connect_from(source: str, container: str) -> None:
+    ip(f"address add {source}/32 dev lo", f"route replace {container} dev docker0 src {source}")
+
+
+def a_routed_client_of_the_image_gets_the_address_that_it_used(computer: Computer) -> None:
+    set_kernel(computer, "6.1.0-18-amd64")
+    add_bridge()
+    address = "172.17.0.2"
+    container = add_container("kafka", address)
+    with computer.serving(f"{container} env OTTLA_IMAGE=true KAFKA_LOG_DIRS=data ottla"):
+        connect_from("203.0.113.7", address)
+        expect_advertised(computer, address, bootstrap=address)
+
+
 def a_port_that_docker_desktop_forwards_gets_localhost(computer: Computer) -> None:
     conditions.no_glibc(computer)
+    set_kernel(computer, "6.10.14-linuxkit")
     add_bridge()
     address = "172.17.0.2"
     container = add_container("kafka", address)
@@ -91,7 +113,7 @@ def a_port_that_docker_desktop_forwards_gets_localhost(computer: Computer) -> No
         expect_advertised(computer, address, bootstrap=address, prefix=neighbour)
         expect_advertised(computer, "localhost", bootstrap=address)
         for forwarder in "192.168.65.1", "192.168.127.1", "203.0.113.7":
-            ip(f"address add {forwarder}/32 dev lo", f"route replace {address} dev docker0 src {forwarder}")
+            connect_from(forwarder, address)
             expect_advertised(computer, "localhost", bootstrap=address)
 
 
@@ -127,6 +149,6 @@ def a_container_gets_the_address_in_the_settings(computer: Computer) -> None:
 
 
 STEPS = [no_name_is_looked_up_without_need, the_names_that_systemd_resolves_work, dns_is_not_asked_before_systemd,
-         listeners_on_localhost_have_both_addresses, the_web_ui_avoids_a_taken_port,
+         listeners_on_localhost_have_both_addresses, the_web_ui_avoids_a_taken_port, a_routed_client_of_the_image_gets_the_address_that_it_used,
          a_port_that_docker_desktop_forwards_gets_localhost, a_container_reaches_the_broker_on_its_host,
          a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]

@@ -12,9 +12,12 @@ use std::sync::Arc;
 use super::ListenerInfo;
 use super::routes::Routes;
 
-/// An address from which Docker Desktop forwards published ports. With the host's network, it is on
-/// one of the container's own.
-const DOCKER_DESKTOP: Ipv4Addr = Ipv4Addr::new(192, 168, 65, 1);
+/// Addresses from which Docker Desktop and Podman's virtual machine forward published ports. With the
+/// host's network, they are on one of the container's own.
+const FORWARDERS: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 168, 65, 1), Ipv4Addr::new(192, 168, 127, 1)];
+
+/// In the names of Docker Desktop's kernels. There a published port can be forwarded from any address.
+const DESKTOP_KERNELS: [&str; 2] = ["linuxkit", "microsoft"];
 
 /// Enough for a thousand routes.
 const MAX_TABLE_BYTES: u64 = 128 << 10;
@@ -40,11 +43,13 @@ enum Origin {
     Loopback,
     /// The address that it connected to. Rootless engines forward so, into containers and out of them.
     OwnAddress,
-    /// Another host on an attached network.
+    /// A container on a bridge of this computer.
+    Bridged,
+    /// Another host on an attached network. It can be the end of an SSH tunnel.
     Neighbour,
-    /// A gateway or beyond, as through the published port of a container or a virtual machine.
+    /// The published port of a container or a virtual machine.
     Forwarded,
-    /// Beyond a gateway, where the broker has the network of Docker's host and so no published port.
+    /// Another host beyond a gateway.
     Routed,
     /// Other connections over IPv6.
     Unknown,
@@ -60,14 +65,14 @@ enum Advertised {
 }
 
 fn decide(placement: Placement, origin: Origin) -> Advertised {
-    use Origin::{Forwarded, Loopback, Neighbour, OwnAddress, Routed};
+    use Origin::{Bridged, Forwarded, Loopback, Neighbour, OwnAddress, Routed};
     match (placement, origin) {
-        (Placement::Computer, OwnAddress | Neighbour) => Advertised::Destination,
-        (Placement::OtherImage, Neighbour) => Advertised::Destination,
-        (Placement::Container, Neighbour | Routed) => Advertised::Destination,
+        (Placement::Computer, OwnAddress | Bridged) => Advertised::Destination,
+        (Placement::OtherImage, Bridged | Neighbour) => Advertised::Destination,
+        (Placement::Container, Bridged | Neighbour | Routed) => Advertised::Destination,
         (Placement::Container, Loopback | OwnAddress | Forwarded) => Advertised::Localhost,
         (Placement::ContainerByName, Forwarded) => Advertised::Localhost,
-        (Placement::Pod, Neighbour | Forwarded | Routed) => Advertised::Destination,
+        (Placement::Pod, Bridged | Neighbour | Forwarded | Routed) => Advertised::Destination,
         // `kubectl port-forward` connects from inside.
         (Placement::Pod, Loopback | OwnAddress) => Advertised::Localhost,
         _ => Advertised::OfListener,
@@ -78,6 +83,7 @@ fn decide(placement: Placement, origin: Origin) -> Advertised {
 #[derive(Debug)]
 pub struct Aliases {
     placement: Placement,
+    is_on_docker_desktop: bool,
     localhost: Arc<ListenerInfo>,
     /// `None` while they are unknown, which on other systems than Linux they stay.
     routes: Option<Routes>,
@@ -86,7 +92,15 @@ pub struct Aliases {
 
 impl Aliases {
     pub fn new(listener: &ListenerInfo, placement: Placement) -> Self {
-        Self { placement, localhost: alias(listener, "LOCALHOST"), routes: None, read_routes }
+        let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let is_on_docker_desktop = DESKTOP_KERNELS.iter().any(|name| kernel.contains(name));
+        Self {
+            placement,
+            is_on_docker_desktop,
+            localhost: alias(listener, "LOCALHOST"),
+            routes: None,
+            read_routes,
+        }
     }
 
     /// The name that the broker must register, with the host `localhost`.
@@ -123,12 +137,16 @@ impl Aliases {
             self.routes = Some(routes);
         }
         match &self.routes {
-            _ if peer == DOCKER_DESKTOP => Origin::Forwarded,
-            None => Origin::Neighbour,
+            _ if FORWARDERS.contains(&peer) => Origin::Forwarded,
+            None => Origin::Bridged,
             Some(routes) if routes.is_gateway(peer) => Origin::Forwarded,
+            Some(routes) if routes.is_on_bridge(peer) => Origin::Bridged,
             Some(routes) if routes.is_attached(peer) => Origin::Neighbour,
-            Some(routes) if routes.is_of_docker_host() => Origin::Routed,
-            Some(_) => Origin::Forwarded,
+            // With the network of Docker's host, no port is published.
+            Some(routes) if self.is_on_docker_desktop && !routes.is_of_docker_host() => {
+                Origin::Forwarded
+            }
+            Some(_) => Origin::Routed,
         }
     }
 }
@@ -157,7 +175,7 @@ mod tests {
     fn aliases(placement: Placement) -> Aliases {
         let listener = ListenerInfo { name: "A".to_owned(), kind: ListenerKind::Broker };
         let read_routes = || Ok(Routes::parse("eth0 000200C0 00000000 1 0 0 0 00FFFFFF"));
-        Aliases { read_routes, ..Aliases::new(&listener, placement) }
+        Aliases { read_routes, is_on_docker_desktop: false, ..Aliases::new(&listener, placement) }
     }
 
     /// Empty without an alias.
@@ -172,8 +190,8 @@ mod tests {
         for (peer, local, expected) in [
             ("192.0.2.1", OWN, ["", "", LOCAL, LOCAL, OWN]),
             ("192.168.65.1", OWN, ["", "", LOCAL, LOCAL, OWN]),
-            ("203.0.113.9", OWN, ["", "", LOCAL, LOCAL, OWN]),
-            ("192.0.2.8", OWN, [OWN, OWN, OWN, "", OWN]),
+            ("203.0.113.9", OWN, ["", "", OWN, "", OWN]),
+            ("192.0.2.8", OWN, ["", OWN, OWN, "", OWN]),
             ("127.0.0.1", "127.0.0.1", ["", "", LOCAL, "", LOCAL]),
             (OWN, OWN, [OWN, "", LOCAL, "", LOCAL]),
             ("fe80::7", "fe80::7", ["", "", LOCAL, "", LOCAL]),
@@ -184,8 +202,9 @@ mod tests {
     }
 
     #[test]
-    fn a_container_with_the_network_of_its_host_serves_distant_clients() {
-        let mut aliases = aliases(Container);
+    fn docker_desktop_forwards_from_any_address_unless_the_container_has_its_network() {
+        let mut aliases = Aliases { is_on_docker_desktop: true, ..aliases(Container) };
+        assert_eq!(host(&mut aliases, "203.0.113.9", OWN), LOCAL);
         aliases.read_routes = || Ok(Routes::parse("docker0 006433C6 00000000 1 0 0 0 00FFFFFF"));
         assert_eq!(host(&mut aliases, "203.0.113.9", OWN), OWN);
     }
@@ -194,7 +213,7 @@ mod tests {
     fn a_network_counts_from_when_it_is_attached() {
         let mut aliases = aliases(Computer);
         assert_eq!(host(&mut aliases, "198.51.100.3", OWN), "");
-        aliases.read_routes = || Ok(Routes::parse("br0 006433C6 00000000 1 0 0 0 00FFFFFF"));
+        aliases.read_routes = || Ok(Routes::parse("br-1f2e 006433C6 00000000 1 0 0 0 00FFFFFF"));
         assert_eq!(host(&mut aliases, "198.51.100.3", OWN), OWN);
     }
 }

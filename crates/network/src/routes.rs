@@ -2,13 +2,16 @@
 
 use core::net::Ipv4Addr;
 
+/// How the bridges of Docker, Podman and nerdctl begin.
+const CONTAINER_BRIDGES: [&str; 5] = ["docker", "br-", "podman", "cni", "nerdctl"];
+
 /// A routing table.
 #[derive(Debug)]
 pub struct Routes(Vec<Route>);
 
 #[derive(Debug)]
 struct Route {
-    is_docker_bridge: bool,
+    interface: String,
     network: Ipv4Addr,
     gateway: Ipv4Addr,
     mask: Ipv4Addr,
@@ -18,11 +21,11 @@ impl Routes {
     pub fn parse(table: &str) -> Self {
         let route = |line: &str| {
             let mut fields = line.split_whitespace();
-            let is_docker_bridge = fields.next()? == "docker0";
+            let interface = fields.next()?.to_owned();
             let network = address(fields.next()?)?;
             let gateway = address(fields.next()?)?;
             let mask = address(fields.nth(4)?)?;
-            Some(Route { is_docker_bridge, network, gateway, mask })
+            Some(Route { interface, network, gateway, mask })
         };
         Self(table.lines().filter_map(route).collect())
     }
@@ -30,6 +33,12 @@ impl Routes {
     /// True if the address is reached without a gateway.
     pub fn is_attached(&self, address: Ipv4Addr) -> bool {
         self.attached().any(|route| address & route.mask == route.network)
+    }
+
+    /// True if the address is that of a container on this computer.
+    pub fn is_on_bridge(&self, address: Ipv4Addr) -> bool {
+        let mut routes = self.attached().filter(|route| address & route.mask == route.network);
+        routes.any(|route| CONTAINER_BRIDGES.iter().any(|name| route.interface.starts_with(name)))
     }
 
     /// True for the addresses from which a container's host connects: the gateways, and the first
@@ -44,7 +53,7 @@ impl Routes {
 
     /// True for the table of Docker's host, which a container has with `--network host`.
     pub fn is_of_docker_host(&self) -> bool {
-        self.0.iter().any(|route| route.is_docker_bridge)
+        self.0.iter().any(|route| route.interface == "docker0")
     }
 
     /// The default route of a tunnel has no gateway either, but is no network.
