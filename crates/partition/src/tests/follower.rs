@@ -18,7 +18,6 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::validate::AppendRules;
 use crate::sys::clock::ManualClock;
 use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::removal::Order;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 pub(crate) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
