@@ -40,6 +40,8 @@ pub struct Alarms {
     removing: BTreeMap<String, Offset>,
     /// Those that no process has deleted.
     pub missed: BTreeSet<String>,
+    /// Logs for which a leader was elected uncleanly while its replica was out of sync.
+    passed_over: BTreeSet<String>,
     /// The damage that its process has counted, by folder.
     counted: BTreeMap<PathBuf, u64>,
     /// The folders that it repairs.
@@ -123,8 +125,17 @@ impl Host {
 }
 
 impl World {
-    /// Notes which logs a change of the metadata takes from which nodes.
+    /// Notes which logs a change of the metadata takes from which nodes, wholly or in part.
     pub(super) fn note_removals(&mut self, after: &ClusterImage, delta: &ClusterDelta) {
+        for change in &delta.changed_partitions {
+            let history = &change.after.isr_history;
+            for id in
+                change.after.replicas.iter().filter(|id| history.missed_unclean_election(**id))
+            {
+                let log = format!("{}-{}", change.topic, change.partition);
+                self.host(id.0).alarms.passed_over.insert(log);
+            }
+        }
         let mut remove = |id: &BrokerId, log: String| {
             let host = self.host(id.0);
             host.alarms.removed.insert(log.clone());
@@ -162,7 +173,10 @@ impl World {
             };
             let files = disk.files(Path::new("/"));
             for file in files.iter().filter(|it| file_name(it).ends_with(".damaged")) {
-                assert!(may_have_hole(file.parent().unwrap()), "{id} has set {file:?} aside");
+                let folder = file.parent().unwrap();
+                let was_passed_over =
+                    log_name(folder).is_some_and(|log| alarms.passed_over.contains(&log));
+                assert!(may_have_hole(folder) || was_passed_over, "{id} has set {file:?} aside");
             }
             for path in files.iter().filter_map(|it| it.parent()).collect::<BTreeSet<_>>() {
                 let folder =

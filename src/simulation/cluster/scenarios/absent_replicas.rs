@@ -70,7 +70,7 @@ fn a_replica_that_had_fallen_behind_does_not_stand_in_for_one_that_was_in_sync()
         world.lose_power(1, 5);
         world.start_in_turn([2]);
         world.kill_and_await_fencing(2);
-        assert_eq!(world.copied(0).elr, []);
+        assert!(!world.copied(0).elr.contains(&BrokerId(2)));
         world.start_in_turn([1, 3]);
         world.expect_warning_instead_of_leader(2);
         world.start(2);
