@@ -8,14 +8,17 @@ use parking_lot::Mutex;
 use super::directory::{LogDirectory, Offsets};
 use super::maintenance::on_threads;
 use super::{DeletedDirectory, LogStore, Owner, StoreError};
+use crate::log::damage::gaps::GAP_CHECKPOINT;
+use crate::log::damage::rebuild::REPAIR_MARKER;
 use crate::log::file_names::{
-    CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, METADATA_LOG,
-    PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
+    CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, LEADER_EPOCH_CHECKPOINT,
+    METADATA_LOG, PARTITION_METADATA, PartitionDirectory, RECOVERY_POINT_CHECKPOINT,
+    REMOTE_LOG_INDEX_CACHE, SegmentFile,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
 use crate::sys::disk::Entry;
 use crate::sys::hash::HashSet;
-use crate::sys::removal::{DAMAGED_SUFFIX, Order};
+use crate::sys::removal::Order;
 use crate::sys::tasks::spawn_scoped;
 use crate::types::{
     DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
@@ -314,10 +317,16 @@ impl LogStore {
         name: &TopicPartition,
         mut log: Log,
     ) -> Result<(), LogError> {
-        let is_set_aside = |file: &Entry| file.name.ends_with(DAMAGED_SUFFIX);
+        // Any folder with a name like `backup-2` is loaded as a log, whatever else it has.
+        let side_files =
+            [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, GAP_CHECKPOINT, REPAIR_MARKER];
+        let is_of_log = |file: &Entry| {
+            let name = file.name.trim_end_matches(".tmp");
+            !file.is_dir && (SegmentFile::parse(&file.name).is_some() || side_files.contains(&name))
+        };
         let is_blank = log.topic_id().is_none()
             && log.size() == 0
-            && self.options.disk.list(log.dir()).is_ok_and(|all| !all.iter().any(is_set_aside));
+            && self.options.disk.list(log.dir()).is_ok_and(|all| all.iter().all(is_of_log));
         if !is_blank {
             return self.make_stray(name, log);
         }

@@ -24,7 +24,7 @@ pub mod check;
 pub(super) mod epochs;
 pub(crate) mod gaps;
 pub mod offline;
-pub(super) mod rebuild;
+pub(crate) mod rebuild;
 pub mod rewrite;
 pub mod search;
 pub mod walk;

@@ -17,7 +17,7 @@ use crate::sys::disk::replace_file;
 use crate::types::Offset;
 
 /// The name of the marker's file, which Kafka ignores.
-pub(in crate::log) const REPAIR_MARKER: &str = "repair-checkpoint";
+pub(crate) const REPAIR_MARKER: &str = "repair-checkpoint";
 
 /// Recovery has kept a log with holes. Its file has the two offsets, on a line each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

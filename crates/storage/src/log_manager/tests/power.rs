@@ -56,13 +56,18 @@ fn torn_segments_are_not_reported_as_damage() {
 }
 
 #[test]
-fn a_folder_without_a_topic_id_is_set_aside_only_if_it_has_records() {
-    for (records, has_damaged_file, strays) in [(0, false, 0), (1, false, 1), (0, true, 1)] {
+fn a_folder_without_a_topic_id_is_set_aside_only_if_it_has_data() {
+    let foreign = ["0.log.0.damaged", "notes.tar", "orders-0/00000000000000000000.log"];
+    let cases =
+        [(0, None, 0), (1, None, 1)].into_iter().chain(foreign.map(|file| (0, Some(file), 1)));
+    for (records, other_file, strays) in cases {
         let site = Site::new(&["/a"]);
         let store = load(&site, true);
         fill(&mut take(&store, 0).0.lock(), records);
-        if has_damaged_file {
-            site.disk.open(Path::new("/a/t-0/0.log.0.damaged"), Open::Create).unwrap();
+        if let Some(file) = other_file {
+            let path = Path::new("/a/t-0").join(file);
+            site.disk.create_dir_all(path.parent().unwrap()).unwrap();
+            site.disk.open(&path, Open::Create).unwrap();
         }
         drop(store);
         site.disk.process_killed();
