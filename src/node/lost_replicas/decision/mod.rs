@@ -11,7 +11,7 @@
 //! | 4 | a limit is set, also -1 | wait and warn | The operator has asked for that. |
 //! | 5 | Kafka would not elect this replica | wait and warn | Kafka waits too, for a replica that may be complete. |
 //! | 6 | this replica shows a loss | wait and warn | The missing one may have what it lacks. |
-//! | 7 | fewer than `min.insync.replicas` of those last in sync are compared | wait and warn | A loss need not show, and only they are sure to have a second copy. |
+//! | 7 | fewer than `min.insync.replicas` of those last in sync are compared and show no loss | wait and warn | A loss need not show, and only they are sure to have a second copy. |
 //! | 8 | this broker is back for less than a session timeout | wait | Nodes start one by one. |
 //! | 9 | otherwise | elect | A record is lost only if all of those replicas have lost it. |
 //!
@@ -152,7 +152,12 @@ impl Facts<'_> {
         // A restart must not turn a log that has shown a loss into the only one that counts.
         let least = if self.own_loss == Loss::Unknown { 2 } else { 1 };
         let needed = self.min_in_sync.max(least);
-        compared.iter().filter(|id| self.partition.was_last_in_sync(**id, needed)).count() >= needed
+        // A crash alone marks only the last leader, so another replica with a mark has shown a loss.
+        let may_be_complete = |id: &&BrokerId| {
+            self.partition.was_last_in_sync(**id, needed)
+                && (**id == self.node || !self.partition.is_lost(**id))
+        };
+        compared.iter().filter(may_be_complete).count() >= needed
     }
 }
 

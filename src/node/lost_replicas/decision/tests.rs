@@ -166,3 +166,19 @@ fn a_log_that_has_diverged_wins_only_if_none_can_be_complete() {
     assert_eq!(leader(2, Loss::Shown), 2);
     assert_eq!(leader(1, Loss::Shown), 3);
 }
+
+#[test]
+fn a_follower_that_has_shown_a_loss_is_no_second_copy() {
+    for (directory, goes_on) in [(UNASSIGNED, true), (LOST, false)] {
+        let mut partition = leaderless([1, 2, 3], &[]);
+        partition.directories[1] = directory;
+        let facts = Facts {
+            active: brokers(&[1, 2]),
+            absent: Some(BrokerId(3)),
+            waited: MINUTE,
+            limit: WaitLimit::Default { is_over: true },
+            ..facts_of(&partition, 2)
+        };
+        assert_eq!(elects(&facts, &facts.active), goes_on);
+    }
+}
