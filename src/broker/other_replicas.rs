@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::BrokerParts;
 use crate::client::offsets::EARLIEST;
 use crate::cluster::ClusterImage;
+use crate::log::TimestampAndOffset;
 use crate::log::epochs::Epochs;
 use crate::network::client::NodeClient;
 use crate::partition::{Partition, Position};
@@ -30,6 +31,8 @@ pub const EPOCHS_TAG: u32 = 10_000;
 const LAST_EPOCHS: usize = 16;
 /// The tagged field of a partition in ListOffsets that asks for [`damage_ends`], and returns them.
 pub(crate) const DAMAGE_TAG: u32 = 10_001;
+/// The tagged field of a partition in ListOffsets that accepts [`end_before_torn`] for the end of a log.
+pub(crate) const TORN_TAG: u32 = 10_002;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.
@@ -54,6 +57,16 @@ pub fn last_epochs(partition: &Partition) -> Epochs {
         epochs.truncate_from_start(first.start_offset);
     }
     epochs
+}
+
+/// Where a replica that a crash has torn would end if it were elected, and the epoch of its last record then.
+pub(crate) fn end_before_torn(partition: &Partition) -> Option<TimestampAndOffset> {
+    partition.in_log(|log| {
+        log.check_online().ok()?;
+        let end = log.first_torn()?.offsets.start;
+        let epoch = log.epochs().epoch_for_offset(end + -1);
+        Some(TimestampAndOffset::at(end, epoch.unwrap_or(LeaderEpoch::NONE)))
+    })
 }
 
 /// The offset after each known damage of a replica, as 64-bit integers.

@@ -6,7 +6,9 @@ use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::broker::hints::Event;
-use crate::broker::other_replicas::{DAMAGE_TAG, EPOCHS_TAG, damage_ends, last_epochs};
+use crate::broker::other_replicas::{
+    DAMAGE_TAG, EPOCHS_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
+};
 use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
@@ -115,6 +117,13 @@ async fn look_up(
             .await
             .ok_or(ErrorCode::RequestTimedOut)?,
     };
+    let asks_for = |tag| !leader_only && part.unknown_tagged_fields.iter().any(|it| it.tag == tag);
+    let found = found.or_else(|error| match error {
+        LookupError::OffsetNotAvailable if asks_for(TORN_TAG) => {
+            end_before_torn(&partition).map(Some).ok_or(error)
+        }
+        _ => Err(error),
+    });
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     if let Some(found) = found {
         if spec == OffsetSpec::Latest && found.offset.0 > 0 {
@@ -131,7 +140,6 @@ async fn look_up(
             answer.leader_epoch = found.leader_epoch.unwrap_or(LeaderEpoch::NONE).0;
         }
     }
-    let asks_for = |tag| !leader_only && part.unknown_tagged_fields.iter().any(|it| it.tag == tag);
     if asks_for(EPOCHS_TAG) {
         let data = last_epochs(&partition).encode().into();
         answer.unknown_tagged_fields.push(RawTaggedField { tag: EPOCHS_TAG, data });

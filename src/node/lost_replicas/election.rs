@@ -174,7 +174,11 @@ async fn ask_all(
     let mut questions = SortedMap::<_, Vec<Question>>::new();
     for case in cases {
         for &id in &case.facts.active {
-            let question = (case.replica.name.clone(), case.facts.partition.leader_epoch);
+            let question = Question {
+                name: case.replica.name.clone(),
+                epoch: case.facts.partition.leader_epoch,
+                accepts_torn: case.facts.accepts_torn_logs(),
+            };
             questions.entry(id).or_default().push(question);
         }
     }

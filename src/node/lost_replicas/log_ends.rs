@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::ranking::LogEnd;
 use crate::broker::BrokerParts;
-use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG};
+use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG, TORN_TAG};
 use crate::log::epochs::Epochs;
 use crate::network::client::{CallError, NodeClient};
 use crate::protocol::RawTaggedField;
@@ -28,9 +28,15 @@ const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.
 const AT_ONCE: usize = 2_000;
 
-/// A partition and its leader epoch, which has no leader. A replica that knows this epoch no longer
-/// changes its log, and others respond with an error.
-pub type Question = (TopicPartition, LeaderEpoch);
+/// Asks for the end of one log.
+pub struct Question {
+    pub name: TopicPartition,
+    /// The leader epoch, which has no leader. A replica that knows this epoch no longer changes its log,
+    /// and others respond with an error.
+    pub epoch: LeaderEpoch,
+    /// A log with a torn hole is to tell where that begins.
+    pub accepts_torn: bool,
+}
 
 pub type LogEnds = SortedMap<TopicPartition, LogEnd>;
 
@@ -46,9 +52,10 @@ pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {
 
 /// The same for this broker.
 pub fn own(parts: &BrokerParts, questions: Vec<Question>) -> LogEnds {
-    let end = |(name, current): Question| {
+    let end = |Question { name, epoch: current, accepts_torn }| {
         let partition = parts.partitions.get(&name.topic, name.partition).ok()?;
-        let found = partition.compared_end(current)?;
+        let before_hole = || other_replicas::end_before_torn(&partition).filter(|_| accepts_torn);
+        let found = partition.compared_end(current).or_else(before_hole)?;
         let epoch = found.leader_epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
         let last = other_replicas::last_epochs(&partition);
         Some((name, LogEnd { offset: found.offset, epoch, last }))
@@ -59,7 +66,7 @@ pub fn own(parts: &BrokerParts, questions: Vec<Question>) -> LogEnds {
 async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<LogEnds, CallError> {
     let mut ends = list_offsets(client, questions).await?;
     // Kafka and older versions of Ottla return the partition's epoch instead of that of the log.
-    let is_untold = |(name, epoch): &&Question| {
+    let is_untold = |Question { name, epoch, .. }: &&Question| {
         ends.get(name).is_some_and(|end| end.epoch == Some(*epoch) && end.offset > Offset::ZERO)
     };
     let mut untold: Vec<_> = questions.iter().filter(is_untold).collect();
@@ -69,12 +76,12 @@ async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<Log
             break;
         }
         // The others may not have fitted into the response.
-        untold.retain(|(name, _)| !epochs.contains_key(name));
+        untold.retain(|question| !epochs.contains_key(&question.name));
         for (name, epoch) in epochs {
             ends.entry(name).and_modify(|end| end.epoch = Some(epoch));
         }
     }
-    for (name, current) in questions {
+    for Question { name, epoch: current, .. } in questions {
         if let Some(end) = ends.get_mut(name) {
             // No checksum covers the epoch of a batch, and nobody has led in the current one.
             end.epoch = end.epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
@@ -87,18 +94,23 @@ async fn list_offsets(
     client: &mut NodeClient,
     questions: &[Question],
 ) -> Result<LogEnds, CallError> {
-    let partition = |(name, epoch): &Question| ListOffsetsPartition {
+    let field = |tag| RawTaggedField { tag, data: Bytes::new() };
+    let partition = |Question { name, epoch, accepts_torn }: &Question| ListOffsetsPartition {
         partition_index: name.partition,
         current_leader_epoch: epoch.0,
         timestamp: LATEST,
-        unknown_tagged_fields: vec![RawTaggedField { tag: EPOCHS_TAG, data: Bytes::new() }],
+        unknown_tagged_fields: match accepts_torn {
+            true => vec![field(EPOCHS_TAG), field(TORN_TAG)],
+            false => vec![field(EPOCHS_TAG)],
+        },
         ..Default::default()
     };
-    let topics = questions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| ListOffsetsTopic {
-        name: (&same[0].0.topic).into(),
-        partitions: same.iter().map(partition).collect(),
-        ..Default::default()
-    });
+    let topics =
+        questions.chunk_by(|a, b| a.name.topic == b.name.topic).map(|same| ListOffsetsTopic {
+            name: (&same[0].name.topic).into(),
+            partitions: same.iter().map(partition).collect(),
+            ..Default::default()
+        });
     let (replica_id, topics) = (DEBUGGING_REPLICA, topics.collect());
     let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
     let response: ListOffsetsResponse = client.call(None, &request).await?;
@@ -123,15 +135,15 @@ async fn last_epochs(
     questions: &[&Question],
     ends: &LogEnds,
 ) -> Result<SortedMap<TopicPartition, LeaderEpoch>, CallError> {
-    let partition = |(name, epoch): &&Question| FetchPartition {
+    let partition = |Question { name, epoch, .. }: &&Question| FetchPartition {
         partition: name.partition,
         current_leader_epoch: epoch.0,
         fetch_offset: ends.get(name).map_or(0, |end| end.offset.0 - 1),
         partition_max_bytes: FETCH_BYTES,
         ..Default::default()
     };
-    let topics = questions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| FetchTopic {
-        topic: (&same[0].0.topic).into(),
+    let topics = questions.chunk_by(|a, b| a.name.topic == b.name.topic).map(|same| FetchTopic {
+        topic: (&same[0].name.topic).into(),
         partitions: same.iter().map(partition).collect(),
         ..Default::default()
     });
@@ -144,7 +156,7 @@ async fn last_epochs(
             let name = TopicPartition::new(Arc::<str>::from(&topic.topic), fetched.partition_index);
             let records = fetched.records.as_ref().and_then(|records| records.bytes());
             if let Some(last) = records.and_then(|records| batches(records).next()?.ok())
-                && questions.iter().any(|(asked, _)| *asked == name)
+                && questions.iter().any(|asked| asked.name == name)
             {
                 epochs.insert(name, last.header().leader_epoch);
             }

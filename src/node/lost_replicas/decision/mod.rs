@@ -95,12 +95,13 @@ pub fn decide(facts: &Facts<'_>, compared: &[BrokerId]) -> Action {
         return Action::Wait;
     }
     let silent = facts.active.iter().copied().find(|id| !compared.contains(id));
-    let (missing, obstacle, grace) = match (silent, facts.absent) {
+    let (missing, obstacle) = match (facts.absent, silent) {
         (None, None) => return Action::Elect { without: None },
-        // An active broker may just be a moment behind with its metadata.
-        (Some(id), _) => (id, Obstacle::Silent(id), REQUEST_TIMEOUT),
-        (None, Some(id)) => (id, Obstacle::Absent(id), Duration::ZERO),
+        (Some(id), _) => (id, Obstacle::Absent(id)),
+        (None, Some(id)) => (id, Obstacle::Silent(id)),
     };
+    // An active broker may just be a moment behind with its metadata.
+    let grace = if silent.is_some() { REQUEST_TIMEOUT } else { Duration::ZERO };
     let elect = Action::Elect { without: Some(missing) };
     let warn = Action::WaitAndWarn(obstacle);
     match facts.limit {
@@ -132,6 +133,12 @@ pub fn choose(facts: &Facts<'_>, mut logs: Vec<ComparedLog>) -> Vec<BrokerId> {
 impl Facts<'_> {
     fn is_overdue(&self, grace: Duration) -> bool {
         matches!(self.limit, WaitLimit::After(limit) if self.waited >= limit.saturating_add(grace))
+    }
+
+    /// A log that a crash has torn tells no end while its repair waits for another replica. If the
+    /// election may go on without that one, the log counts up to its first hole.
+    pub fn accepts_torn_logs(&self) -> bool {
+        self.absent.is_some() && self.waited >= REQUEST_TIMEOUT || self.is_overdue(REQUEST_TIMEOUT)
     }
 
     fn is_left_to_another(&self) -> bool {

@@ -1,10 +1,11 @@
-//! Crashes after which a broker stays away, and no limit of the wait is set.
+//! Crashes after which a broker stays away.
 
-use super::crashes::{RULES, TIMEOUT, accept_losses, cluster, with_three_lengths};
+use super::crashes::{RULES, SEGMENT, TIMEOUT, accept_losses, cluster, with_three_lengths};
 use super::warnings::warnings_of;
 use super::*;
 use crate::log_manager::set_aside;
 use crate::records::batch::batches;
+use crate::sys::disk::replace_file;
 
 /// The session timeout, and time to elect a controller and to become active.
 const SHORT_WAIT_MS: u64 = 14_000;
@@ -98,5 +99,28 @@ fn a_late_replica_sets_aside_what_it_has_to_give_up() {
         let bytes: Vec<_> = found.iter().flat_map(|file| disk.bytes(&file.path)).collect();
         let offsets = batches(&bytes).map(|batch| batch.unwrap().header().base_offset.0);
         assert_eq!(offsets.collect::<Vec<_>>(), [8, 9]);
+    }
+}
+
+#[test]
+fn a_torn_log_counts_up_to_its_hole_when_the_wait_is_over() {
+    for torn in [&[1][..], &[2], &[1, 2]] {
+        let mut world = cluster(2 * NODES, (2, true));
+        [3, 2, 1].into_iter().for_each(|id| world.kill_and_await_fencing(id));
+        for id in [1, 2] {
+            world.lose_power(id, if torn.contains(&id) { 10 } else { 3 });
+            let checkpoint = "/data/recovery-point-offset-checkpoint".as_ref();
+            replace_file(&*world.disk(id).shared(), checkpoint, b"0\n1\ncopied 0 0\n").unwrap();
+        }
+        for id in torn {
+            world.disk(*id).tamper(SEGMENT.as_ref(), |bytes| {
+                let end_of_eighth = bytes.len() / 10 * 8;
+                bytes[end_of_eighth - 1] ^= 1;
+            });
+        }
+        world.set(ConfigResource::all_brokers(), TIMEOUT, "1000");
+        accept_losses(&mut world);
+        world.start_in_turn([1, 2]);
+        world.expect_records(&[1, 2], 7);
     }
 }

@@ -12,7 +12,7 @@ use crate::types::Offset;
 const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 /// `min.insync.replicas`, and whether eligible leader replicas are enabled.
 pub(super) const RULES: [(usize, bool); 4] = [(1, true), (2, true), (1, false), (2, false)];
-const SEGMENT: &str = "/data/copied-0/00000000000000000000.log";
+pub(super) const SEGMENT: &str = "/data/copied-0/00000000000000000000.log";
 pub(super) const TIMEOUT: &str = "ottla.unclean.recovery.timeout.ms";
 
 /// Brokers 1 to 3 with ten committed records, led by the first. The controllers are apart, or not.
@@ -34,7 +34,7 @@ pub(super) fn cluster(nodes: i32, (minimum, has_elr): (usize, bool)) -> World {
 }
 
 impl World {
-    fn set(&mut self, resource: ConfigResource, key: &str, value: &str) {
+    pub(super) fn set(&mut self, resource: ConfigResource, key: &str, value: &str) {
         self.alter(resource, key, SettingChange::Set(value.to_owned()));
     }
 
