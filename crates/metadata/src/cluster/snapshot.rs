@@ -228,7 +228,6 @@ impl PartitionRegistration {
             eligible_leader_replicas: some(&self.elr),
             last_known_elr: some(&self.last_known_elr),
             unknown_tagged_fields: self.isr_history.encode().into_iter().collect(),
-            ..Default::default()
         }
     }
 }
