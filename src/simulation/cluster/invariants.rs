@@ -141,9 +141,9 @@ impl History {
                     model.may_forget_producers((Kind::Expiring, number), it.log_start.0);
                 }
                 // Recovery cuts a last batch after a gap, unless the replica had caught up with it.
-                let may_end_after_gap = !is_candidate
-                    && super::copies::is_compacted(&topic.name)
-                    && !replica.has_matched_leader();
+                let is_catching_up = !replica.has_matched_leader() || it.log_end < *committed;
+                let may_end_after_gap =
+                    !is_candidate && is_catching_up && super::copies::is_compacted(&topic.name);
                 // A lost replica can have a missing segment that nobody has noticed yet.
                 if is_intact && !partition.is_lost(id) && !may_end_after_gap {
                     seen.high_watermark = seen.high_watermark.max(it.high_watermark);
