@@ -103,8 +103,8 @@ def a_routed_client_of_the_image_gets_the_address_that_it_used(computer: Compute
 
 
 def a_port_that_docker_desktop_forwards_gets_localhost(computer: Computer) -> None:
-    conditions.no_glibc(computer)
     set_kernel(computer, "6.10.14-linuxkit")
+    conditions.no_glibc(computer)
     add_bridge()
     address = "172.17.0.2"
     container = add_container("kafka", address)
