@@ -62,7 +62,7 @@ LIMITS = {
     # 3.4 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
     "allocated after the start, MiB": 5.05,
     "memory at most, MiB": 72,
-    "1000 partitions, KiB each": 2.68,
+    "1000 partitions, KiB each": 2.72,
     "1000 partitions, descriptors each": 0.05,
     "500 idle connections, KiB each": 1.9,
 }

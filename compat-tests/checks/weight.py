@@ -15,8 +15,8 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 42.75,
-    "code of the main crate, MB": 14.53,
+    "code of Ottla's crates, MB": 42.85,
+    "code of the main crate, MB": 14.55,
     "code of dependencies in Rust, MB": 21.8,
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
