@@ -11,7 +11,10 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
+mod faults;
 mod orders;
+#[cfg(test)]
+mod tests;
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -21,6 +24,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+pub use self::faults::{Capacity, Fault};
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::random::Random;
 use super::removal::Order;
@@ -43,53 +47,6 @@ pub struct MemoryDisk {
 /// The files of a disk at an earlier time.
 #[derive(Debug)]
 pub struct Snapshot(SortedMap<PathBuf, Directory>);
-
-/// A failure of the disk.
-#[derive(Clone, Debug)]
-pub struct Fault {
-    /// Number of changes that still succeed before the failure.
-    pub after: u64,
-    /// Only changes below this path count and fail.
-    pub under: PathBuf,
-    /// The kind of the error.
-    pub kind: io::ErrorKind,
-    /// Failed writes leave a part of their bytes.
-    pub tears: bool,
-    /// Reads fail, too, as after the end of the process or the loss of the device.
-    pub reads: bool,
-}
-
-impl Fault {
-    /// The process or computer stops after `after` more changes.
-    pub fn stop(after: u64) -> Self {
-        Self { after, under: PathBuf::new(), kind: io::ErrorKind::Other, tears: true, reads: true }
-    }
-
-    /// The volume is full after `after` more changes. Reads succeed.
-    pub fn full(after: u64) -> Self {
-        Self { reads: false, kind: io::ErrorKind::StorageFull, ..Self::stop(after) }
-    }
-
-    /// All changes fail. Reads succeed.
-    pub fn read_only() -> Self {
-        let kind = io::ErrorKind::ReadOnlyFilesystem;
-        Self { reads: false, tears: false, kind, ..Self::stop(0) }
-    }
-
-    /// The same failure for paths below `path` only.
-    pub fn under(self, path: impl Into<PathBuf>) -> Self {
-        Self { under: path.into(), ..self }
-    }
-}
-
-/// The space that some files share, or all.
-#[derive(Clone, Copy, Debug)]
-pub struct Capacity {
-    /// A write that would exceed them fills them, and fails.
-    pub bytes: u64,
-    /// Whether a file needs this space. It is asked when the file gets its name.
-    pub counts: fn(&Path) -> bool,
-}
 
 #[derive(Debug, Default)]
 struct Volume {
@@ -794,116 +751,5 @@ impl DiskFile for MemoryFile {
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::sys::disk::{read_small_file, replace_file};
-
-    #[test]
-    fn a_write_fills_the_capacity_and_a_removal_frees_it() {
-        let (disk, path) = (disk_with_dir(), Path::new("/d/a"));
-        let file = disk.open(path, Open::Create).unwrap();
-        file.write_at(&[1; 6], 0).unwrap();
-        disk.set_capacity(Some(Capacity { bytes: 10, counts: |_| true }));
-        assert_eq!(disk.space(path).unwrap(), (10, 4));
-        assert_eq!(file.write_at(&[2; 5], 6).unwrap_err().kind(), io::ErrorKind::StorageFull);
-        file.write_at(&[3; 10], 0).unwrap();
-        assert_eq!((disk.space(path).unwrap(), disk.overflows()), ((10, 0), 1));
-        disk.remove_file(path).unwrap();
-        assert_eq!(disk.space(path).unwrap(), (10, 10));
-    }
-
-    fn disk_with_dir() -> MemoryDisk {
-        let disk = MemoryDisk::new();
-        disk.create_dir_all(Path::new("/d")).unwrap();
-        disk
-    }
-
-    #[test]
-    fn only_synced_data_survives_a_power_failure() {
-        let path = Path::new("/d/f");
-        let (mut lost, mut kept) = (false, false);
-        for seed in 0..64 {
-            let disk = disk_with_dir();
-            let file = disk.open(path, Open::Create).unwrap();
-            file.write_at(&[1; 600], 0).unwrap();
-            file.sync().unwrap();
-            disk.sync_dir(Path::new("/d")).unwrap();
-            file.write_at(&[2; 600], 600).unwrap();
-            disk.power_lost(&Random::from_seed(seed));
-            let bytes = disk.bytes(path);
-            assert!(bytes.len() >= 600 && bytes[..600] == [1; 600]);
-            lost |= bytes.len() < 1200;
-            kept |= bytes.len() == 1200 && bytes[600..] == [2; 600];
-        }
-        assert!(lost && kept);
-    }
-
-    #[test]
-    fn a_file_in_an_unsynced_directory_may_be_lost() {
-        let mut vanished = false;
-        for seed in 0..16 {
-            let disk = disk_with_dir();
-            disk.open(Path::new("/d/f"), Open::Create).unwrap().sync().unwrap();
-            disk.power_lost(&Random::from_seed(seed));
-            vanished |= !disk.exists(Path::new("/d/f"));
-        }
-        assert!(vanished);
-    }
-
-    #[test]
-    fn a_directory_tree_can_be_synced_at_once() {
-        for seed in 0..16 {
-            let disk = disk_with_dir();
-            disk.create_dir_all(Path::new("/d/e")).unwrap();
-            disk.create_dir_all(Path::new("/other")).unwrap();
-            let below = |path| disk.lock(Path::new(path)).unwrap();
-            let (here, elsewhere) = (below("/d/.lock"), below("/other/.lock"));
-            for path in ["/d/f", "/d/e/g"] {
-                let file = disk.open(Path::new(path), Open::Create).unwrap();
-                file.write_at(&[1; 600], 0).unwrap();
-            }
-            disk.break_with(Fault::read_only().under("/d/e"));
-            here.sync_all_beside().unwrap_err();
-            elsewhere.sync_all_beside().unwrap();
-            disk.repair();
-            here.sync_all_beside().unwrap();
-            disk.power_lost(&Random::from_seed(seed));
-            assert_eq!(disk.bytes(Path::new("/d/f")), [1; 600]);
-            assert_eq!(disk.bytes(Path::new("/d/e/g")), [1; 600]);
-        }
-    }
-
-    #[test]
-    fn replacing_a_file_is_atomic() {
-        let path = Path::new("/d/f");
-        for point in 0..8 {
-            for seed in 0..8 {
-                let disk = disk_with_dir();
-                replace_file(&disk, path, b"old").unwrap();
-                disk.break_with(Fault::stop(point));
-                let done = replace_file(&disk, path, b"new, longer").is_ok();
-                disk.power_lost(&Random::from_seed(seed));
-                let bytes = read_small_file(&disk, path, 100).unwrap().unwrap();
-                assert!(bytes == b"new, longer" || (bytes == b"old" && !done), "{point} {seed}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_full_disk_writes_partly_and_can_be_read() {
-        let disk = disk_with_dir();
-        let file = disk.open(Path::new("/d/f"), Open::Create).unwrap();
-        disk.break_with(Fault::full(1));
-        file.write_at(b"1234", 0).unwrap();
-        let error = file.write_at(b"5678", 4).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        assert_eq!(file.len().unwrap(), 6);
-        disk.repair();
-        file.set_len(4).unwrap();
-        assert_eq!(disk.bytes(Path::new("/d/f")), b"1234");
     }
 }
