@@ -6,7 +6,7 @@ import os
 import time
 from pathlib import Path
 
-# A measurement does not count if other processes and the machine's host used more than this part of a core.
+# A measurement does not count if other processes used more than this part of a core.
 DISTURBED = 0.05
 # Of the flags in /proc/PID/stat.
 KERNEL_THREAD = 0x00200000
@@ -36,30 +36,38 @@ def ours(found: dict[str, list[str]]) -> set[str]:
 
 
 def others() -> dict[str, float]:
-    """The processor seconds of each process that is not ours, with those of its children that have ended, and what the machine's host
-    took. The kernel's own threads are not in it: what they write back is what the broker has written."""
+    """The processor seconds of each process that is not ours, with those of its children that have ended.
+    The kernel's own threads are not in it: what they write back is what the broker has written."""
     found = processes()
     family = ours(found)
-    with open("/proc/stat") as stat:
-        ticks = {"host": int(stat.readline().split()[8])}
-    ticks |= {process: sum(map(int, fields[11:15])) for process, fields in found.items() if process not in family and not int(fields[6]) & KERNEL_THREAD}
+    ticks = {process: sum(map(int, fields[11:15])) for process, fields in found.items() if process not in family and not int(fields[6]) & KERNEL_THREAD}
     return {process: used / os.sysconf("SC_CLK_TCK") for process, used in ticks.items()}
+
+
+def stolen_seconds() -> float:
+    """For how long a virtual machine's host has kept an average core waiting."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK") / os.sysconf("SC_NPROCESSORS_ONLN")
 
 
 class Neighbours:
     def __init__(self) -> None:
-        self.begun, self.before = time.monotonic(), others()
+        self.begun = time.monotonic()
+        self.before = others()
+        self.stolen_before = stolen_seconds()
 
     def used(self) -> dict[str, float]:
         return {process: max(0, seconds - self.before.get(process, 0)) for process, seconds in others().items()}
 
     def advice(self) -> str:
-        """What to do about a disturbed measurement. Ending processes does not help against the host."""
+        """What to do about a disturbed measurement."""
         used = self.used()
-        if (largest := max(used, key=used.__getitem__)) == "host":
-            return "this virtual machine's host took the most (steal time): use a machine with dedicated cores"
+        largest = max(used, key=used.__getitem__)
         return f"process {largest} or its children used the most: try again when they are idle"
 
     def share(self) -> float:
         """The part of a core that others have used since the beginning."""
         return sum(self.used().values()) / (time.monotonic() - self.begun)
+
+    def steal(self) -> float:
+        """The part of the time since the beginning that the host took. Nobody here can prevent that, so it is not in `share`."""
+        return (stolen_seconds() - self.stolen_before) / (time.monotonic() - self.begun)

@@ -23,6 +23,5 @@ class Others(unittest.TestCase):
             self.assertAlmostEqual(neighbours.Neighbours().share(), 0.3)
 
     def test_the_advice_names_who_used_the_most_meanwhile(self):
-        for after, named in (({"host": 53, "7": 91}, "host"), ({"host": 51, "7": 93}, "process 7")):
-            with self.subTest(named), patch.object(neighbours, "others", side_effect=[{"host": 50, "7": 90}, after]):
-                self.assertIn(named, neighbours.Neighbours().advice())
+        with patch.object(neighbours, "others", side_effect=[{"1": 90, "7": 50}, {"1": 91, "7": 53}]):
+            self.assertIn("process 7", neighbours.Neighbours().advice())
