@@ -1,59 +1,41 @@
-"""What is measured: one function for each scenario, which loads a running broker and returns {figure: number}.
+"""What `run` measures: one function for each scenario, which loads a running broker and returns {figure: number}.
 
 A figure's name ends with its unit. Costs are the broker's processor seconds for a gigabyte of records, from the kernel's
 count of the process, at a load that both brokers deliver; latencies are from the time that a request was due."""
 
 import contextlib
-import math
-import os
-import shutil
 import statistics
 import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from enum import Enum
 
-from bench import groups
+from bench import groups, machine
 from bench.memory import megabytes_for, warm_memory
-from rig import certificates, wire
+from rig import wire
 
 PARTITIONS = 4
-# The defaults: seconds of a load, and of a scenario's warm-up.
-SECONDS, WARM_UP = 5, 30
-# In warm-ups: what a Kafka that is shared gets before its first scenario, and what one gets that serves a single round.
-FIRST_WARM_UPS, OWN_WARM_UPS = 3, 2
-KAFKA_START_SECONDS = 20
 # One pass over a topic takes a fraction of a second.
 CONSUME_PASSES = 3
 
 
 class Run:
-    """One round: a broker, the generator and others' clients pointed at it, and how long to load it. `warm_up` is set for a broker that
-    serves only this round, and in the rounds that warm a shared Kafka. `megabytes` of memory are touched before each load."""
+    """One round: a broker, the generator pointed at it, and how long to load it. `warm_up` is for the scenarios that warm the broker
+    themselves. `megabytes` of memory are touched before each load."""
 
-    def __init__(self, broker, generator, client, seconds, warm_up, megabytes, long):
+    def __init__(self, broker, generator, seconds, warm_up, megabytes, long):
         self.broker, self.seconds, self.warm_up, self.megabytes, self.long = broker, seconds, warm_up, megabytes, long
-        self._generator, self._client = generator, client
+        self._generator = generator
         # Of an open loop, for its connections to be made.
         self.lead_in = min(1, seconds / 4)
-        # {what: [(percentile, milliseconds)]}
-        self.curves = {}
 
-    def _with_cost(self, load, arguments, writes, size, tls=False):
+    def generate(self, *arguments, writes=True, size=0):
+        """What the generator says, and the broker's processor seconds meanwhile. It writes `size` bytes, if that is known."""
         if writes and self.megabytes:
             warm_memory(min(self.megabytes, megabytes_for(size)) if size else self.megabytes)
         before = self.broker.processor_seconds()
-        said = load(self.broker.tls_address if tls else self.broker.address, *arguments)
+        said = self._generator(self.broker.address, *arguments)
         return said, self.broker.processor_seconds() - before
-
-    def client(self, *arguments, writes=True, size=0, tls=False):
-        """The numbers that another's client prints, and the broker's processor seconds meanwhile. It writes `size` bytes, if that is known."""
-        return self._with_cost(self._client, arguments, writes, size, tls)
-
-    def generate(self, *arguments, writes=True, size=0):
-        """What the generator says, and the broker's processor seconds meanwhile."""
-        return self._with_cost(self._generator, arguments, writes, size)
 
     def topic(self, name, partitions=PARTITIONS):
         """Creates a topic, which is not to count as a cost of the load; returns the generator's options for it."""
@@ -84,9 +66,6 @@ class Run:
         return self.percentiles(what, said)
 
     def percentiles(self, what, said):
-        for key, name in (("latency_us", what), ("ack_us", what + " ack"), ("end_to_end_us", what + " end to end")):
-            if key in said:
-                self.curves[name] = [(percentile, micros / 1000) for percentile, micros in said[key]["curve"]]
         return {f"{what} {percentile}, ms": said[key][percentile] / 1000
                 for what, key in ((what, "latency_us"), (what + " ack", "ack_us"), (what + " end to end", "end_to_end_us")) if key in said
                 for percentile in ("p50", "p99", "p99.9")}
@@ -101,18 +80,8 @@ def records_100b(run):
     return run.bulk("records-100b", 800, 1600, 100)
 
 
-def records_1kb(run):
-    """The same with records of 1,000 bytes, at 250 MB/s."""
-    return run.bulk("records-1kb", 500, 500, 1000) | {"memory, MiB": run.broker.resident_mebibytes()}
-
-
-def small_batches(run):
-    """The same in batches of 16 KB, as the Java producer makes them by default, at 80 MB/s."""
-    return run.bulk("small-batches", 5000, 16, 1000)
-
-
 def compression(run):
-    """The same as records-1kb, compressed, without a pause: a processor that waits between batches needs up to twice the time for each.
+    """Records of 1,000 bytes in batches of 500, compressed, without a pause: a processor that waits between batches needs up to twice the time for each.
     Gigabytes and rate are those of the plain records."""
     figures = {}
     for codec in ("gzip", "snappy", "lz4", "zstd"):
@@ -133,47 +102,11 @@ def throughput_by_partitions(run):
     return figures
 
 
-def clients(run, client, tls=False):
-    """What another's client gets out of the broker with a million records of 1,000 bytes, and what that costs."""
-    records, size = (1_000_000 if run.long else 20_000), 1000
-    topic, *authority = ("client-tls", certificates.directory() / "ca.pem") if tls else ("client",)
-    run.topic(topic)
-    figures = {}
-    for step in ("produce", "consume"):
-        numbers, cost = run.client(client, step, topic, records, size, *authority, writes=step == "produce", size=records * size, tls=tls)
-        what = step + " over TLS" * tls
-        figures |= {f"{what}, MB/s": numbers[0], f"{what}, CPU s/GB": cost / (records * size / 1e9)}
-        figures |= {f"{what} {name}, ms": number for name, number in zip(("p50", "p99", "at most"), numbers[1:])}
-    return figures
-
-
-def java_clients(run):
-    """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time."""
-    figures = clients(run, "kafka")
-    (mean, _, p99), _ = run.client("kafka", "latency", "client-latency", 5000 if run.long else 200, 100, writes=False)
-    return figures | {"EndToEndLatency mean, ms": mean, "EndToEndLatency p99, ms": p99}
-
-
-def librdkafka(run):
-    """librdkafka's producer and consumer, by confluent-kafka: a million records of 1,000 bytes, without TLS and with it."""
-    figures = clients(run, "librdkafka")
-    run.broker.clear()
-    return figures | clients(run, "librdkafka", tls=True)
-
-
 def latency(run):
     """An open loop on one connection: from when a request was due to its answer, and from producer to consumer."""
     figures = run.latency("10,000 requests/s", "requests", "produce", "--topic", "latency", "--rate", 10_000, "--depth", 64)
     figures |= run.latency("1,000/s", "tail", "--topic", "latency-tail", "--rate", 1000, "--size", 1000)
     return figures | run.latency("20,000 records/s", "tail", "--topic", "latency-more", "--rate", 1250, "--records", 16, "--size", 1000)
-
-
-def synchronous_writes(run):
-    """Each acknowledged record is on disk: one at a time, and eight at a time."""
-    figures = run.latency("200 requests/s", "requests", "produce", "--topic", "synchronous-writes", "--rate", 200, "--depth", 8)
-    said, _ = run.generate("requests", "produce", "--topic", "synchronous-writes-eight", "--partitions", 1, "--connections", 8,
-                           "--seconds", run.seconds, "--warm-up", run.lead_in)
-    return figures | {"8 connections, requests/s": said["requests_per_second"]}
 
 
 def cold_reads(run):
@@ -182,7 +115,7 @@ def cold_reads(run):
     rate, records = 500, 64
     run.produce("cold-reads-old", rate * 4, records * 4, 1000, seconds=gigabytes * 1e9 / (rate * records * 16 * 1000))
     # Before both, so that neither waits for the disk to take what is old.
-    forget(run.broker.data, "cold-reads-old-*")
+    machine.evict(run.broker.data.glob("cold-reads-old-*/*.log"))
     tail = ("tail", "--rate", 1250, "--records", 16, "--size", 1000)
     figures = run.latency("alone", *tail, "--topic", "cold-reads-alone")
     said, _ = run.generate(*tail, "--topic", "cold-reads-beside", "--seconds", 60, "--warm-up", run.lead_in,
@@ -190,14 +123,6 @@ def cold_reads(run):
     figures |= run.percentiles("beside", said)
     return {name: value for name, value in figures.items() if "ack" not in name} | {
         "catching up, MB/s": said["beside_bytes"] / said["beside_seconds"] / 1e6}
-
-
-def forget(data, directories):
-    """Writes files out and takes them from the page cache."""
-    for path in data.glob(directories + "/*.log"):
-        with open(path, "rb") as file:
-            os.fsync(file.fileno())
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def idle_connections(run):
@@ -283,31 +208,6 @@ def classic_groups(run):
             | groups.reload(run.broker, 1_000_000 if run.long else 100_000))
 
 
-def start(run):
-    """From the process's start to the first answer and the first acknowledged record, on an empty directory."""
-    answered, acked, memory, stopping = [], [], [], []
-    broker = run.broker
-    for _ in range(5 if run.long else 1):
-        broker.stop()
-        shutil.rmtree(broker.data, ignore_errors=True)
-        broker.format()
-        begun = time.monotonic()
-        broker.spawn()
-        broker.wait_until_answering()
-        answered.append(time.monotonic() - begun)
-        run.generate("requests", "produce", "--topic", "first", "--seconds", 0.0001, "--warm-up", 0, "--rate", 100)
-        acked.append(time.monotonic() - begun)
-        broker.wait_until_ready()
-        memory.append(broker.resident_mebibytes())
-        begun = time.monotonic()
-        broker.stop()
-        stopping.append(time.monotonic() - begun)
-    broker.start()
-    median = statistics.median
-    return {"first response, ms": median(answered) * 1000, "first acknowledged record, ms": median(acked) * 1000,
-            "memory, MiB": median(memory), "binary or jars, MB": broker.program_bytes() / 1e6, "SIGTERM to exit, ms": median(stopping) * 1000}
-
-
 def crash_recovery(run):
     """Gigabytes that nobody synced, then kill -9. They are in so many partitions that no segment is full, which would be synced."""
     gigabytes, rate, records = (4 if run.long else 0.1), 200, 250
@@ -319,8 +219,7 @@ def crash_recovery(run):
 
 
 def transactions(run):
-    """100 transactions of one record each second, and large ones without a pause, beside the same requests without transactions. Then
-    Java's clients, which have limits of their own: kafka-producer-perf-test in transactions of 100 ms, and a loop with the small ones."""
+    """100 transactions of one record each second, and large ones without a pause, beside the same requests without transactions."""
     small = ("transactions", *run.topic("small"), "--warm-up", 0)
     # Creates the coordinator's topic. It runs at full speed, since the JVM compiles only what has been called thousands of times.
     run.generate(*small, "--seconds", run.warm_up or 0.05, writes=False)
@@ -331,86 +230,29 @@ def transactions(run):
     large = ("transactions", *run.topic("large"), "--producers", PARTITIONS, "--requests", 10, "--records", 500, "--size", 1000)
     figures |= throughput("large transactions", *run.generate(*large, "--seconds", run.seconds / 2, "--warm-up", 0))
     run.broker.clear()
-    figures |= throughput("the same without transactions", *run.produce("without", 0, 500, 1000, seconds=run.seconds / 2, depth=1))
-    run.broker.clear()
-    records, size = (1_000_000 if run.long else 20_000), 1000
-    run.topic("java")
-    numbers, cost = run.client("kafka", "transactions", "java", records, size, size=records * size)
-    figures |= {"Java, large transactions, MB/s": numbers[0], "Java, large transactions, CPU s/GB": cost / (records * size / 1e9)}
-    run.topic("commits", 1)
-    numbers, _ = run.client("kafka", "commits", "commits", math.ceil(100 * run.seconds), 100, writes=False)
-    return figures | {"Java, small transaction p50, ms": numbers[0], "Java, small transaction p99, ms": numbers[1]}
-
-
-class Kafka(Enum):
-    """Which Kafka a scenario meets."""
-
-    # One that stays warm for all scenarios with the same settings. Their topics are deleted after each round.
-    SHARED = "shared"
-    # A new one for each round, which the scenario warms up: it restarts the broker, or leaves much behind.
-    OWN = "own"
-    # A new one without warm-up: what is measured begins with the process.
-    COLD = "cold"
+    return figures | throughput("the same without transactions", *run.produce("without", 0, 500, 1000, seconds=run.seconds / 2, depth=1))
 
 
 @dataclass(frozen=True)
 class Scenario:
     measure: Callable[[Run], dict[str, float]]
-    # Still accepted as an argument.
-    old_name: str
-    # Expected on two cores. With a shared Kafka: of one broker's round. Otherwise: of a round of both, with their starts.
-    round_seconds: float
-    rounds: int = 3
-    kafka: Kafka = Kafka.SHARED
+    # Whether whole rounds warm Kafka up. The others do that themselves, or measure a new process.
+    repeatable: bool = True
     # More than a load writes. 0 where the time around a load is what is measured.
     megabytes: int = 1024
-    settings: tuple[str, ...] = ()
-    # Printed below the table.
-    note: str = ""
 
 
-# Those that can share a Kafka follow each other.
 SCENARIOS = {
-    "records-100b": Scenario(records_100b, "s1", 10),
-    "records-1kb": Scenario(records_1kb, "s2", 10, megabytes=2048),
-    "small-batches": Scenario(small_batches, "s2-small", 10),
-    "small-requests": Scenario(small_requests, "s8", 18),
-    "latency": Scenario(latency, "s4", 20),
-    "compression": Scenario(compression, "s2-compressed", 32, rounds=2, megabytes=3072),
-    "throughput-by-partitions": Scenario(throughput_by_partitions, "s2-partitions", 30, rounds=2, megabytes=4096),
-    "java-clients": Scenario(java_clients, "s3", 35, megabytes=2048),
-    "librdkafka": Scenario(librdkafka, "s3-librdkafka", 20, megabytes=2048),
-    "transactions": Scenario(transactions, "s13", 58, rounds=2, megabytes=4096,
-                             note="A small transaction counts from when it was due to the end of its commit."),
-    "cold-reads": Scenario(cold_reads, "s6", 52, rounds=2, megabytes=4096),
-    "synchronous-writes": Scenario(synchronous_writes, "s5", 13, settings=("log.flush.interval.messages=1",)),
-    "wide-fetches": Scenario(wide_fetches, "s10", 190, rounds=1, kafka=Kafka.OWN),
-    "classic-groups": Scenario(classic_groups, "s11", 210, rounds=1, kafka=Kafka.OWN),
-    "idle-connections": Scenario(idle_connections, "s7", 35, kafka=Kafka.COLD),
-    "many-partitions": Scenario(many_partitions, "s9", 240, rounds=1, kafka=Kafka.COLD, megabytes=0),
-    "start": Scenario(start, "s12", 80, rounds=1, kafka=Kafka.COLD, megabytes=0, note="A round is the median of five starts."),
-    "crash-recovery": Scenario(crash_recovery, "s12-unflushed", 125, rounds=1, kafka=Kafka.COLD, megabytes=6144),
+    "records-100b": Scenario(records_100b),
+    "small-requests": Scenario(small_requests),
+    "latency": Scenario(latency),
+    "compression": Scenario(compression, megabytes=3072),
+    "throughput-by-partitions": Scenario(throughput_by_partitions, megabytes=4096),
+    "transactions": Scenario(transactions, megabytes=4096),
+    "cold-reads": Scenario(cold_reads, megabytes=4096),
+    "wide-fetches": Scenario(wide_fetches, repeatable=False),
+    "classic-groups": Scenario(classic_groups, repeatable=False),
+    "idle-connections": Scenario(idle_connections, repeatable=False),
+    "many-partitions": Scenario(many_partitions, repeatable=False, megabytes=0),
+    "crash-recovery": Scenario(crash_recovery, repeatable=False, megabytes=6144),
 }
-# Those of the performance page. The others serve work on one part of the broker.
-PUBLISHED = ("records-1kb", "small-batches", "latency", "java-clients", "librdkafka", "synchronous-writes", "classic-groups", "start", "crash-recovery")
-# The rounds that a shared Kafka with the usual settings gets before its first scenario, whichever that is.
-WARMING = ("small-requests", "small-batches", "latency")
-# Those whose loads report tail latencies, which a stall of the machine would decide.
-LATENCIES = ("records-100b", "records-1kb", "small-batches", "latency", "java-clients", "transactions", "cold-reads", "synchronous-writes", "wide-fetches")
-
-
-def current_name(name):
-    return next((new for new, scenario in SCENARIOS.items() if scenario.old_name == name), name)
-
-
-def expected_seconds(names):
-    """{name: seconds} with the defaults. The first scenario on a shared Kafka includes its start and first warm-up."""
-    expected, warm = {}, set()
-    for name in names:
-        scenario = SCENARIOS[name]
-        expected[name] = scenario.round_seconds * scenario.rounds
-        if scenario.kafka is Kafka.SHARED:
-            expected[name] += scenario.round_seconds * (scenario.rounds + math.ceil(WARM_UP / scenario.round_seconds))
-            expected[name] += 0 if scenario.settings in warm else KAFKA_START_SECONDS + FIRST_WARM_UPS * WARM_UP
-            warm.add(scenario.settings)
-    return expected
