@@ -26,7 +26,7 @@ def java() -> str:
 
 
 def commit() -> str:
-    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
+    command = ["git", "rev-parse", "--short", "HEAD"]
     return subprocess.run(command, cwd=software.REPOSITORY, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
 
 

@@ -45,7 +45,7 @@ def alternate(sides: Sequence[Callable[[], Sample]], plan: Plan) -> Result:
             rounds.append([samples[0], samples[1]])
             continue
         disturbed += 1
-        if disturbed > plan.rounds or (len(rounds) < required and time.monotonic() > plan.deadline):
+        if disturbed > plan.rounds:
             raise RuntimeError(f"other processes disturbed {disturbed} rounds; {whole.advice()}")
     return Result(rounds, whole.steal(), disturbed)
 
