@@ -30,11 +30,11 @@ def directory(hosts: tuple[str, ...] = HOSTS) -> Path:
         return software.once(files, recipe, lambda: make(files, hosts))
 
 
-def make(files: Path, hosts: tuple[str, ...]) -> None:
+def make_pem(files: Path, hosts: tuple[str, ...] = HOSTS) -> None:
+    """The files that need no Java."""
     def run(command: str) -> None:
         software.sh(command.split(), cwd=files)
 
-    keytool = "keytool -J-XX:TieredStopAtLevel=1 -noprompt"
     request = "openssl req -new -newkey rsa:2048 -nodes"
     sign = f"openssl x509 -req -sha256 -days {DAYS} -extfile extensions"
     names = ",".join(["DNS:localhost", *(f"IP:{host}" for host in hosts)])
@@ -44,12 +44,21 @@ def make(files: Path, hosts: tuple[str, ...]) -> None:
         f"[holder]\nsubjectAltName={names}\nextendedKeyUsage=serverAuth,clientAuth\nauthorityKeyIdentifier=keyid\n")
     run(f"{request} -subj /CN=authority -keyout ca.key -out request")
     run(f"{sign} -extensions authority -in request -signkey ca.key -out ca.pem")
-    for suffix, kind in (("p12", "PKCS12"), ("jks", "JKS")):
-        run(f"{keytool} -importcert -alias ca -file ca.pem -keystore ca.{suffix} -storetype {kind} -storepass {PASSWORD}")
     for serial, name in enumerate(("broker", "client"), 1):
         run(f"{request} -subj /CN={name} -keyout {name}.key -out request")
         run(f"{sign} -extensions holder -in request -CA ca.pem -CAkey ca.key -set_serial {serial} -out {name}.pem")
         (files / f"{name}.both.pem").write_text((files / f"{name}.key").read_text() + (files / f"{name}.pem").read_text())
+
+
+def make(files: Path, hosts: tuple[str, ...]) -> None:
+    def run(command: str) -> None:
+        software.sh(command.split(), cwd=files)
+
+    make_pem(files, hosts)
+    keytool = "keytool -J-XX:TieredStopAtLevel=1 -noprompt"
+    for suffix, kind in (("p12", "PKCS12"), ("jks", "JKS")):
+        run(f"{keytool} -importcert -alias ca -file ca.pem -keystore ca.{suffix} -storetype {kind} -storepass {PASSWORD}")
+    for name in ("broker", "client"):
         run(f"openssl pkcs12 -export -name {name} -inkey {name}.key -in {name}.pem -certfile ca.pem -out {name}.p12 -passout pass:{PASSWORD}")
         run(f"{keytool} -importkeystore -srckeystore {name}.p12 -srcstorepass {PASSWORD} "
             f"-destkeystore {name}.jks -deststoretype JKS -deststorepass {PASSWORD}")

@@ -37,7 +37,8 @@ def in_order(value):
 class Admin:
     """Calls the broker at an address, whichever program that is at the time."""
 
-    def __init__(self, messages, address):
+    def __init__(self, messages, address, login=None):
+        self.login = login
         self.messages, self.address, self.connections, self.topics = messages, address, {}, {}
 
     def disconnect(self):
@@ -47,15 +48,17 @@ class Admin:
     def call(self, api, version, allowed=(), retry=NO_COORDINATOR, connection="", **values):
         """The response, which must have no errors but the `allowed` ones. Each name of a `connection` has its own."""
         if connection not in self.connections:
-            self.connections[connection] = Client(self.messages, self.address)
+            self.connections[connection] = Client(self.messages, self.address, login=self.login)
         deadline = time.monotonic() + 60
+        pause = 0.001
         while True:
             response = self.connections[connection].call(api, version, **values)
             codes = set(errors(response)) - set(allowed)
             if not codes:
                 return response
             require(codes <= set(retry) and time.monotonic() < deadline, f"{api} {values}: {response}")
-            time.sleep(0.05)
+            time.sleep(pause)
+            pause = min(2 * pause, 0.05)
 
     def topic(self, name):
         if name not in self.topics:
@@ -196,11 +199,12 @@ class ShareMember(Member):
         self.session_epoch += 1
         return [partition for topic in response["Responses"] for partition in topic["Partitions"]]
 
-    def fetch(self):
+    def fetch(self, acknowledgements=()):
         """{offset: delivery count} of the records that it acquires. A partition has errors until its leader has read the state."""
         if self.id not in self.admin.connections:
             self.session_epoch = 0
-        partitions = self._in_session("ShareFetch", allowed=(3, 6, *NO_COORDINATOR), MaxWaitMs=100, MinBytes=1, MaxRecords=500, BatchSize=500)
+        partitions = self._in_session("ShareFetch", acknowledgements, allowed=(3, 6, *NO_COORDINATOR),
+                                      MaxWaitMs=100, MinBytes=1, MaxRecords=500, BatchSize=500)
         return {offset: each["DeliveryCount"] for partition in partitions for each in partition["AcquiredRecords"]
                 for offset in range(each["FirstOffset"], each["LastOffset"] + 1)}
 

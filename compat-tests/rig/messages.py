@@ -43,7 +43,7 @@ class Message:
 
     def _write_fields(self, fields, values):
         plain, tagged = self.present(fields)
-        out = b"".join(self._write_value(field, values.get(field["name"], default(field))) for field in plain)
+        out = b"".join(self._write_value(field, values[field["name"]] if field["name"] in values else default(field)) for field in plain)
         if self.flexible:
             given = sorted((field["tag"], self._write_value(field, values[field["name"]])) for field in tagged if field["name"] in values)
             out += unsigned(len(given)) + b"".join(unsigned(tag) + unsigned(len(value)) + value for tag, value in given)
@@ -183,11 +183,14 @@ class Client:
         self.messages, self.name = messages, name
         self.connection = wire.Connection(address, timeout=timeout, login=login)
 
-    def send(self, api, version, values):
+    def frame(self, api, version, values):
         request = self.messages.request(api, version)
         # The header of a flexible request has tagged fields: none.
         body = (b"\0" if request.flexible else b"") + request.write(values)
-        self.connection.send(wire.frame(request.key, version, body, client=self.name))
+        return wire.frame(request.key, version, body, client=self.name)
+
+    def send(self, api, version, values):
+        self.connection.send(self.frame(api, version, values))
 
     def receive(self, api, version):
         answer, response = self.connection.read(), self.messages.response(api, version)

@@ -44,17 +44,18 @@ def tls_context(authority: Path) -> ssl.SSLContext:
 
 @dataclass(frozen=True)
 class Login:
-    """A user, or a delegation token, whose id and HMAC are user and password. `hosts` selects the certificates."""
+    """A user, or a delegation token, whose id and HMAC are user and password. `hosts` selects the certificates, unless `ca_file` names another CA."""
 
     user: str
     password: str
     mechanism: str
     hosts: tuple[str, ...] = certificates.HOSTS
     is_token: bool = False
+    ca_file: Path | None = None
 
     @functools.cached_property
     def authority(self) -> Path:
-        return certificates.directory(self.hosts) / "ca.pem"
+        return self.ca_file or certificates.directory(self.hosts) / "ca.pem"
 
     def jaas(self, options: str = "") -> str:
         module = "plain.PlainLoginModule" if self.mechanism == PLAIN else "scram.ScramLoginModule"

@@ -53,14 +53,15 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def batch(values, key=None, timestamp=None):
-    """A record batch of format 2 without codec or producer. A value of None is a tombstone."""
+def batch(values, key=None, timestamp=None, headers=(), producer=(-1, -1, -1), attributes=0):
+    """A record batch of format 2 without codec. A value of None is a tombstone. `headers` are pairs; `producer` is id, epoch and sequence."""
+    ending = varint(len(headers)) + b"".join(varint(len(part)) + part for header in headers for part in header)
     records, key = b"", varint(-1) if key is None else varint(len(key)) + key
     for number, value in enumerate(values):
-        record = b"\0\0" + varint(number) + key + (varint(-1) if value is None else varint(len(value)) + value) + b"\0"
+        record = b"\0\0" + varint(number) + key + (varint(-1) if value is None else varint(len(value)) + value) + ending
         records += varint(len(record)) + record
     now = int(time.time() * 1000) if timestamp is None else timestamp
-    covered = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, -1, -1, -1, len(values)) + records
+    covered = struct.pack(">hiqqqhii", attributes, len(values) - 1, now, now, *producer, len(values)) + records
     return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
 
 
@@ -193,14 +194,25 @@ class Connection:
 
     def read(self):
         """One answer without its correlation id."""
-        while len(self.buffer) < 4 or len(self.buffer) < 4 + struct.unpack_from(">i", self.buffer)[0]:
-            more = self.socket.recv(65536)
-            if not more:
-                raise ConnectionError("the broker has hung up")
-            self.buffer += more
+        self._fill(4)
         size = 4 + struct.unpack_from(">i", self.buffer)[0]
+        self._fill(size)
         answer, self.buffer = self.buffer[8:size], self.buffer[size:]
         return answer
+
+    def _fill(self, size):
+        """Joins the pieces once, since a response can have megabytes. They are kept after a timeout."""
+        pieces = [self.buffer]
+        missing = size - len(self.buffer)
+        try:
+            while missing > 0:
+                more = self.socket.recv(65536)
+                if not more:
+                    raise ConnectionError("the broker has hung up")
+                pieces.append(more)
+                missing -= len(more)
+        finally:
+            self.buffer = b"".join(pieces)
 
     def close(self):
         self.socket.close()
