@@ -367,6 +367,11 @@ def ottla(release=False, profile=None):
         return Path(prebuilt).resolve()
     profile = profile or ("release" if release else "dev")
     with _locks["cargo"]:
+        if profile == "dist":
+            done = subprocess.run(["bash", REPOSITORY / "docker/compile", profile], stdout=subprocess.PIPE, text=True, check=False)
+            if done.returncode != 0:
+                raise RuntimeError(f"docker/compile ended with {done.returncode}")
+            return Path(done.stdout.strip())
         sh(["cargo", "build", "--bin", "ottla", "--profile", profile], cwd=REPOSITORY, quiet=False)
     target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
     return target / ("debug" if profile == "dev" else profile) / "ottla"
