@@ -17,11 +17,14 @@ RUN bash docker/stage skeleton /skeleton
 FROM base AS binary
 ARG OTTLA_PROFILE=release
 ARG CARGO_BUILD_JOBS
+ARG PGO
 COPY docker/compile docker/stage docker/
 # The skeleton changes only with the manifests, so the dependencies stay in the cache when the source changes.
 COPY --from=source /skeleton ./
 RUN bash docker/stage dependencies "$OTTLA_PROFILE"
 COPY --from=source /ottla ./
+# The training of the profile `dist`.
+COPY compat-tests compat-tests
 RUN bash docker/stage binary "$OTTLA_PROFILE" /usr/local/bin/ottla
 
 FROM base AS files
