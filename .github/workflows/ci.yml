@@ -62,10 +62,10 @@ jobs:
   image-arm64:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04-arm
-    timeout-minutes: 45
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
-      - run: docker/build --in-container && docker compose -f docker/compose.yaml up --wait
+      - run: PGO=required docker/build --in-container && docker compose -f docker/compose.yaml up --wait
 
   macos:
     runs-on: macos-15
@@ -83,12 +83,16 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 300
     steps: &build
       - uses: actions/checkout@v4
       - if: github.ref_type == 'tag'
         run: packages/release check "$GITHUB_REF_NAME"
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
+      - name: Fail rather than build without profile-guided optimisation
+        run: echo PGO=required >> "$GITHUB_ENV"
+      # The later steps pack this binary.
+      - run: docker/compile dist
       - run: compat-tests/run packages --step archive --step wheel --step npm --step maven --step go
       - if: runner.os == 'Linux'
         run: |
@@ -108,7 +112,7 @@ jobs:
       matrix:
         runner: [macos-15, macos-15-intel]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 300
     steps: *build
 
   publish-linux:
