@@ -7,11 +7,16 @@ from rig import clone, software
 DEPENDENCY = "itoa"
 FILES = {
     "Cargo.toml": '[workspace]\nmembers = ["crates/*"]\n[package]\nname = "ottla"\nedition = "2024"\n[dependencies]\npart.path = "crates/part"\n'
-                  '[profile.dist]\ninherits = "release"\n',
-    "src/main.rs": 'fn main() { println!("{} {} {}", ottla::WORD, part::GENERATED, if cfg!(debug_assertions) { "dev" } else { "release" }) }\n',
+                  '[profile.dist]\ninherits = "release"\ncodegen-units = 1\n',
+    "src/main.rs": 'fn main() { for _ in 0..100_000 { part::busy() } '
+                   'println!("{} {} {}", ottla::WORD, part::GENERATED, if cfg!(debug_assertions) { "dev" } else { "release" }) }\n',
     "src/lib.rs": "pub use part::WORD;\n",
     "crates/part/build.rs": 'fn main() { println!("cargo:rerun-if-changed=build.rs\\ncargo:rustc-env=GENERATED=generated") }\n',
-    "crates/part/src/lib.rs": 'pub const WORD: &str = "first";\npub const GENERATED: &str = env!("GENERATED");\n',
+    "crates/part/src/lib.rs": 'pub const WORD: &str = "first";\npub const GENERATED: &str = env!("GENERATED");\n'
+                              "#[inline(never)]\npub fn busy() { std::hint::black_box(1); }\n",
+    "compat-tests/train": 'import subprocess, sys\n_, _, counts, binary = sys.argv\n'
+                          'subprocess.run([binary], env={"LLVM_PROFILE_FILE": counts + "/%m.profraw"}, check=True)\nprint("trained")\n',
+    "compat-tests/rig/training/__init__.py": "",
 }
 
 

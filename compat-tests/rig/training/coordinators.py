@@ -35,7 +35,7 @@ def groups(target: Target) -> None:
         assignable = 2 * PARTITIONS if kind is StreamsMember else PARTITIONS
         for _ in range(target.scaled(10)):
             members = settle([kind(admin, group, "grouped") for _ in range(size)], assignable)
-            for number in range(200):
+            for number in range(min(target.scaled(2000), 200)):
                 member = members[number % size]
                 steady_heartbeat(member)
                 for version in commit_versions:
