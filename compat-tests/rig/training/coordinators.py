@@ -33,7 +33,7 @@ def groups(target: Target) -> None:
         admin = target.coordinator(GROUP, group)
         # The topology has two tasks for each partition.
         assignable = 2 * PARTITIONS if kind is StreamsMember else PARTITIONS
-        for _ in range(target.scaled(10)):
+        for _ in range(target.scaled(6)):
             members = settle([kind(admin, group, "grouped") for _ in range(size)], assignable)
             for number in range(min(target.scaled(2000), 200)):
                 member = members[number % size]
@@ -55,7 +55,7 @@ def queue(target: Target) -> None:
     admin.configure(GROUP_RESOURCE, "workers", {"share.auto.offset.reset": "earliest"})
     [member] = settle([ShareMember(admin, "workers", "queue")], 1)
     accepted: list[dict[str, Any]] = []
-    for number in range(target.scaled(4000)):
+    for number in range(target.scaled(2500)):
         producer.send([0], [VALUE[:20]] * 4)
         acquired = member.fetch(accepted)
         accepted = []
@@ -70,7 +70,7 @@ def queue(target: Target) -> None:
 
 
 def transactions(target: Target) -> None:
-    for dialect, count in ((NEWEST, 4000), (SESSIONLESS, 2000)):
+    for dialect, count in ((NEWEST, 3500), (SESSIONLESS, 1000)):
         name = f"transactions-{dialect.name}"
         is_implicit = dialect.produce >= ADDS_PARTITIONS
         topic = target.create_topic(name, 2)

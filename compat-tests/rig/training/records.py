@@ -39,7 +39,7 @@ def single_records(target: Target) -> None:
 
 
 def waiting_consumers(target: Target) -> None:
-    for dialect, partitions, count in ((NEWEST, 3, 9000), (SESSIONLESS, 2, 4000), (BY_NAME, 1, 2000), (OLD, 1, 4000)):
+    for dialect, partitions, count in ((NEWEST, 3, 7000), (SESSIONLESS, 2, 3000), (BY_NAME, 1, 1000), (OLD, 1, 3000)):
         topic = target.create_topic(f"waiting-{dialect.name}", partitions)
         producer = Producer(target, topic, dialect)
         # That is the default of the clients without sessions.
