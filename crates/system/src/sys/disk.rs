@@ -112,6 +112,12 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// The descriptor for sendfile; `None` for a file in memory.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 
+    /// Loads the start of a range into the page cache, as far as that is possible without a copy, and
+    /// returns the number of bytes. A read of the rest reports any error.
+    fn load_without_copy(&self, _position: u64, _len: usize) -> usize {
+        0
+    }
+
     /// Changes the length, as an operator can.
     #[cfg(any(test, feature = "testing"))]
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -173,8 +173,8 @@ pub fn is_in_memory(file: &dyn DiskFile, position: u64, len: usize) -> bool {
 /// All of it is read, not only announced with `posix_fadvise`: what the system reads ahead by itself
 /// lies in larger pages, which are sent at half the cost.
 pub fn load(file: &dyn DiskFile, position: u64, len: usize) -> io::Result<()> {
-    let mut piece = vec![0; PIECE.min(len)];
-    let mut done = 0;
+    let mut done = file.load_without_copy(position, len);
+    let mut piece = vec![0; PIECE.min(len - done)];
     while done < len {
         let wanted = piece.len().min(len - done);
         match file.read_at(piece.get_mut(..wanted).unwrap_or_default(), position + done as u64)? {

@@ -299,6 +299,12 @@ impl DiskFile for RealFile {
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         Some(self.file.as_fd())
     }
+
+    fn load_without_copy(&self, position: u64, len: usize) -> usize {
+        let loaded = os::load_into_cache(&self.file, position, len).unwrap_or(0);
+        self.mark_used(position, loaded);
+        loaded
+    }
 }
 
 #[cfg(test)]
@@ -338,6 +344,20 @@ mod tests {
         }
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 100_000);
         assert!(bytes.starts_with(&contents));
+    }
+
+    #[test]
+    fn a_load_needs_no_copy_where_files_can_be_sent() {
+        const LEN: usize = 3 << 20;
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        file.write_at(&vec![7; LEN], 0).unwrap();
+        file.sync().unwrap();
+        os::evict(&File::open(dir.path().join("a")).unwrap());
+        let _ = file.try_read_at(&mut [0], 0);
+        let loaded = file.load_without_copy(100, 2 * LEN);
+        assert_eq!(loaded, if os::can_send_file() { LEN - 100 } else { 0 });
+        assert_eq!(file.try_read_at(&mut vec![0; loaded], 100).unwrap(), loaded);
     }
 
     #[test]

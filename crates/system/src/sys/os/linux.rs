@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::os::unix::fs::FileTypeExt as _;
 use std::sync::LazyLock;
 
 use memmap2::{Advice, MmapMut};
@@ -85,6 +86,17 @@ pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<us
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
         read => Ok(read?),
     }
+}
+
+/// Sends them to `/dev/null`. Unlike `posix_fadvise` and `readahead`, that waits for the disk, and lets
+/// the kernel read ahead into large pages.
+pub fn load_into_cache(file: &File, position: u64, len: usize) -> io::Result<usize> {
+    let null = File::options().write(true).open("/dev/null")?;
+    // In a chroot it can be an ordinary file, which must not get records.
+    if !null.metadata()?.file_type().is_char_device() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    send_file(null.as_fd(), file.as_fd(), position, len)
 }
 
 /// `O_DIRECT` needs a buffer, a position and a length that are multiples of the disk's blocks.

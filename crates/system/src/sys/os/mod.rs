@@ -75,6 +75,10 @@ per_system! {
     /// the system or the file system cannot tell.
     fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize>;
 
+    /// Reads bytes into the page cache without copying them out, waits for them, and returns their
+    /// number. `Unsupported` if the system cannot.
+    fn load_into_cache(file: &File, position: u64, len: usize) -> io::Result<usize>;
+
     /// Reads up to the end of the file without the page cache; `Unsupported` if the system or the
     /// file system cannot.
     fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize>;

@@ -73,6 +73,10 @@ pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+pub fn load_into_cache(_: &File, _: u64, _: usize) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// `sync` is no substitute: it may return early, and reports no errors.
 pub fn read_direct(_: BorrowedFd<'_>, _: &mut [u8], _: u64) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
