@@ -28,7 +28,9 @@ use thiserror::Error;
 use tracing::{debug, warn};
 
 use super::budget::{Budget, Lease};
-use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, room_for, take_front};
+use super::frame::{
+    FrameError, Front, ProvenSize, SIZE_BYTES, UNCOUNTED_BYTES, room_for, take_front,
+};
 use super::login::Login;
 use super::outgoing::Outgoing;
 use super::stream::{READ_ROOM, Stream};
@@ -92,8 +94,7 @@ pub struct Connection {
     idle: IdleTimer,
     budget: Arc<Budget>,
     pub(super) buffer: BytesMut,
-    /// Approximate size of recent complete frames; see [`room_for`].
-    proven: usize,
+    proven: ProvenSize,
     /// Bytes of requests and large responses since other connections had their turn.
     turn_bytes: usize,
     pub(super) outgoing: Outgoing,
@@ -120,7 +121,7 @@ impl Connection {
             idle: IdleTimer::default(),
             budget,
             buffer: BytesMut::new(),
-            proven: 0,
+            proven: ProvenSize::default(),
             turn_bytes: 0,
             outgoing: Outgoing::default(),
             login: None,
@@ -205,8 +206,7 @@ impl Connection {
             return Box::pin(self.log_in(Some(frame))).await;
         }
         // The next requests probably have a similar size.
-        let whole = SIZE_BYTES + frame.len();
-        self.proven = whole.next_power_of_two().max(self.proven / 2);
+        self.proven.add(SIZE_BYTES + frame.len());
         self.turn_bytes += frame.len();
         let reply = self.dispatch(frame).await?;
         match reply {
@@ -311,7 +311,7 @@ impl Connection {
     /// Reads the rest of a large frame, which needs `needed` bytes including its size, within the
     /// shared budget.
     async fn read_large(&mut self, needed: usize) -> Result<Bytes, End> {
-        let mut end = room_for(needed, self.buffer.len(), self.proven);
+        let mut end = room_for(needed, self.buffer.len(), self.proven.bytes());
         let mut lease = self.budget.lease();
         self.pay(&mut lease, end, needed - self.buffer.len()).await?;
         let mut room = lease.room(needed, end == needed)?;
@@ -323,7 +323,7 @@ impl Connection {
         let mut silent = Duration::ZERO;
         while room.len() < needed {
             if room.len() == end {
-                end = room_for(needed, end, self.proven);
+                end = room_for(needed, end, self.proven.bytes());
                 if self.pay(&mut lease, end, needed - room.len()).await? {
                     // Time that the client spent waiting for memory does not count.
                     window_began_at = room.len();

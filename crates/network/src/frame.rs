@@ -124,6 +124,23 @@ pub fn room_for(needed: usize, arrived: usize, proven: usize) -> usize {
     room.min(needed)
 }
 
+/// The size up to which a connection has delivered frames recently.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ProvenSize(usize);
+
+impl ProvenSize {
+    /// Counts a complete frame. The size halves only after about 20 smaller ones, because producers
+    /// mix full batches with others, and a frame above the size gets new pages.
+    pub fn add(&mut self, frame_bytes: usize) {
+        self.0 = frame_bytes.next_power_of_two().max(self.0 - self.0 / 32);
+    }
+
+    /// The value for [`room_for`].
+    pub fn bytes(self) -> usize {
+        self.0.next_power_of_two()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -183,6 +200,16 @@ mod tests {
     fn after_a_large_frame_a_connection_gets_a_large_buffer() {
         assert_eq!(room_for(1_000_000, 10, 1_000_000), 1_000_000);
         assert_eq!(room_for(3_000_000, 10, 1_000_000), 1_000_000);
+    }
+
+    #[test]
+    fn a_proven_size_outlasts_a_few_small_frames_but_not_many() {
+        let mut proven = ProvenSize::default();
+        proven.add(1_000_000);
+        (0..10).for_each(|_| proven.add(100));
+        assert_eq!(proven.bytes(), 1 << 20);
+        (0..100).for_each(|_| proven.add(100));
+        assert!(proven.bytes() <= UNCOUNTED_BYTES);
     }
 
     /// Any bytes in any pieces: frames contain the bytes between their sizes, and the buffer is no

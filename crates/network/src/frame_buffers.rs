@@ -68,11 +68,21 @@ impl FrameBuffers {
         self.kept.lock().maps.len()
     }
 
+    /// The oldest buffers make room. Otherwise those of an earlier load would stay for ever, and each
+    /// frame of another size would get new pages.
     fn recycle(&self, map: MmapMut) {
+        if map.len() > LARGEST_KEPT {
+            return;
+        }
+        // Declared first, so that they are unmapped without the lock.
+        let mut evicted = Vec::new();
         let mut kept = self.kept.lock();
-        if map.len() <= LARGEST_KEPT && kept.bytes + map.len() <= KEPT {
-            kept.bytes += map.len();
-            kept.maps.push(map);
+        kept.bytes += map.len();
+        kept.maps.push(map);
+        while kept.bytes > KEPT {
+            let oldest = kept.maps.remove(0);
+            kept.bytes -= oldest.len();
+            evicted.push(oldest);
         }
     }
 }
@@ -173,6 +183,17 @@ mod tests {
         drop(frame_buffers.take(LARGEST_KEPT + 1).unwrap());
         let kept = frame_buffers.kept.lock();
         assert_eq!((kept.maps.len(), kept.bytes), (16, KEPT));
+    }
+
+    #[test]
+    fn buffers_of_an_earlier_load_make_room_for_another_size() {
+        let frame_buffers = Arc::new(FrameBuffers::default());
+        for _ in 0..20 {
+            drop(frame_buffers.promised(1_000_000).unwrap());
+        }
+        drop(filled(&frame_buffers, &[7; 200_000]));
+        assert_eq!(frame_buffers.take(200_000).unwrap().rest(1), [7], "a new buffer has zeros");
+        assert!(frame_buffers.kept.lock().bytes <= KEPT);
     }
 
     #[test]
