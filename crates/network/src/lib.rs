@@ -36,6 +36,7 @@ mod stream;
 mod tests;
 mod tls;
 mod tokens;
+mod turns;
 
 use ottla_protocol as protocol;
 use ottla_security as security;

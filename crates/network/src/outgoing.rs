@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 
 use super::stream::Stream;
 use super::tls::TlsStream;
+use super::turns;
 use crate::protocol::{Chunk, Region};
 use crate::sys::clock::within;
 use crate::sys::os;
@@ -32,9 +33,6 @@ const PIECE: usize = 64 * 1024;
 /// Number of bytes that are loaded at once if a file is not in memory, since disks are faster with
 /// large reads.
 const STRETCH: usize = 1024 * 1024;
-
-/// Number of bytes of a file that are sent before other connections have their turn.
-pub(super) const STRIDE: usize = 128 * 1024;
 
 /// Responses that are not in the socket's buffer yet, in order.
 #[derive(Debug, Default)]
@@ -121,7 +119,7 @@ impl Outgoing {
                     self.advance(sent);
                     // A client that reads quickly must not keep the thread.
                     unyielded += sent;
-                    if unyielded >= STRIDE && self.len > SMALL_REGION {
+                    if unyielded >= turns::length(self.id()) && self.len > SMALL_REGION {
                         unyielded = 0;
                         tokio::task::yield_now().await;
                     }
@@ -183,8 +181,9 @@ impl Outgoing {
         let Some(Chunk::Region(region)) = self.chunks.front() else {
             return self.send_bytes(socket);
         };
+        let turn = turns::length(self.id());
         // A slightly larger rest is sent at once.
-        let len = if self.warm > 2 * STRIDE { STRIDE } else { self.warm };
+        let len = if self.warm > 2 * turn { turn } else { self.warm };
         let send = |file: BorrowedFd<'_>| os::send_file(socket.as_fd(), file, region.position, len);
         let sent = || region.file.with_descriptor(&send).ok_or(io::ErrorKind::Unsupported)?;
         socket.try_io(Interest::WRITABLE, sent)
@@ -199,7 +198,7 @@ impl Outgoing {
 
     /// Replaces the first bytes to send by their copy.
     fn replace_start(&mut self, piece: Bytes) {
-        self.advance(piece.len());
+        self.remove_start(piece.len());
         self.len += piece.len();
         self.chunks.push_front(Chunk::Bytes(piece));
     }
@@ -258,7 +257,17 @@ impl Outgoing {
         socket.try_io(Interest::WRITABLE, || os::send(socket.as_fd(), &slices[..count], more))
     }
 
-    fn advance(&mut self, mut sent: usize) {
+    /// Tells the connections of a thread apart. Each stays in the memory of its task.
+    fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
+    fn advance(&mut self, sent: usize) {
+        turns::count(self.id(), sent);
+        self.remove_start(sent);
+    }
+
+    fn remove_start(&mut self, mut sent: usize) {
         self.len -= sent;
         self.warm = self.warm.saturating_sub(sent);
         while let Some(front) = self.chunks.front_mut() {

@@ -381,7 +381,7 @@ async fn a_large_response_does_not_block_other_connections() {
     reader.join().unwrap();
     assert_eq!(taken.recv().unwrap(), LEN as u64);
     let longest = file.longest.load(Ordering::SeqCst);
-    assert!(longest <= outgoing::STRIDE + (64 << 10), "{longest}");
+    assert!(longest <= turns::SHORT_TURN + (64 << 10), "{longest}");
 }
 
 #[tokio::test]
