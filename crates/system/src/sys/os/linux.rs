@@ -88,14 +88,18 @@ pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<us
     }
 }
 
-/// Sends them to `/dev/null`. Unlike `posix_fadvise` and `readahead`, that waits for the disk, and lets
+/// Sends them to `/dev/null`. Unlike `POSIX_FADV_WILLNEED` and `readahead`, that waits for the disk, and lets
 /// the kernel read ahead into large pages.
 pub fn load_into_cache(file: &File, position: u64, len: usize) -> io::Result<usize> {
-    let null = File::options().write(true).open("/dev/null")?;
+    const NULL: &str = "/dev/null";
+    // A fetch looks at the end of its range first. If that lies beyond what the kernel has read ahead,
+    // the reader seems to jump, and each fetch waits for the disk. This doubles the distance.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Sequential);
     // In a chroot it can be an ordinary file, which must not get records.
-    if !null.metadata()?.file_type().is_char_device() {
+    if !std::fs::metadata(NULL)?.file_type().is_char_device() {
         return Err(io::ErrorKind::Unsupported.into());
     }
+    let null = File::options().write(true).open(NULL)?;
     send_file(null.as_fd(), file.as_fd(), position, len)
 }
 
