@@ -103,22 +103,24 @@ impl TlsStream {
         if self.backoff_left > 0 || missing <= RECORD_BYTES || is_ready.await {
             return Ok(());
         }
-        if self.wait_for(missing).await? {
-            self.next_backoff = (self.next_backoff / 2).max(GATHERED_BYTES);
-        } else {
+        let is_in_time = self.wait_for(missing).await?;
+        if rustix::io::ioctl_fionread(&self.socket)? >= BATCH_BYTES as u64 {
+            // Its buffer is large, so a later timeout is likely just a pause of a busy client.
+            self.next_backoff = RECORD_BYTES;
+        } else if !is_in_time {
             self.backoff_left = self.next_backoff;
             self.next_backoff = (self.next_backoff * 4).min(MAX_BACKOFF_BYTES);
+        } else if self.next_backoff > GATHERED_BYTES {
+            self.next_backoff /= 2;
         }
         Ok(())
     }
 
-    /// False if few of the `missing` bytes have come in time.
+    /// False if the `missing` bytes have not come in time.
     async fn wait_for(&self, missing: usize) -> io::Result<bool> {
         let Some(_mark) = LowWaterMark::set(&self.socket, missing) else { return Ok(false) };
-        match within(GATHER_TIMEOUT, poll_fn(|cx| self.poll_read_ready(cx))).await {
-            Some(ready) => ready.map(|()| true),
-            None => Ok(rustix::io::ioctl_fionread(&self.socket)? >= BATCH_BYTES as u64),
-        }
+        let ready = within(GATHER_TIMEOUT, poll_fn(|cx| self.poll_read_ready(cx))).await;
+        Ok(ready.transpose()?.is_some())
     }
 
     /// Reads plain bytes and returns their number; 0 at the end of the stream. An end without
