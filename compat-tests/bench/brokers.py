@@ -17,8 +17,12 @@ from rig.steps import until
 # As in Kafka's own start script.
 JVM = ("-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
        "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true")
-# Deleted topics leave the disk before the next load.
-SETTINGS = ("log.segment.delete.delay.ms=300", "log.initial.task.delay.ms=300")
+SETTINGS = (
+    # Deleted topics leave the disk before the next load.
+    "log.segment.delete.delay.ms=300", "log.initial.task.delay.ms=300",
+    # Ottla leaves these to the kernel by default. Kafka's own, small defaults would cost it system calls.
+    "socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1", "replica.socket.receive.buffer.bytes=-1",
+)
 
 
 class Brokers:
