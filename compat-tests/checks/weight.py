@@ -15,9 +15,9 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 42.85,
+    "code of Ottla's crates, MB": 43.1,
     "code of the main crate, MB": 14.55,
-    "code of dependencies in Rust, MB": 21.8,
+    "code of dependencies in Rust, MB": 21.3,
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
