@@ -14,7 +14,7 @@ from bench.session import Session
 MIN_ROUNDS = 5
 # Kafka is warm when its JIT compiler has had at most this share of its CPU time, over so many slices.
 WARM_JIT_SHARE = 0.02
-WARM_SLICES = 15
+WARM_SLICES = 40
 MAX_WARM_UP_SECONDS = 240
 # The warm-up leaves this for each round.
 ROUND_SECONDS = 2
