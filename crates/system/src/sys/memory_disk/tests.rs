@@ -5,7 +5,8 @@ use crate::sys::disk::{read_small_file, replace_file};
 
 #[test]
 fn a_write_fills_the_capacity_and_a_removal_frees_it() {
-    let (disk, path) = (disk_with_dir(), Path::new("/d/a"));
+    let disk = disk_with_dir();
+    let path = Path::new("/d/a");
     let file = disk.open(path, Open::Create).unwrap();
     file.write_at(&[1; 6], 0).unwrap();
     disk.set_capacity(Some(Capacity { bytes: 10, counts: |_| true }));
@@ -26,7 +27,8 @@ fn disk_with_dir() -> MemoryDisk {
 #[test]
 fn only_synced_data_survives_a_power_failure() {
     let path = Path::new("/d/f");
-    let (mut lost, mut kept) = (false, false);
+    let mut lost = false;
+    let mut kept = false;
     for seed in 0..64 {
         let disk = disk_with_dir();
         let file = disk.open(path, Open::Create).unwrap();
@@ -62,7 +64,8 @@ fn a_directory_tree_can_be_synced_at_once() {
         disk.create_dir_all(Path::new("/d/e")).unwrap();
         disk.create_dir_all(Path::new("/other")).unwrap();
         let below = |path| disk.lock(Path::new(path)).unwrap();
-        let (here, elsewhere) = (below("/d/.lock"), below("/other/.lock"));
+        let here = below("/d/.lock");
+        let elsewhere = below("/other/.lock");
         for path in ["/d/f", "/d/e/g"] {
             let file = disk.open(Path::new(path), Open::Create).unwrap();
             file.write_at(&[1; 600], 0).unwrap();
