@@ -78,11 +78,21 @@ impl Hints {
 
     /// Applies the rules to an event, and logs a hint that is new.
     pub fn report(&self, event: Event) {
-        let (now, wall) = (self.clock.monotonic(), self.clock.wall());
+        let now = self.clock.monotonic();
         let mut state = self.state.lock();
         let hint = rules::apply(&event, &state.history, now);
         state.history.push(event, now);
-        let Some(hint) = hint else { return };
+        drop(state);
+        if let Some(hint) = hint {
+            self.add(hint);
+        }
+    }
+
+    /// Keeps a hint, and logs it if it is new.
+    pub fn add(&self, hint: Finding) {
+        let now = self.clock.monotonic();
+        let wall = self.clock.wall();
+        let mut state = self.state.lock();
         let line = hint.text.clone();
         let is_new = state.hints.add(hint, wall, HINT_LASTS, Finding::has_same_subject);
         if is_new && let Some(omitted) = state.log_limit.admit(&line, now) {
