@@ -23,13 +23,14 @@ const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start
 /// stop, 1 when the broker does not start or fails.
 pub fn run(config: Config) -> ExitCode {
     let (_, never) = oneshot::channel();
-    run_until(config, never, &mut |_| {}).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    run_until(config, false, never, &mut |_| {}).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 /// As [`run`], but also stops when `stdin_closed` gets a value. Calls `on_ready` when the broker serves
 /// clients. The error has been logged.
 pub(crate) fn run_until(
     config: Config,
+    is_of_library: bool,
     stdin_closed: oneshot::Receiver<()>,
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
@@ -43,7 +44,7 @@ pub(crate) fn run_until(
     if getpid().is_init() {
         runtime.spawn(reap_orphans());
     }
-    runtime.block_on(serve(config, stdin_closed, on_ready))
+    runtime.block_on(serve(config, is_of_library, stdin_closed, on_ready))
 }
 
 /// The first process of a container inherits what its health checks leave behind, such as the timer
@@ -60,6 +61,7 @@ pub(crate) async fn reap_orphans() {
 
 async fn serve(
     config: Config,
+    is_of_library: bool,
     stdin_closed: oneshot::Receiver<()>,
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
@@ -75,7 +77,7 @@ async fn serve(
             Ok(()) = stdin_closed => None,
         }
     });
-    let has_flags = !config.has_file() && config.container().is_none();
+    let has_flags = !is_of_library && !config.has_file() && config.container().is_none();
     let started = tokio::select! {
         started = Broker::start(config) => started,
         signal = &mut stop => {

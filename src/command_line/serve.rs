@@ -37,7 +37,10 @@ pub fn run(
     let mut sources = settings.sources();
     sources.env.retain(|(name, _)| !ignored.contains(name));
     let temporary_dir = directory.as_ref().map(|it| it.path());
-    let config = Flags { temporary_dir, web_ui: true, ..settings.flags() }.load(&sources)?;
+    let flags = settings.flags();
+    let is_of_library =
+        fixture.json && fixture.stop_with_stdin && *temporary && flags.port == Some(0);
+    let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;
     if !(*temporary || fixture.json || fixture.stop_with_stdin) {
         return Ok(Action::Serve(Box::new(config)));
     }
@@ -48,7 +51,7 @@ pub fn run(
             let _ = print_addresses(broker, out);
         }
     };
-    match server::run_until(config, fixture.watch_stdin()?, &mut announce) {
+    match server::run_until(config, is_of_library, fixture.watch_stdin()?, &mut announce) {
         Ok(()) => Ok(Action::Exit(0)),
         Err(_) if tracing::enabled!(target: "ottla::server", Level::ERROR) => Ok(Action::Exit(1)),
         // The caller's RUST_LOG must not hide the reason.

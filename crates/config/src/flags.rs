@@ -31,18 +31,29 @@ pub struct Flags<'a> {
     pub schema_registry: bool,
     /// For a command that advertises nothing: do not check that the computer's name resolves.
     pub skips_lookup: bool,
+    /// A test library has chosen the flags. They are only defaults, and no warning names them.
+    pub is_of_library: bool,
 }
 
 impl Flags<'_> {
     /// As [`Config::load`], with these flags.
     pub fn load(self, sources: &Sources) -> Result<Config, ConfigError> {
-        Config::load_with(sources, self, Path::new("/"))
+        let mut config = Config::load_with(sources, self, Path::new("/"))?;
+        if self.is_of_library {
+            // All settings of a test have this origin.
+            for warning in &mut config.warnings {
+                *warning = warning
+                    .replace(&format!("{OVERRIDE}: "), "")
+                    .replace(&format!(" ({OVERRIDE})"), "");
+            }
+        }
+        Ok(config)
     }
 
     pub(crate) fn apply(self, gathered: &mut Gathered) -> Result<(), ConfigError> {
         let Gathered { settings, warnings, .. } = gathered;
         if let Some(port) = self.port {
-            if settings.contains_key(LISTENERS) {
+            if settings.contains_key(LISTENERS) && !self.is_of_library {
                 warnings.push(format!(
                     "--port has no effect: {LISTENERS} ({OVERRIDE}) takes precedence"
                 ));
@@ -62,6 +73,7 @@ impl Flags<'_> {
             }
             (Some(directory), _) => ("--data-dir", directory),
             (None, Some(directory)) if !is_overridden => (TEMPORARY, directory),
+            (None, Some(_)) if self.is_of_library => return Ok(()),
             (None, Some(_)) => {
                 warnings.push(format!("--temporary has no effect: the data is in {log_dirs} ({OVERRIDE}), and stays there"));
                 return Ok(());
@@ -74,8 +86,14 @@ impl Flags<'_> {
         if let Some(other) = settings.get(metadata).filter(|it| it.origin != OVERRIDE) {
             return Err(conflict(flag, metadata, &other.origin));
         }
+        if self.is_of_library && settings.remove(keys::LOG_DIR.name).is_some() {
+            warnings.push(format!(
+                "log.dir has no effect: the data is temporary, unless {log_dirs} is set"
+            ));
+        }
         if settings.contains_key(metadata) && self.data_dir.is_none() {
-            warnings.push(format!("{flag} does not remove {metadata} ({OVERRIDE})"));
+            let subject = if self.is_of_library { "The broker" } else { flag };
+            warnings.push(format!("{subject} does not remove {metadata} ({OVERRIDE})"));
         }
         for (key, other) in [log_dirs, keys::LOG_DIR.name].map(|key| (key, settings.get(key))) {
             warnings.extend(
@@ -95,7 +113,8 @@ impl Flags<'_> {
         }
         let listeners = settings.get(LISTENERS).map_or("", |it| &it.text);
         // A broker on a free port is one of a test, and leaves the known port to others.
-        let is_free = entries(listeners).next().is_some_and(|it| it.ends_with(":0"))
+        let is_free = self.is_of_library
+            || entries(listeners).next().is_some_and(|it| it.ends_with(":0"))
             || entries(listeners).any(|it| it.ends_with(":9404"));
         let address = if is_free { "127.0.0.1:0" } else { "127.0.0.1:9404" };
         let key = keys::OTTLA_HTTP_LISTENER.name.to_owned();
@@ -226,6 +245,19 @@ mod tests {
         }
         assert!(load(at("a"), &[], &[("log.dirs", "b")]).is_err());
         assert!(load(at("a"), &[("KAFKA_METADATA_LOG_DIR", "b")], &[]).is_err());
+    }
+
+    #[test]
+    fn no_warning_names_a_flag_that_a_library_has_written() {
+        let temporary_dir = Some("/t".as_ref());
+        let flags = Flags { port: Some(0), temporary_dir, is_of_library: true, ..Flags::default() };
+        let warnings = |key, value| load(flags, &[], &[(key, value)]).unwrap().warnings().to_vec();
+        assert_eq!(warnings("listeners", "PLAINTEXT://:7"), [""; 0]);
+        assert_eq!(warnings("log.dirs", "/d"), [""; 0]);
+        for key in ["log.dir", "metadata.log.dir", "port"] {
+            let [warning] = &warnings(key, "/d")[..] else { panic!("{key}") };
+            assert!(warning.contains(key) && !warning.contains("--"), "{warning}");
+        }
     }
 
     #[test]

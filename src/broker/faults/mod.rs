@@ -49,7 +49,7 @@ pub(crate) mod rule_set;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tracing::warn;
+use tracing::{info, warn};
 
 pub use self::actions::PartitionOffsets;
 pub use self::handle::Faults;
@@ -74,10 +74,15 @@ impl FaultState {
     /// `None` unless the setting is on, which is then logged.
     pub fn of(config: &Config) -> Option<Arc<Self>> {
         config.get(keys::OTTLA_FAULTS_ENABLE).then(|| {
-            warn!(
-                "Failures on demand are on (ottla.faults.enable): requests can be made to fail, and \
-                 all topics can be deleted. Use this broker only for tests"
-            );
+            let line = "Failures on demand are on (ottla.faults.enable): requests can be made to \
+                        fail, and all topics can be deleted. Use this broker only for tests";
+            // A test library has turned them on, and its user has nothing to change.
+            let is_of_test = config.is_temporary()
+                || config.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|it| it == "127.0.0.1:0");
+            match is_of_test {
+                true => info!("{line}"),
+                false => warn!("{line}"),
+            }
             let stopping = watch::Sender::new(false);
             Arc::new(Self { rules: Mutex::default(), recent: Mutex::default(), stopping })
         })
