@@ -36,7 +36,9 @@ mod node;
 
 pub use broker::faults;
 pub use config::Config;
-pub use node::test_broker::{TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster};
+pub use node::test_broker::{
+    TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster, Wait, WaitError,
+};
 pub use node::{Broker, StartError};
 
 mod broker;

@@ -231,10 +231,14 @@ impl Report {
     pub fn of(parts: &BrokerParts, query: &Query) -> Self {
         let names = [(ResourceType::Topic, &query.topic), (ResourceType::Group, &query.group)];
         let is_wanted = |hint: &&Finding| {
-            names.iter().all(|(kind, name)| {
-                let has = |name: &str| hint.resources.iter().any(|it| it == &(*kind, name.into()));
-                name.as_deref().map(cut).is_none_or(has)
-            })
+            // To open the page of a topic or a group is to ask about it.
+            let is_requested = names.iter().any(|(_, name)| name.is_some());
+            (is_requested || !hint.is_only_on_request())
+                && names.iter().all(|(kind, name)| {
+                    let has =
+                        |name: &str| hint.resources.iter().any(|it| it == &(*kind, name.into()));
+                    name.as_deref().map(cut).is_none_or(has)
+                })
         };
         let hints = parts.hints.as_ref().map(|it| it.since(Timestamp(0)).0).unwrap_or_default();
         Self {

@@ -2,9 +2,11 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
+pub mod activity;
 pub mod advertised;
 pub mod authorizer;
 pub mod batcher;
+mod broadcast;
 pub mod down_conversions;
 pub mod entries;
 pub mod error_code;
@@ -23,6 +25,7 @@ pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;
+pub mod report;
 pub mod share;
 pub mod telemetry;
 pub mod tiering;
@@ -34,6 +37,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::authorizer::Authorizer;
+pub use self::broadcast::Broadcast;
 pub use self::down_conversions::DownConversions;
 use self::failure_detection::{LastHeartbeats, Successors};
 use self::faults::FaultState;

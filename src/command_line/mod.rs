@@ -15,6 +15,7 @@ mod healthcheck;
 mod hints;
 mod registry;
 mod serve;
+mod wait;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -77,6 +78,10 @@ enum Command {
     Healthcheck(healthcheck::Arguments),
     /// Show the mistakes of clients that a running broker has noticed, and the requests it has refused.
     Hints(hints::Arguments),
+    /// Show the clients, topics, groups and open transactions of a running broker in a few lines.
+    Report(wait::ReportArguments),
+    /// Wait until a group has its partitions or has committed all records, or a topic has records.
+    Wait(wait::WaitArguments),
     /// Run only a schema registry, for any Kafka cluster.
     SchemaRegistry(registry::Arguments),
     /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
@@ -163,6 +168,10 @@ pub fn run(
             return Action::Exit(u8::try_from(refusal.exit_code()).unwrap_or(2));
         }
     };
+    execute(arguments, out, err)
+}
+
+fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write) -> Action {
     let done = match arguments.command {
         Some(Command::Cluster(arguments)) => cluster::run(&arguments, out),
         Some(Command::Completions { shell }) => {
@@ -173,6 +182,8 @@ pub fn run(
         Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
         Some(Command::Hints(arguments)) => Ok(hints::run(&arguments, out, err)),
+        Some(Command::Report(arguments)) => Ok(wait::report(&arguments, out, err)),
+        Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));

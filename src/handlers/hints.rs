@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::RequestContext;
 use crate::broker::BrokerParts;
+use crate::broker::activity::{MemberRequest, Recorder};
 use crate::broker::faults::apis::is_client_id_of_nodes;
 use crate::broker::fetch_sessions::FetchContext;
 use crate::broker::hints::{Client, Event, Hints, Limit, MIN_WAIT, similar_topic};
@@ -16,27 +17,23 @@ use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::keys;
 use crate::config::listeners::Endpoint;
 use crate::log::AppendError;
-use crate::partition::{LogOffsetSnapshot, Partition, PartitionError};
+use crate::partition::{LogOffsetSnapshot, Partition, PartitionError, Readable};
 use crate::protocol::apis::Api;
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::records::append_plan::ValidateError;
-use crate::sys::hash::HashSet;
 use crate::types::{Offset, TopicPartition};
 
-/// Maximum number of partitions whose first fetch on a connection is noticed.
-const MAX_FETCHED: usize = 1000;
 /// Maximum number of partitions of a fetch that are looked at for open transactions.
 const MAX_BLOCKED: usize = 100;
 /// Time between two reports of the same wait.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a connection has sent so far.
-#[derive(Default)]
 struct Sent {
     has_arrived: AtomicBool,
-    /// The hashes of partitions.
-    fetched: Mutex<HashSet<u64>>,
+    /// `None` for a connection of a node.
+    recorder: Option<Recorder>,
     /// Where its last fetch had read all that is stable.
     blocked: Mutex<Vec<Wait>>,
 }
@@ -78,12 +75,40 @@ impl RequestContext<'_> {
         }
     }
 
+    #[inline]
     fn sent(&self) -> Option<&Sent> {
-        self.connection.history.get_or_init(|| Arc::new(Sent::default())).downcast_ref()
+        let hints = self.broker.hints.as_ref()?;
+        let sent = self.connection.history.get_or_init(|| {
+            let is_recorded = self.is_of_client() && !self.is_forwarded;
+            Arc::new(Sent {
+                has_arrived: AtomicBool::new(false),
+                recorder: is_recorded.then(|| hints.activity.open(self.client_id)),
+                blocked: Mutex::default(),
+            })
+        });
+        sent.downcast_ref()
+    }
+
+    /// `None` if hints are off, or the connection is not a client's.
+    #[inline]
+    pub fn recorder(&self) -> Option<&Recorder> {
+        self.sent()?.recorder.as_ref()
+    }
+
+    /// For a request of a group's member.
+    pub fn note_member(&self, group: &Arc<str>, member: &str, request: MemberRequest) {
+        let is_new = self.recorder().is_some_and(|it| it.member(group, member, request));
+        if let Some(hints) = self.hints()
+            && (is_new || !matches!(request, MemberRequest::Other))
+        {
+            hints.watch_group(group);
+        }
     }
 
     /// For each request, if hints are on.
     pub(super) fn note_request(&self) {
+        let Some(sent @ Sent { recorder: Some(recorder), .. }) = self.sent() else { return };
+        recorder.request();
         let goes_to_any_node = matches!(
             self.api,
             Api::ApiVersions
@@ -95,9 +120,7 @@ impl RequestContext<'_> {
                 | Api::GetTelemetrySubscriptions
                 | Api::PushTelemetry
         );
-        if !goes_to_any_node
-            && self.sent().is_some_and(|sent| !sent.has_arrived.swap(true, Ordering::Relaxed))
-        {
+        if !goes_to_any_node && !sent.has_arrived.swap(true, Ordering::Relaxed) {
             self.hint(|client| {
                 Event::Arrived(client.address, self.connection.listener.name.clone())
             });
@@ -143,14 +166,11 @@ impl RequestContext<'_> {
         }
     }
 
-    /// For a consumer's read of a partition that its fetch session has not read before.
-    pub fn note_read(
-        &self,
-        partition: &TopicPartition,
-        offset: Offset,
-        offsets: &LogOffsetSnapshot,
-    ) {
-        if self.sent().is_some_and(|sent| sent.is_first_fetch(partition)) {
+    /// For a consumer's read of a partition.
+    pub fn note_read(&self, partition: &TopicPartition, offset: Offset, readable: &Readable) {
+        let offsets = &readable.offsets;
+        let end = readable.slice.as_ref().map_or(offset, |slice| slice.end_offset);
+        if self.recorder().is_some_and(|it| it.read(partition, Some((offset, end)))) {
             let (is_late, is_at_end) =
                 (offset > offsets.log_start, offset == offsets.high_watermark);
             self.hint(|client| Event::Began {
@@ -231,13 +251,6 @@ impl RequestContext<'_> {
             }
             _ => {}
         }
-    }
-}
-
-impl Sent {
-    fn is_first_fetch(&self, partition: &TopicPartition) -> bool {
-        let mut fetched = self.fetched.lock();
-        fetched.len() < MAX_FETCHED && fetched.insert(hash(partition))
     }
 }
 

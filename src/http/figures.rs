@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 
 use super::Started;
 use super::clients::Clients;
-use super::lag::{Groups, Leaders};
+use super::lag::Groups;
 use super::rates::{Rates, Samples};
+use crate::broker::Broadcast;
 use crate::broker::share::ShareFigures;
 use crate::broker::tiering::Tiering;
 use crate::cluster::ClusterImage;
@@ -101,7 +102,7 @@ pub struct Collector {
     /// Earlier totals, for averages.
     pub samples: Samples,
     recent: Mutex<RecentTimes>,
-    leaders: Leaders,
+    leaders: Broadcast,
 }
 
 impl Collector {

@@ -7,27 +7,21 @@ use hyper::StatusCode;
 use hyper::http::request;
 use serde_json::{Value, json};
 
-use super::access;
+use super::access::{self, User};
 use super::login::Peer;
-use super::responses::{Refusal, json_answer};
-use super::{Answer, HttpState, faults};
+use super::responses::Refusal;
+use super::{HttpState, Started, faults};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::hints::Finding;
 use crate::config::keys;
 use crate::types::Timestamp;
 
-pub(super) async fn answer(node: &HttpState, peer: &Peer, request: &request::Parts) -> Answer {
-    match respond(node, peer, request).await {
-        Ok(json) => json_answer(StatusCode::OK, json.to_string()),
-        Err(it) => json_answer(it.status, json!({ "error": it.reason }).to_string()),
-    }
-}
-
-async fn respond(
-    node: &HttpState,
+/// The broker and the user, if the request may reach this route or those of reports.
+pub(super) async fn admit<'a>(
+    node: &'a HttpState,
     peer: &Peer,
     request: &request::Parts,
-) -> Result<Value, Refusal> {
+) -> Result<(&'a Started, User), Refusal> {
     let starting = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.");
     let broker = node.started.get().ok_or_else(starting)?;
     let parts = &broker.parts;
@@ -36,7 +30,16 @@ async fn respond(
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     }
     faults::check_site(request, Some(parts)).map_err(|(status, it)| Refusal::new(status, it))?;
-    let user = access::identify(broker, &node.logins, peer, &request.headers).await?;
+    Ok((broker, access::identify(broker, &node.logins, peer, &request.headers).await?))
+}
+
+pub(super) async fn respond(
+    node: &HttpState,
+    peer: &Peer,
+    request: &request::Parts,
+) -> Result<Value, Refusal> {
+    let (broker, user) = admit(node, peer, request).await?;
+    let parts = &broker.parts;
     let query = request.uri.query().filter(|query| !query.is_empty());
     let since = query.map_or(Some(0), |query| query.strip_prefix("since=")?.parse().ok());
     let invalid =

@@ -3,20 +3,18 @@
 //! Only a partition's leader knows its end: a follower may be behind by any amount. So other leaders
 //! are asked, all at the same time and with a short timeout.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::Kind;
 use ottla_groups::share::state::StateSummary;
-use tokio::task::JoinSet;
 
-use crate::broker::BrokerParts;
+use crate::broker::report::groups::is_valid_commit;
 use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
+use crate::broker::{Broadcast, BrokerParts};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List, Listing};
-use crate::network::client::NodeClients;
-use crate::protocol::Message;
+use crate::coordinator::group::command::{FetchOffsets, List, Listing};
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -29,8 +27,6 @@ use crate::types::{BrokerId, Offset, SortedMap, SortedSet, TopicPartition};
 const MAX_NAME_BYTES: usize = 16 << 20;
 /// Time to read the offsets of all groups. Prometheus gives up on a scrape after twice as long.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for another broker to respond, including the time to connect.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The replica id that gets the high watermark instead of the end of the log.
 const CONSUMER: i32 = -1;
@@ -78,13 +74,9 @@ pub struct Groups {
     pub are_shares_complete: bool,
 }
 
-/// Connections for scrapes and the web UI only, so that these never delay other requests between brokers.
-#[derive(Debug, Default)]
-pub struct Leaders(OnceLock<Arc<NodeClients>>);
-
 impl Groups {
     /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
-    pub async fn collect(parts: &BrokerParts, image: &ClusterImage, leaders: &Leaders) -> Self {
+    pub async fn collect(parts: &BrokerParts, image: &ClusterImage, leaders: &Broadcast) -> Self {
         let (mut listed, mut offsets, mut shares) = (Vec::new(), Vec::new(), Vec::new());
         let deadline = parts.clock.monotonic() + GROUPS_TIMEOUT;
         let has_groups =
@@ -97,7 +89,7 @@ impl Groups {
         );
         let wanted = offsets.iter().map(|it| &it.partition);
         let wanted = wanted.chain(shares.iter().map(|it| &it.partition)).collect();
-        let ends = leaders.ends(parts, image, wanted).await;
+        let ends = ends(leaders, parts, image, wanted).await;
         offsets.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
         shares.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
         Self {
@@ -160,7 +152,7 @@ async fn read_offsets(
         let names = offsets.iter().map(|offset| group.len() + offset.topic.len()).sum();
         let Some(left) = room.checked_sub(names) else { return false };
         room = left;
-        let valid = offsets.into_iter().filter(|offset| is_valid(offset, image));
+        let valid = offsets.into_iter().filter(|offset| is_valid_commit(offset, image));
         into.extend(valid.map(|offset| GroupOffset {
             group: Arc::clone(group),
             partition: TopicPartition::new(offset.topic, offset.partition),
@@ -187,7 +179,8 @@ async fn read_shares(
         let names = partitions.iter().map(|name| group.len() + name.topic.len()).sum();
         let Some(left) = room.checked_sub(names) else { return false };
         room = left;
-        let states = within(LEADER_TIMEOUT, summaries_of(parts, image, group, &partitions)).await;
+        let states =
+            within(Broadcast::TIMEOUT, summaries_of(parts, image, group, &partitions)).await;
         let states = states.unwrap_or_default();
         has_all &= states.len() == partitions.len();
         let begun = states.into_iter().filter(|(_, state)| state.start_offset >= Offset::ZERO);
@@ -201,86 +194,46 @@ async fn read_shares(
     has_all
 }
 
-/// False for -1, with which clients commit "no offset", and for offsets of a deleted topic that the
-/// coordinator has not removed yet.
-fn is_valid(offset: &FetchedOffset, image: &ClusterImage) -> bool {
-    let Some(topic) = image.topic(&offset.topic) else { return false };
-    offset.offset >= Offset::ZERO
-        && (offset.topic_id.is_nil() || offset.topic_id == topic.id)
-        && topic.partition(offset.partition).is_some()
-}
-
-impl Leaders {
-    fn clients(&self, parts: &BrokerParts) -> &Arc<NodeClients> {
-        self.0.get_or_init(|| {
-            let transport = Arc::clone(parts.other_brokers.transport());
-            Arc::new(NodeClients::new(transport, "ottla-metrics".to_owned(), LEADER_TIMEOUT))
-        })
-    }
-
-    /// The ends of those partitions whose leaders tell them in time.
-    async fn ends(
-        &self,
-        parts: &BrokerParts,
-        image: &ClusterImage,
-        wanted: SortedSet<&TopicPartition>,
-    ) -> SortedMap<TopicPartition, Offset> {
-        let mut ends = SortedMap::new();
-        let mut questions = SortedMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
-        for name in wanted {
-            let Some(partition) = image.partition(&name.topic, name.partition) else { continue };
-            let Some(leader) = partition.leader else { continue };
-            if leader == parts.node_id {
-                ends.extend(own_end(parts, name).map(|end| (name.clone(), end)));
-                continue;
-            }
-            let question = ListOffsetsPartition {
-                partition_index: name.partition,
-                // A leader that has been replaced without knowing it must refuse.
-                current_leader_epoch: partition.leader_epoch.0,
-                timestamp: LATEST,
+/// The ends of those partitions whose leaders tell them in time.
+async fn ends(
+    leaders: &Broadcast,
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    wanted: SortedSet<&TopicPartition>,
+) -> SortedMap<TopicPartition, Offset> {
+    let mut ends = SortedMap::new();
+    let mut questions = SortedMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
+    for name in wanted {
+        let Some(partition) = image.partition(&name.topic, name.partition) else { continue };
+        let Some(leader) = partition.leader else { continue };
+        if leader == parts.node_id {
+            ends.extend(own_end(parts, name).map(|end| (name.clone(), end)));
+            continue;
+        }
+        let question = ListOffsetsPartition {
+            partition_index: name.partition,
+            // A leader that has been replaced without knowing it must refuse.
+            current_leader_epoch: partition.leader_epoch.0,
+            timestamp: LATEST,
+            ..Default::default()
+        };
+        let topics = questions.entry(leader).or_default();
+        match topics.last_mut().filter(|topic| topic.name.as_str() == &*name.topic) {
+            Some(topic) => topic.partitions.push(question),
+            None => topics.push(ListOffsetsTopic {
+                name: (&name.topic).into(),
+                partitions: vec![question],
                 ..Default::default()
-            };
-            let topics = questions.entry(leader).or_default();
-            match topics.last_mut().filter(|topic| topic.name.as_str() == &*name.topic) {
-                Some(topic) => topic.partitions.push(question),
-                None => topics.push(ListOffsetsTopic {
-                    name: (&name.topic).into(),
-                    partitions: vec![question],
-                    ..Default::default()
-                }),
-            }
+            }),
         }
-        let requests = questions.into_iter().map(|(leader, topics)| {
-            (leader, ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() })
-        });
-        for (_, response) in self.call(parts, image, requests.collect()).await {
-            add_ends(&response, &mut ends);
-        }
-        ends
     }
-
-    /// Sends each request to its broker, and returns the responses that come in time.
-    pub async fn call<Q: Message + Send + Sync + 'static, R: Message + Send + 'static>(
-        &self,
-        parts: &BrokerParts,
-        image: &ClusterImage,
-        requests: Vec<(BrokerId, Q)>,
-    ) -> Vec<(BrokerId, R)> {
-        let mut calls = JoinSet::new();
-        for (id, request) in requests {
-            let Some(endpoint) = parts.other_brokers.endpoint(image, id) else { continue };
-            let (clients, endpoint) = (Arc::clone(self.clients(parts)), endpoint.clone());
-            calls.spawn(async move {
-                Some((id, clients.call((&endpoint.host, endpoint.port), &request).await.ok()?))
-            });
-        }
-        let mut responses = Vec::new();
-        while let Some(called) = calls.join_next().await {
-            responses.extend(called.ok().flatten());
-        }
-        responses
+    let requests = questions.into_iter().map(|(leader, topics)| {
+        (leader, ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() })
+    });
+    for (_, response) in leaders.call(parts, image, requests.collect()).await {
+        add_ends(&response, &mut ends);
     }
+    ends
 }
 
 fn own_end(parts: &BrokerParts, name: &TopicPartition) -> Option<Offset> {

@@ -27,6 +27,7 @@ mod rates;
 mod readiness;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 pub mod registry;
+pub mod report;
 mod responses;
 mod sampler;
 mod slots;
@@ -62,16 +63,17 @@ use self::figures::Collector;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
+use self::responses::json_result;
 use self::slots::{Slot, Slots};
 use self::view::View;
-use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::{Broadcast, BrokerParts};
 use crate::config::{Config, keys};
 use crate::network::client::SecureTransport;
 use crate::network::{Acceptor, Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
 use crate::security::tls::{ServerTls, explain_io};
-use crate::sys::clock::{SystemClock, sleep, within};
+use crate::sys::clock::{SystemClock, sleep};
 use crate::sys::thread::Runtimes;
 use crate::types::BrokerId;
 
@@ -169,6 +171,7 @@ struct HttpState {
     broker_login: BrokerLogin,
     collector: Collector,
     view: View,
+    for_reports: Broadcast,
 }
 
 impl std::fmt::Debug for HttpState {
@@ -282,6 +285,13 @@ async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, sl
         let slot = others.acquire(&close).await;
         let (node, for_data) = (Arc::clone(&node), Arc::clone(&for_data));
         tokio::spawn(async move {
+            // Kept until the response is sent.
+            let slot = &Mutex::new(slot);
+            let timeout = async {
+                sleep(TIMEOUT).await;
+                let extra_time = slot.lock().extra_time();
+                sleep(extra_time).await;
+            };
             let serving = async {
                 let (stream, peer) = open(node.tls.get(), stream, address).await?;
                 serve(stream, routes, peer.as_ref(), &node, slot, &for_data, &close).await;
@@ -289,7 +299,8 @@ async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, sl
             };
             tokio::select! {
                 biased;
-                _ = within(TIMEOUT, serving) => {}
+                _ = serving => {}
+                () = timeout => {}
                 () = close.notified() => {}
             }
         });
@@ -307,24 +318,24 @@ async fn serve(
     routes: Routes,
     peer: Option<&Peer>,
     node: &HttpState,
-    slot: Slot,
+    slot: &Mutex<Slot>,
     for_data: &Arc<Slots>,
     close: &Arc<Notify>,
 ) {
-    // Kept until the response is sent.
-    let slot = &Mutex::new(slot);
     let service = service_fn(move |mut request: Request<Incoming>| async move {
         if routes == Routes::Exporter {
             let path = if request.uri().path() == "/-/healthy" { "/health" } else { "/metrics" };
             *request.uri_mut() = hyper::Uri::from_static(path);
         }
         let path = request.uri().path();
-        if matches!(path, "/metrics" | "/hints") || path.starts_with("/api/") || faults::owns(path)
+        if matches!(path, "/metrics" | "/hints" | "/report")
+            || path.starts_with("/api/")
+            || faults::owns(path)
         {
             let moved = for_data.acquire(close).await;
             *slot.lock() = moved;
         }
-        Ok::<_, Infallible>(node.answer(request, peer).await)
+        Ok::<_, Infallible>(node.answer(request, peer, slot).await)
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
@@ -357,7 +368,12 @@ async fn open(
 }
 
 impl HttpState {
-    async fn answer(&self, request: Request<Incoming>, peer: Option<&Peer>) -> Answer {
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        peer: Option<&Peer>,
+        slot: &Mutex<Slot>,
+    ) -> Answer {
         let (request, body) = request.into_parts();
         if faults::owns(request.uri.path()) {
             return match peer {
@@ -388,7 +404,10 @@ impl HttpState {
             // GET /metrics: metrics for Prometheus
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
             // GET /hints [since]: hints and refused requests, with `?since=MILLISECONDS` only later ones
-            ("/hints", Some(peer)) => hints::answer(self, peer, &request).await,
+            ("/hints", Some(peer)) => json_result(hints::respond(self, peer, &request).await),
+            (path, Some(peer)) if report::owns(path) => {
+                json_result(Box::pin(report::respond(self, peer, &request, slot)).await)
+            }
             // GET /: the web UI, with `/view.css`, `/view.js` and its other scripts
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use hyper::StatusCode;
 use hyper::http::request;
 
-use super::lag::Leaders;
 use super::login::Peer;
 use super::{Answer, HttpState, text};
+use crate::broker::Broadcast;
 
 #[derive(Default)]
 pub struct View {
-    pub(super) others: Arc<Leaders>,
+    pub(super) others: Arc<Broadcast>,
 }
 
 impl View {

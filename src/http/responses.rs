@@ -2,6 +2,7 @@
 
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
+use serde_json::{Value, json};
 
 use super::Answer;
 
@@ -39,6 +40,13 @@ impl Refusal {
 
     pub fn not_found(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, reason)
+    }
+}
+
+pub fn json_result(result: Result<Value, Refusal>) -> Answer {
+    match result {
+        Ok(json) => json_answer(StatusCode::OK, json.to_string()),
+        Err(it) => json_answer(it.status, json!({ "error": it.reason }).to_string()),
     }
 }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lag::{Groups, Leaders};
-use crate::broker::BrokerParts;
+use super::lag::Groups;
 use crate::broker::history::{Key, Measure, STEP, Sample};
+use crate::broker::{Broadcast, BrokerParts};
 use crate::sys::clock::sleep;
 use crate::sys::hash::HashMap;
 use crate::types::SortedMap;
@@ -19,7 +19,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 type Totals = HashMap<(Key, i32), u64>;
 
 /// Runs until it is dropped.
-pub async fn run(parts: &BrokerParts, leaders: &Leaders) {
+pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
     let Some(history) = &parts.history else { return };
     let (mut before, mut start, mut pause) = (Totals::default(), parts.clock.monotonic(), STEP);
     loop {

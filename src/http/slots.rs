@@ -1,5 +1,5 @@
 //! A limit on connections that slow clients cannot use up: when all slots are taken, a newcomer
-//! displaces the oldest holder, once that has had its grace period.
+//! displaces the oldest holder, once that has had its grace period. Half of them can be held for longer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,6 +13,9 @@ use crate::sys::clock::{Clock, within};
 /// A fixed number of slots.
 pub struct Slots {
     free: Arc<Semaphore>,
+    /// For those that are held for longer.
+    long: Arc<Semaphore>,
+    max_long: usize,
     grace: Duration,
     clock: Arc<dyn Clock>,
     /// The end of each holder's grace period, and what closes it; oldest first.
@@ -26,37 +29,67 @@ pub struct Slot {
     slots: Arc<Slots>,
     close: Arc<Notify>,
     _permit: Option<OwnedSemaphorePermit>,
+    long: Option<(Duration, OwnedSemaphorePermit)>,
 }
 
 impl Slots {
     pub fn new(limit: usize, grace: Duration, clock: Arc<dyn Clock>) -> Arc<Self> {
         let (holders, queue) = Default::default();
-        Arc::new(Self { free: Arc::new(Semaphore::new(limit)), grace, clock, holders, queue })
+        let max_long = limit / 2;
+        let long = Arc::new(Semaphore::new(max_long));
+        Arc::new(Self {
+            free: Arc::new(Semaphore::new(limit)),
+            long,
+            max_long,
+            grace,
+            clock,
+            holders,
+            queue,
+        })
     }
 
     /// Waits for a slot. The caller must drop it when `close` is notified.
     pub async fn acquire(self: &Arc<Self>, close: &Arc<Notify>) -> Slot {
         let _turn = self.queue.lock().await;
         let free = || Arc::clone(&self.free).acquire_owned();
-        let oldest = self.holders.lock().front().cloned();
-        let grace_ends = oldest.as_ref().map_or(Duration::ZERO, |(ends, _)| *ends);
+        let grace_ends = self.holders.lock().front().map_or(Duration::ZERO, |(ends, _)| *ends);
         let permit = match within(grace_ends.saturating_sub(self.clock.monotonic()), free()).await {
             Some(permit) => permit,
             None => {
-                if let Some((_, close)) = oldest {
+                // The oldest of before may be held for longer now.
+                if let Some((_, close)) = self.holders.lock().front() {
                     close.notify_one();
                 }
                 free().await
             }
         };
         self.holders.lock().push_back((self.clock.monotonic() + self.grace, Arc::clone(close)));
-        Slot { slots: Arc::clone(self), close: Arc::clone(close), _permit: permit.ok() }
+        Slot { slots: Arc::clone(self), close: Arc::clone(close), _permit: permit.ok(), long: None }
+    }
+}
+
+impl Slot {
+    /// Gives the connection so much more time, in which no newcomer displaces it. The error is the
+    /// number of slots that are held so already.
+    pub fn hold_for(&mut self, time: Duration) -> Result<(), usize> {
+        let permit = Arc::clone(&self.slots.long).try_acquire_owned();
+        self.long = Some((time, permit.map_err(|_| self.slots.max_long)?));
+        self.leave_holders();
+        Ok(())
+    }
+
+    pub fn extra_time(&self) -> Duration {
+        self.long.as_ref().map_or(Duration::ZERO, |(time, _)| *time)
+    }
+
+    fn leave_holders(&self) {
+        self.slots.holders.lock().retain(|(_, close)| !Arc::ptr_eq(close, &self.close));
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.holders.lock().retain(|(_, close)| !Arc::ptr_eq(close, &self.close));
+        self.leave_holders();
     }
 }
 

@@ -11,7 +11,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::loggers::{logger_of, target_of};
 use crate::sys::clock::wall_now;
-use crate::types::Date;
+use crate::types::{Date, Timestamp};
 
 /// An object with `timestamp`, `level`, the fields of the event, and `target`.
 pub struct JsonLine;
@@ -87,15 +87,23 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let Date { year, month, day, hour, minute, second, millis } = Date::of(wall_now());
-        write!(
-            writer,
-            "[{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{millis:03}] {} ",
-            level_name(*event.metadata().level())
-        )?;
+        write!(writer, "{} {} ", time_text(wall_now()), level_name(*event.metadata().level()))?;
         context.field_format().format_fields(writer.by_ref(), event)?;
         writeln!(writer, " ({})", logger_of(event.metadata().target()))
     }
+}
+
+fn time_text(time: Timestamp) -> String {
+    let Date { year, month, day, hour, minute, second, millis } = Date::of(time);
+    format!("[{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{millis:03}]")
+}
+
+/// True for a [`KafkaLine`] of that time or later with a warning, an error, a hint or a refusal.
+pub fn is_for_report(line: &str, since: Timestamp) -> bool {
+    let since = time_text(since.clamp(Timestamp(0), wall_now()));
+    let Some((time, rest)) = line.split_at_checked(since.len()) else { return false };
+    let starts = [" WARN ", " ERROR ", " INFO Hint: ", " INFO Refused: "];
+    time >= &*since && starts.iter().any(|start| rest.starts_with(start))
 }
 
 /// The name of a level in log4j.

@@ -12,6 +12,7 @@
 mod line;
 pub mod loggers;
 mod output;
+mod warnings;
 
 use std::io;
 use std::sync::Arc;
@@ -20,9 +21,11 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
 
+pub(crate) use self::line::is_for_report;
 use self::line::{JsonLine, KafkaLine};
 use self::loggers::{LevelFilter, loggers};
 use self::output::Output;
+pub(crate) use self::warnings::RecentWarnings;
 pub use crate::types::Date;
 
 /// The log of this process. Dropping it writes the lines that are still in memory.
@@ -62,6 +65,9 @@ pub(crate) fn start(ignored: &[String], uses_stderr: bool) -> io::Result<Log> {
     } else {
         layer.event_format(KafkaLine).boxed()
     };
-    let _ = registry().with(layer).with(LevelFilter).try_init();
+    let warnings = RecentWarnings::default();
+    if registry().with(layer).with(warnings.clone()).with(LevelFilter).try_init().is_ok() {
+        warnings.keep_panics();
+    }
     Ok(Log(output))
 }

@@ -84,7 +84,7 @@ impl Output {
 
 /// A line in which no text of a client can begin another line or control a terminal. The escapes are
 /// JSON's, so they fit both formats.
-fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
     let text = line.strip_suffix(b"\n").unwrap_or(line);
     if text.iter().all(|byte| (b' '..=b'~').contains(byte)) {
         return line.into();

@@ -75,11 +75,17 @@ curl -H 'Ottla-View: 1' localhost:9404/api/topics
 ";
 
 /// Title and introduction of each section, and the files whose `// GET /path: text` comments it lists.
-const ROUTE_SECTIONS: [(&str, &str, &[&str]); 4] = [
+const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Probes and metrics",
         "A probe responds with 200, or with 503 and the reason. See [Monitoring](monitoring.md).",
         &["src/http/mod.rs"],
+    ),
+    (
+        "Reports and waits",
+        "These cover the whole cluster, and are also at the control address of `ottla cluster`. See \
+         [Waits and reports](waits-and-reports.md#over-http).",
+        &["src/http/report.rs"],
     ),
     (
         "Data of the web UI",

@@ -10,6 +10,10 @@ use crate::types::Timestamp;
 /// Maximum number of findings in a list.
 const MAX_FINDINGS: usize = 200;
 
+/// Healthy applications give these hints, too. They are shown only with a failure or on request.
+const ONLY_ON_REQUEST: [&str; 3] =
+    ["already-committed", "different-subscriptions", "similar-topic"];
+
 pub type Resource = (ResourceType, Arc<str>);
 
 #[derive(Clone, Debug)]
@@ -19,6 +23,8 @@ pub struct Finding {
     /// One line.
     pub text: String,
     pub client_id: Option<Arc<str>>,
+    /// The member that it is about. Each restart of a client has another.
+    pub member: Option<Arc<str>>,
     /// All that the text names. A reader needs the right to describe each.
     pub resources: Vec<Resource>,
     /// When it has last occurred.
@@ -29,7 +35,19 @@ pub struct Finding {
 impl Finding {
     pub fn new(kind: &'static str, client_id: Option<&Arc<str>>, text: String) -> Self {
         let client_id = client_id.cloned();
-        Self { kind, text, client_id, resources: Vec::new(), time: Timestamp::NONE, count: 1 }
+        Self {
+            kind,
+            text,
+            client_id,
+            member: None,
+            resources: Vec::new(),
+            time: Timestamp::NONE,
+            count: 1,
+        }
+    }
+
+    pub fn is_only_on_request(&self) -> bool {
+        ONLY_ON_REQUEST.contains(&self.kind)
     }
 
     pub fn to_json(&self) -> serde_json::Value {
@@ -53,8 +71,8 @@ impl Finding {
 
     /// True if they differ at most in their evidence, such as a partition or a size.
     pub fn has_same_subject(&self, other: &Self) -> bool {
-        (self.kind, &self.client_id, &self.resources)
-            == (other.kind, &other.client_id, &other.resources)
+        (self.kind, &self.client_id, &self.member, &self.resources)
+            == (other.kind, &other.client_id, &other.member, &other.resources)
             && (self.client_id.is_some() || self.text == other.text)
     }
 }

@@ -10,6 +10,7 @@
 //! A wrong hint is worse than none. So a rule needs evidence for all that it says, and an error code
 //! is none: a test may have injected it. A node knows only its own events, and only the latest.
 
+mod dead_member;
 mod event;
 mod findings;
 mod members;
@@ -35,6 +36,7 @@ use self::findings::Findings;
 pub use self::names::similar_topic;
 pub use self::rules::MIN_WAIT;
 pub use self::watch::run;
+use super::activity::Activity;
 use super::faults::recent::cut;
 use super::log_limit::LogLimit;
 use crate::config::{RuntimeConfig, keys};
@@ -50,6 +52,7 @@ const RETRY_WITHIN: Duration = Duration::from_secs(2);
 /// The recent events, hints and refusals of a node.
 #[derive(Debug)]
 pub struct Hints {
+    pub activity: Arc<Activity>,
     state: Mutex<State>,
     /// Wakes [`run`].
     has_watches: Notify,
@@ -71,8 +74,13 @@ impl Hints {
     /// `None` if they are off.
     pub fn of(config: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Option<Arc<Self>> {
         config.current().get(keys::OTTLA_HINTS_ENABLE).then(|| {
-            let (state, has_watches) = Default::default();
-            Arc::new(Self { state, has_watches, config: config.clone(), clock: Arc::clone(clock) })
+            Arc::new(Self {
+                activity: Activity::new(Arc::clone(clock)),
+                state: Mutex::default(),
+                has_watches: Notify::new(),
+                config: config.clone(),
+                clock: Arc::clone(clock),
+            })
         })
     }
 
@@ -94,8 +102,12 @@ impl Hints {
         let wall = self.clock.wall();
         let mut state = self.state.lock();
         let line = hint.text.clone();
+        let is_logged = !hint.is_only_on_request();
         let is_new = state.hints.add(hint, wall, HINT_LASTS, Finding::has_same_subject);
-        if is_new && let Some(omitted) = state.log_limit.admit(&line, now) {
+        if is_new
+            && is_logged
+            && let Some(omitted) = state.log_limit.admit(&line, now)
+        {
             drop(state);
             info!(target: "ottla::hints", "Hint: {line}{omitted}");
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::members::{self, Member};
-use super::{Event, Hints};
+use super::{Event, Hints, dead_member};
 use crate::broker::BrokerParts;
-use crate::client::consumer::{Subscription, decode_assignment};
-use crate::coordinator::group::command::{Describe, DescribedMember};
-use crate::coordinator::group::consumer::DescribeConsumerGroup;
-use crate::protocol::messages::consumer_group_describe_response as modern;
+use crate::broker::report::groups::describe;
+use crate::broker::report::state::Group;
+use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
+use crate::config::keys;
 use crate::sys::clock::{sleep, within};
 
 /// Time between two looks, and for the response of a coordinator.
@@ -44,56 +44,58 @@ pub async fn run(parts: Arc<BrokerParts>, hints: Arc<Hints>) {
         sleep(INTERVAL).await;
         let watched = hints.state.lock().watched.clone();
         for (group, since) in watched {
-            let events = of_group(&parts, &group).await;
-            if events.is_empty() && hints.clock.monotonic() >= since + GROUP_SETTLES {
+            let has_findings = look_at(&parts, &hints, &group).await;
+            if !has_findings && hints.clock.monotonic() >= since + GROUP_SETTLES {
                 // It may have been renewed meanwhile.
                 hints.state.lock().watched.retain(|it, changed| (it, *changed) != (&group, since));
             }
-            events.into_iter().for_each(|event| hints.report(event));
         }
     }
 }
 
-async fn of_group(parts: &BrokerParts, group: &Arc<str>) -> Vec<Event> {
-    let members = within(INTERVAL, stable_members(parts, group)).await.flatten();
+/// True if the group gives a hint.
+async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
     let image = parts.image.borrow().clone();
-    let partitions_of = |name: &str| image.topic(name).map_or(0, |topic| topic.partitions.len());
-    members::events(group, &members.unwrap_or_default(), &partitions_of)
+    let described = within(INTERVAL, describe(parts, &image, name, MAX_GROUP_BYTES)).await;
+    let group = described.and_then(Result::ok).flatten();
+    let Some(group) = group.filter(|it| it.members.len() <= MAX_MEMBERS) else { return false };
+    if let Some(hint) = dead_member::hint(&group, session_timeout_ms(parts, &image, &group)) {
+        hints.add(hint);
+        return true;
+    }
+    let events = of_members(&image, &group);
+    let has_events = !events.is_empty();
+    events.into_iter().for_each(|event| hints.report(event));
+    has_events
 }
 
-/// `None` unless it is a stable group of consumers.
-async fn stable_members(parts: &BrokerParts, group: &Arc<str>) -> Option<Vec<Member>> {
-    let image = parts.image.borrow().clone();
-    let command = DescribeConsumerGroup { group: Arc::clone(group) };
-    if let Ok(it) = parts.groups.submit(&image, group, command).await.ok()? {
-        let is_wanted = it.group_state == "Stable" && it.members.len() <= MAX_MEMBERS;
-        return is_wanted.then(|| it.members.iter().map(modern_member).collect());
-    }
-    let it = parts.groups.submit(&image, group, Describe(Arc::clone(group))).await.ok()??;
-    let bytes: usize = it.members.iter().map(|it| it.metadata.len() + it.assignment.len()).sum();
+/// Nothing unless it is a stable group of consumers that all run.
+fn of_members(image: &ClusterImage, group: &Group) -> Vec<Event> {
     // Kafka Streams keeps members without tasks on purpose.
-    let is_wanted =
-        (it.state, &*it.protocol_type) == ("Stable", "consumer") && &*it.protocol != "stream";
-    (is_wanted && it.members.len() <= MAX_MEMBERS && bytes <= MAX_GROUP_BYTES).then_some(())?;
-    it.members.into_iter().map(classic_member).collect()
-}
-
-fn modern_member(member: &modern::Member) -> Member {
-    let has_pattern = member.subscribed_topic_regex.as_ref().is_some_and(|it| !it.is_empty());
-    let topics = member.subscribed_topic_names.iter().map(ToString::to_string);
-    let assigned = member.target_assignment.topic_partitions.iter();
-    Member {
-        client_id: Arc::from(&member.client_id),
-        topics: (!has_pattern).then(|| topics.collect()),
-        assigned: assigned.map(|it| (it.topic_name.to_string(), it.partitions.len())).collect(),
+    let has_consumers =
+        matches!(&*group.kind, "classic" | "consumer") && group.assignor != "stream";
+    let all_run = group.members.iter().all(|it| it.contact.is_some() && it.closed().is_none());
+    if !(has_consumers && all_run && group.state == "Stable") {
+        return Vec::new();
     }
+    let members = group.members.iter().map(|it| Member {
+        client_id: Arc::from(&*it.client_id),
+        topics: it.topics.as_ref().map(|topics| topics.iter().cloned().collect()),
+        assigned: it.assigned.iter().map(|partition| (partition.0.clone(), 1)).collect(),
+    });
+    let partitions_of = |name: &str| image.topic(name).map_or(0, |topic| topic.partitions.len());
+    members::events(&group.name, &Vec::from_iter(members), &partitions_of)
 }
 
-fn classic_member(member: DescribedMember) -> Option<Member> {
-    let assigned = decode_assignment(member.assignment).ok()?;
-    Some(Member {
-        client_id: member.client_id,
-        topics: Some(Subscription::decode(member.metadata).ok()?.topics),
-        assigned: assigned.iter().map(|it| (it.topic.to_string(), 1)).collect(),
-    })
+/// `None` for a classic group, whose members name their own.
+fn session_timeout_ms(parts: &BrokerParts, image: &ClusterImage, group: &Group) -> Option<i64> {
+    let key = match &*group.kind {
+        "consumer" => keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+        "share" => keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
+        "streams" => keys::GROUP_STREAMS_SESSION_TIMEOUT_MS,
+        _ => return None,
+    };
+    let settings = image.settings(&ConfigResource::new(ResourceType::Group, &*group.name));
+    let own = settings.and_then(|it| it.get(key.name.strip_prefix("group.")?)?.trim().parse().ok());
+    own.or_else(|| Some(parts.config.current().get(key).into()))
 }

@@ -25,6 +25,9 @@ use tokio::sync::{Mutex, Semaphore};
 use super::ledger::{Ledger, node_id};
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
+use super::report;
+use crate::broker::report::MAX_TIMEOUT;
+use crate::http;
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
 use crate::sys::clock::{sleep, within};
 use crate::types::Sort as _;
@@ -34,6 +37,9 @@ const NODE_ACTIONS: [&str; 4] = ["kill-node", "pause-node", "resume-node", "rest
 /// Maximum number of connections that are served at a time; others wait.
 const MAX_CONNECTIONS: usize = 64;
 
+/// Waits leave room for the actions that they wait for.
+const MAX_WAITS: usize = MAX_CONNECTIONS * 3 / 4;
+
 /// Maximum time for a client to send the head of its request, and then the body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,7 +47,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const ACTION_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Maximum time of a connection.
-const TIMEOUT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = MAX_TIMEOUT.saturating_add(Duration::from_secs(30));
 
 /// A node that is restarted is killed if it does not stop within this time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +59,7 @@ pub struct Control {
     processes: Arc<Processes>,
     /// Also held while a node is paused or killed, so that none is asked that will not respond.
     ledger: Mutex<Ledger>,
+    waits: Semaphore,
 }
 
 #[derive(Deserialize)]
@@ -63,14 +70,14 @@ struct NodeAction {
 
 impl Control {
     pub fn new(processes: Arc<Processes>) -> Arc<Self> {
-        Arc::new(Self { processes, ledger: Mutex::default() })
+        Arc::new(Self { processes, ledger: Mutex::default(), waits: Semaphore::new(MAX_WAITS) })
     }
 
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         let control = Arc::clone(&self);
         // Learns whether a login is needed, in case that no node is left when the first client comes.
         tokio::spawn(async move {
-            let Self { processes, ledger } = &*control;
+            let Self { processes, ledger, .. } = &*control;
             processes.are_ready(1).await;
             let caller = Caller { layout: &processes.layout, authorization: None };
             let _ = ledger.lock().await.authorize(processes, caller).await;
@@ -82,10 +89,17 @@ impl Control {
                 continue;
             };
             let control = Arc::clone(&self);
-            // In a task of its own, so that a client that disconnects leaves nothing half done.
-            let service = service_fn(move |request| {
-                let response = tokio::spawn(Arc::clone(&control).respond(request));
-                async { Ok::<_, Infallible>(json_response(response.await.unwrap_or_else(failed))) }
+            let service = service_fn(move |request: Request<Incoming>| {
+                let control = Arc::clone(&control);
+                async {
+                    let result = if http::report::owns(request.uri().path()) {
+                        control.report(request.into_parts().0).await
+                    } else {
+                        // In a task of its own, so that a client that disconnects leaves nothing half done.
+                        tokio::spawn(control.respond(request)).await.unwrap_or_else(failed)
+                    };
+                    Ok::<_, Infallible>(json_response(result))
+                }
             });
             tokio::spawn(async move {
                 let mut server = http1::Builder::new();
@@ -95,6 +109,21 @@ impl Control {
                 drop(slot);
             });
         }
+    }
+
+    async fn report(&self, request: request::Parts) -> Result<Value, Refusal> {
+        check_site(&request, None).map_err(|(status, reason)| Refusal::new(status, reason))?;
+        let is_wait = request.uri.path() != "/report";
+        let _permit = is_wait.then(|| self.waits.try_acquire()).transpose().map_err(|_| {
+            let reason =
+                format!("The cluster has {MAX_WAITS} waits in progress, and takes no more.");
+            Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)
+        })?;
+        let authorization = request.headers.get(AUTHORIZATION);
+        let caller = Caller { layout: &self.processes.layout, authorization };
+        let sees_logs =
+            async { self.ledger.lock().await.authorize(&self.processes, caller).await.is_ok() };
+        report::respond(&self.processes, caller, &request, sees_logs).await
     }
 
     async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Value, Refusal> {
@@ -123,7 +152,8 @@ impl Control {
     ) -> Result<Value, Refusal> {
         let (processes, ledger) = (&*self.processes, || self.ledger.lock());
         let Some(path) = request.uri.path().strip_prefix("/faults/") else {
-            let reason = "The control address has only the routes below /faults/.";
+            let reason =
+                "The control address has only /report and the routes below /faults/ and /wait/.";
             return Err(Refusal::new(StatusCode::NOT_FOUND, reason));
         };
         let segments: Vec<_> = path.split('/').collect();

@@ -9,6 +9,7 @@ mod layout;
 mod ledger;
 mod peer;
 mod processes;
+mod report;
 mod watchdog;
 
 use std::io::{self, Write};

@@ -59,6 +59,7 @@ struct Node {
     starts: u64,
     is_told_to_end: bool,
     unreported_end: Option<ExitStatus>,
+    last_end: Option<ExitStatus>,
 }
 
 struct Table {
@@ -97,6 +98,7 @@ impl Processes {
             starts: 0,
             is_told_to_end: false,
             unreported_end: None,
+            last_end: None,
         });
         let watchdog = Watchdog::start(&program)?;
         let mut table = Table { nodes: nodes.collect(), watchdog, is_closed: false };
@@ -131,6 +133,7 @@ impl Processes {
         for node in &mut table.nodes {
             if let Some(Ok(Some(status))) = node.process.as_mut().map(Child::try_wait) {
                 node.state = if node.is_told_to_end { State::Stopped } else { State::Failed };
+                node.last_end = Some(status);
                 (node.process, node.unreported_end, has_changed) = (None, Some(status), true);
             }
         }
@@ -148,6 +151,10 @@ impl Processes {
         let table = self.table();
         let nodes = self.ids().zip(&table.nodes);
         nodes.filter(|(_, node)| node.state == State::Running).map(|(id, _)| id).collect()
+    }
+
+    pub fn exit_status(&self, id: u16) -> Option<ExitStatus> {
+        self.table().node(id).last_end
     }
 
     /// Tells the processes of one node apart.
@@ -374,13 +381,18 @@ impl Processes {
         out.flush()
     }
 
+    pub fn log_tail(&self, id: u16) -> Option<String> {
+        let mut file = fs::File::open(self.layout.file(id).with_extension("log")).ok()?;
+        let mut tail = Vec::new();
+        let start = file.metadata().ok()?.len().saturating_sub(LOG_TAIL_BYTES);
+        file.seek(SeekFrom::Start(start)).and_then(|_| file.read_to_end(&mut tail)).ok()?;
+        Some(String::from_utf8_lossy(&tail).into_owned())
+    }
+
     /// The path of the log of a node that has failed, and its last error, or else its last line.
     pub fn last_error(&self, id: u16) -> Option<String> {
         let log = self.layout.file(id).with_extension("log");
-        let (mut file, mut tail) = (fs::File::open(&log).ok()?, Vec::new());
-        let start = file.metadata().ok()?.len().saturating_sub(LOG_TAIL_BYTES);
-        file.seek(SeekFrom::Start(start)).and_then(|_| file.read_to_end(&mut tail)).ok()?;
-        let tail = String::from_utf8_lossy(&tail);
+        let tail = self.log_tail(id)?;
         let error = tail.lines().rfind(|line| line.contains("ERROR") || line.contains("panicked"));
         let line = error.or_else(|| tail.lines().next_back())?;
         Some(format!("{}: {line}", log.display()))

@@ -61,7 +61,7 @@ pub struct Client {
     port: u16,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<String>,
-    timeout: Duration,
+    pub timeout: Duration,
 }
 
 fn variable(name: &str) -> Option<String> {

@@ -1,7 +1,7 @@
 //! DescribeCluster: the id of the cluster and its brokers or controllers (KIP-700).
 
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::history::{Report, TAG};
+use crate::broker::{history, report};
 use crate::cluster::ClusterImage;
 use crate::handlers::RequestContext;
 use crate::handlers::topics::view::{NO_LEADER, View};
@@ -16,6 +16,8 @@ use crate::protocol::{ApiError, ErrorCode, RawTaggedField};
 const BROKERS: i8 = 1;
 /// Endpoint type of controllers.
 const CONTROLLERS: i8 = 2;
+/// Maximum size of what another node asks in a tagged field.
+const MAX_QUERY_BYTES: usize = 1 << 20;
 
 /// Answers from the image: a broker lists brokers, a controller lists controllers.
 pub async fn handle(
@@ -49,21 +51,32 @@ pub async fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
-    response.unknown_tagged_fields.extend(history(context, &request));
+    response.unknown_tagged_fields.extend(for_other_node(context, &request).await);
     response
 }
 
-/// What another node asks for its web UI.
-fn history(
+/// What another node asks for its web UI, a report or a wait.
+async fn for_other_node(
     context: &RequestContext<'_>,
     request: &DescribeClusterRequest,
 ) -> Option<RawTaggedField> {
-    let field = request.unknown_tagged_fields.iter().find(|it| it.tag == TAG)?;
+    let is_query = |it: &&RawTaggedField| {
+        [history::TAG, report::TAG].contains(&it.tag) && it.data.len() <= MAX_QUERY_BYTES
+    };
+    let RawTaggedField { tag, data } = request.unknown_tagged_fields.iter().find(is_query)?;
     context
         .is_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
         .then_some(())?;
-    let report = Report::of(context.broker, &serde_json::from_slice(&field.data).ok()?);
-    Some(RawTaggedField { tag: TAG, data: serde_json::to_vec(&report).ok()?.into() })
+    let json = if *tag == history::TAG {
+        serde_json::to_vec(&history::Report::of(
+            context.broker,
+            &serde_json::from_slice(data).ok()?,
+        ))
+    } else {
+        let query = serde_json::from_slice(data).ok()?;
+        serde_json::to_vec(&Box::pin(report::local::respond(context.broker, query)).await)
+    };
+    Some(RawTaggedField { tag: *tag, data: json.ok()?.into() })
 }
 
 fn brokers(image: &ClusterImage, listener: &str, fenced_too: bool) -> Vec<DescribeClusterBroker> {

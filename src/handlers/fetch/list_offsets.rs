@@ -125,6 +125,9 @@ async fn look_up(
         _ => Err(error),
     });
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
+    if let Some(recorder) = context.recorder() {
+        recorder.read(partition.name(), None);
+    }
     if let Some(found) = found {
         if spec == OffsetSpec::Latest && found.offset.0 > 0 {
             let offset = found.offset;

@@ -200,8 +200,8 @@ fn note(
     {
         context.broker.isr_requests.add([Arc::clone(partition)]);
     }
-    if context.broker.hints.is_some() && is_unseen && isolation != Isolation::LogEnd {
-        context.note_read(partition.name(), position.fetch_offset, offsets);
+    if context.broker.hints.is_some() && isolation != Isolation::LogEnd {
+        context.note_read(partition.name(), position.fetch_offset, readable);
     }
     Ok(())
 }

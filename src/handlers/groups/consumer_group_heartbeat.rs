@@ -9,6 +9,7 @@ use ottla_groups::consumer::{Heartbeat, TopicFilter};
 
 use super::modern::{client, may_describe_topic};
 use super::require_protocol;
+use crate::broker::activity::MemberRequest;
 use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
 use crate::coordinator::group::command::AwaitJobs;
 use crate::coordinator::group::consumer::ConsumerHeartbeat;
@@ -37,16 +38,19 @@ async fn beat(
 ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
     let command = translate(context, request)?;
     let group = command.group.clone();
+    let member = command.heartbeat.member.clone();
     let repetition = command.heartbeat.is_join().then(|| command.clone());
     let answer = context.submit_to_group(&group, command).await??;
-    match repetition.filter(|_| answer.is_provisional) {
-        None => Ok(answer.response),
+    let response = match repetition.filter(|_| answer.is_provisional) {
+        None => answer.response,
         // Or else the member would get its first assignment only after a heartbeat interval.
         Some(command) => {
             context.submit_to_group(&group, AwaitJobs(group.clone())).await?;
-            Ok(context.submit_to_group(&group, command).await??.response)
+            context.submit_to_group(&group, command).await??.response
         }
-    }
+    };
+    context.note_member(&group, &member, MemberRequest::heartbeat(response.assignment.is_some()));
+    Ok(response)
 }
 
 fn translate(

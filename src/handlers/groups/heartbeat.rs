@@ -1,6 +1,7 @@
 //! Heartbeat (12): keeps a member of a classic group alive, and tells it of rebalances.
 
 use super::answers::identity;
+use crate::broker::activity::MemberRequest;
 use crate::coordinator::group::command::Heartbeat;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -19,6 +20,7 @@ async fn beat(context: &RequestContext<'_>, request: &HeartbeatRequest) -> Error
     let instance = request.group_instance_id.as_ref();
     let identity = identity(&request.group_id, &request.member_id, instance, request.generation_id);
     let group = identity.group.clone();
+    context.note_member(&group, &identity.member, MemberRequest::Other);
     match context.submit_to_group(&group, Heartbeat(identity)).await {
         // While the coordinator loads, the member still exists and can continue.
         Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,

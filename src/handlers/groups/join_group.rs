@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::answers::{NO_GROUP, client_host};
+use crate::broker::activity::MemberRequest;
 use crate::coordinator::group::command::{Join, Joined};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::join_group_request::JoinGroupRequest;
@@ -26,8 +27,14 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let member = request.member_id.clone();
     let group = Arc::from(&request.group_id);
     let join = translate(context, request);
+    let noted = MemberRequest::Join { session_timeout: join.session_timeout };
+    context.note_member(&group, &member, noted);
     match context.submit_to_group(&group, join).await {
-        Ok(joined) => answer(context.api_version, joined),
+        Ok(joined) => {
+            // The member may have got its id only now, and its session begins again.
+            context.note_member(&group, &joined.member, noted);
+            answer(context.api_version, joined)
+        }
         Err(error) => refuse(context.api_version, error, member),
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::answers::{identity, topic_name};
+use crate::broker::activity::MemberRequest;
 use crate::broker::authorizer::Operation;
 use crate::coordinator::group::command::{Commit, PartitionCommit};
 use crate::handlers::RequestContext;
@@ -21,6 +22,10 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
+    if let Some(recorder) = context.recorder() {
+        // Not for the member: some clients commit on a connection that they close afterwards.
+        recorder.member(&request.group_id, "", MemberRequest::Other);
+    }
     let image = context.image();
     let mut response = OffsetCommitResponse::default();
     let mut offsets = Vec::new();

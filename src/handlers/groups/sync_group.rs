@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::answers::identity;
+use crate::broker::activity::MemberRequest;
 use crate::coordinator::group::command::{Sync, Synced};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::sync_group_request::SyncGroupRequest;
@@ -26,6 +27,7 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     let instance = request.group_instance_id.as_ref();
     let identity = identity(&request.group_id, &request.member_id, instance, request.generation_id);
     let group = identity.group.clone();
+    let member = identity.member.clone();
     let part = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let sync = Sync {
         identity,
@@ -41,8 +43,8 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     drop(request);
     match context.submit_to_group(&group, sync).await {
         Ok(synced) => {
-            if let Some(hints) = context.hints().filter(|_| synced.error.is_ok()) {
-                hints.watch_group(&group);
+            if synced.error.is_ok() {
+                context.note_member(&group, &member, MemberRequest::Assignment);
             }
             answer(synced)
         }

@@ -219,6 +219,13 @@ fn append_batch(
                 let (port, topic) = (context.connection.peer.port(), &partition.name().topic);
                 history.count_write(port, topic, context.client_id, batch.header().record_count);
             }
+            let info = &appended.info;
+            if let Some(recorder) = context.recorder()
+                && !info.duplicate
+            {
+                let records = (info.last_offset - info.first_offset).unsigned_abs() + 1;
+                recorder.write(&partition.name().topic, records);
+            }
             PartOutcome::appended(part, partition, appended, acks)
         }
         Err(error) => refused(context, part, partition, &error, batch),

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::require_share_groups;
 use super::state_change::{self, Changed};
+use crate::broker::activity::MemberRequest;
 use crate::coordinator::group::share::ShareHeartbeat;
 use crate::handlers::RequestContext;
 use crate::handlers::groups::modern::{client, may_describe_topic};
@@ -42,6 +43,7 @@ async fn heartbeat(
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let (group, heartbeat) = (Arc::from(&request.group_id), Heartbeat::new(&request)?);
+    context.note_member(&group, &request.member_id, MemberRequest::Other);
     drop(request);
     let (first, initializing) = submit(context, &group, heartbeat.clone()).await?;
 

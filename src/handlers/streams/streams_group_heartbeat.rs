@@ -7,6 +7,7 @@ use indexmap::IndexSet;
 use ottla_groups::{Kind, streams};
 
 use super::{code_and_text, internal_topics};
+use crate::broker::activity::MemberRequest;
 use crate::controller::invalid_name;
 use crate::coordinator::group::streams::StreamsHeartbeat;
 use crate::handlers::RequestContext;
@@ -40,10 +41,13 @@ async fn beat(
     }
     streams::validate(&request)?;
     let group: Arc<str> = Arc::from(&request.group_id);
+    let member = request.member_id.clone();
     let version = context.api_version;
     let command =
         StreamsHeartbeat { group: group.clone(), client: client(context), version, request };
     let mut heartbeat = context.submit_to_group(&group, command).await??;
+    let has_tasks = heartbeat.response.active_tasks.is_some();
+    context.note_member(&group, &member, MemberRequest::heartbeat(has_tasks));
     if let Some(missing) = heartbeat.missing_topics.take() {
         match internal_topics::unauthorized(context, &missing).as_slice() {
             [] => Box::pin(internal_topics::create(context, group, &missing)).await,

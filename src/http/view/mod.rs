@@ -43,11 +43,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::access::{self, User};
-use super::lag::Leaders;
 use super::local::LocalConnections;
 use super::login::{Logins, Peer};
 use super::responses::{Refusal, answer, json_answer};
 use super::{Answer, HttpState, Started};
+use crate::broker::Broadcast;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::client::{Client, ClientError};
 use crate::cluster::{ClusterImage, Topic};
@@ -95,7 +95,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct View {
     turns: Arc<Semaphore>,
     local: Arc<LocalConnections>,
-    pub(super) others: Arc<Leaders>,
+    pub(super) others: Arc<Broadcast>,
 }
 
 impl Default for View {
@@ -114,7 +114,7 @@ struct Source<'a> {
     /// For what only leaders and coordinators know.
     client: Client,
     /// For requests to all other brokers at once, on `runtime`.
-    others: Arc<Leaders>,
+    others: Arc<Broadcast>,
     runtime: Handle,
 }
 
@@ -289,7 +289,7 @@ fn source(
     broker: &Started,
     user: User,
     local: Arc<LocalConnections>,
-    others: Arc<Leaders>,
+    others: Arc<Broadcast>,
 ) -> Result<Source<'_>, Refusal> {
     let Some(address) = broker.address else {
         let reason = "This node is only a controller. Open the page of a broker.";

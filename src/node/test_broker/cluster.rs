@@ -1,13 +1,14 @@
 //! Several nodes inside the process of a test.
 
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use ottla_config::flags::Flags;
 use tempfile::TempDir;
 
+use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
-use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError};
+use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
 use crate::config::{Config, ConfigError, keys};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
@@ -77,7 +78,9 @@ impl TestCluster {
             let mut sources = builder.sources(defaults);
             sources.env.push(("CLUSTER_ID".to_owned(), cluster_id.clone()));
             let path = directory.path().join(format!("node-{id}"));
-            let config = Flags { temporary_dir: Some(&path), ..Flags::default() }.load(&sources)?;
+            let flags =
+                Flags { temporary_dir: Some(&path), is_of_library: true, ..Flags::default() };
+            let config = flags.load(&sources)?;
             nodes.push(Node {
                 config,
                 is_wanted: true,
@@ -118,13 +121,36 @@ impl TestCluster {
         faults.unwrap_or_else(|| panic!("node {id} does not run"))
     }
 
+    /// As [`TestBroker::report`](super::TestBroker::report), for all nodes that run.
+    pub fn report(&self) -> String {
+        self.reporter().text()
+    }
+
+    /// As [`TestBroker::wait`](super::TestBroker::wait).
+    pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
+        self.reporter().wait(wait).await
+    }
+
+    /// As [`Self::wait`], but blocks the thread.
+    pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
+        self.reporter().wait_blocking(wait)
+    }
+
+    fn reporter(&self) -> Arc<Report> {
+        let running = self.nodes.iter().find_map(|node| node.thread.as_ref());
+        running.map(|thread| Arc::clone(&thread.report)).unwrap_or_default()
+    }
+
     /// Stops a node cleanly. It keeps its data and its ports.
     pub fn stop_node(&mut self, id: i32) {
         let index = self.index(id);
         let node = &mut self.nodes[index];
         node.is_wanted = false;
         node.faults = None;
-        node.thread = None;
+        if let Some(thread) = node.thread.take() {
+            // What the node has seen ends with it.
+            thread.report.print();
+        }
     }
 
     /// Stops a node if it runs, starts it again, and waits until it serves clients. Without a majority
@@ -164,6 +190,7 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
+        self.reporter().print();
         // One after another, the last ones would wait for a quorum that is gone.
         self.nodes.iter_mut().flat_map(|node| &mut node.thread).for_each(NodeThread::begin_stop);
     }

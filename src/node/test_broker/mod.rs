@@ -5,6 +5,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod wait;
 
 use std::io;
 use std::sync::mpsc;
@@ -14,6 +15,7 @@ use tempfile::TempDir;
 
 pub use self::cluster::TestCluster;
 use self::thread::{NodeThread, Running};
+pub use self::wait::{Wait, WaitError};
 use super::{StartError, local};
 use crate::config::{ConfigError, Sources, keys};
 use crate::faults::{FaultError, Faults};
@@ -23,8 +25,8 @@ const NO_REGISTRY: &str = "call schema_registry() on the builder";
 /// A broker on a free port of 127.0.0.1, with temporary data and failures on demand.
 ///
 /// It has its own threads, so it works with and without an async runtime, and it reads no environment
-/// variables. Dropping it stops it and removes its data. It then prints its hints, refused requests and
-/// warnings, which `cargo test` shows if the test has failed.
+/// variables. Dropping it stops it and removes its data. It first prints its [report](Self::report),
+/// which `cargo test` shows if the test has failed.
 ///
 /// ```
 /// let kafka = ottla::TestBroker::start()?;
@@ -74,6 +76,36 @@ impl TestBroker {
     pub fn hints(&self) -> Vec<String> {
         self.thread.report.hints()
     }
+
+    /// Its hints, refused requests, clients, topics, groups, open transactions and warnings.
+    pub fn report(&self) -> String {
+        self.thread.report.text()
+    }
+
+    /// Waits for a condition, on any async runtime. The error of a timeout has the report.
+    pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
+        self.thread.report.wait(wait).await
+    }
+
+    /// As [`Self::wait`], but blocks the thread.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// let kafka = ottla::TestBroker::builder().topic("orders", 3).start()?;
+    /// let wait = ottla::Wait::for_records("orders", 1).timeout(Duration::from_millis(10));
+    /// let error = kafka.wait_blocking(wait).unwrap_err();
+    /// assert!(error.to_string().contains("No client has connected"));
+    /// # Ok::<(), ottla::TestBrokerError>(())
+    /// ```
+    pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
+        self.thread.report.wait_blocking(wait)
+    }
+}
+
+impl Drop for TestBroker {
+    fn drop(&mut self) {
+        self.thread.report.print();
+    }
 }
 
 /// The settings and topics of a [`TestBroker`] or [`TestCluster`].
@@ -114,6 +146,7 @@ impl TestBrokerBuilder {
             port: Some(0),
             temporary_dir: Some(directory.path()),
             schema_registry: self.has_registry,
+            is_of_library: true,
             ..Flags::default()
         };
         let config = flags.load(&self.sources(Vec::new()))?;

@@ -1,39 +1,49 @@
-//! What a node has seen, for the output of a test that fails.
+//! Reports and waits of a node in a test. They run on its thread, so the test needs no runtime.
 
-use std::collections::VecDeque;
-use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 
-use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tracing::dispatcher::{self, Dispatch};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
+use tracing_subscriber::layer::SubscriberExt as _;
 
+use super::{Wait, WaitError};
 use crate::broker::hints::Hints;
+use crate::broker::report::Inspector;
+use crate::broker::{Broadcast, BrokerParts};
+use crate::logging::RecentWarnings;
 use crate::types::Timestamp;
 
-/// Maximum number of lines of each kind; the latest are kept.
-const MAX_LINES: usize = 20;
+const NOT_RUNNING: &str = "The broker does not run.";
+
+/// Gets the text of a report or of a timeout, or `None` for a condition that is met.
+type Callback = Box<dyn FnOnce(Option<String>) + Send>;
 
 #[derive(Debug, Default)]
 pub struct Report {
+    node: OnceLock<(Weak<BrokerParts>, Handle)>,
     hints: OnceLock<Arc<Hints>>,
-    warnings: Mutex<VecDeque<String>>,
+    warnings: RecentWarnings,
 }
 
 impl Report {
     /// Collects warnings. `None` if the test has a subscriber, which shows them already.
-    pub fn subscriber(self: &Arc<Self>) -> Option<Dispatch> {
+    pub fn subscriber(&self) -> Option<Dispatch> {
         dispatcher::get_default(Dispatch::is::<NoSubscriber>).then(|| {
-            let format = tracing_subscriber::fmt().without_time().with_target(false);
-            format.with_max_level(LevelFilter::WARN).with_writer(Arc::clone(self)).finish().into()
+            tracing_subscriber::registry()
+                .with(self.warnings.clone())
+                .with(LevelFilter::WARN)
+                .into()
         })
     }
 
-    /// Call it when the node has started. Warnings about its settings were printed before.
-    pub fn begin(&self, hints: Option<&Arc<Hints>>) {
-        self.warnings.lock().clear();
-        if let Some(hints) = hints {
+    /// Call it on the node's runtime when it has started. Warnings about its settings were printed before.
+    pub fn begin(&self, parts: &Arc<BrokerParts>) {
+        self.warnings.clear();
+        self.node.get_or_init(|| (Arc::downgrade(parts), Handle::current()));
+        if let Some(hints) = &parts.hints {
             self.hints.get_or_init(|| Arc::clone(hints));
         }
     }
@@ -43,35 +53,60 @@ impl Report {
         found.into_iter().flatten().map(|hint| hint.text).collect()
     }
 
+    pub fn text(&self) -> String {
+        self.inspect_blocking(None).unwrap_or_default()
+    }
+
     /// Call it on the test's thread.
     #[expect(
         clippy::print_stderr,
         reason = "the harness shows only this, and only if the test fails"
     )]
     pub fn print(&self) {
-        let (hints, refusals) =
-            self.hints.get().map(|it| it.since(Timestamp(0))).unwrap_or_default();
-        for (label, findings) in [("Hint", hints), ("Refused", refusals)] {
-            for finding in &findings[findings.len().saturating_sub(MAX_LINES)..] {
-                eprintln!("ottla: {label}: {}", finding.text);
-            }
-        }
-        self.warnings.lock().iter().for_each(|line| eprintln!("ottla: {line}"));
-    }
-}
-
-/// Each write is one event.
-impl io::Write for &Report {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut warnings = self.warnings.lock();
-        if warnings.len() == MAX_LINES {
-            warnings.pop_front();
-        }
-        warnings.push_back(String::from_utf8_lossy(line).trim().replace(char::is_control, " "));
-        Ok(line.len())
+        self.text().lines().for_each(|line| eprintln!("ottla: {line}"));
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
+        let (sender, result) = oneshot::channel();
+        self.inspect(Some(wait), Box::new(|text| drop(sender.send(text))));
+        let failure = result.await.unwrap_or_else(|_| Some(self.last_words()));
+        failure.map(WaitError).map_or(Ok(()), Err)
+    }
+
+    pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
+        self.inspect_blocking(Some(wait)).map(WaitError).map_or(Ok(()), Err)
+    }
+
+    /// With a channel of the standard library, which may block inside a runtime, too.
+    fn inspect_blocking(&self, wait: Option<Wait>) -> Option<String> {
+        let (sender, result) = mpsc::channel();
+        self.inspect(wait, Box::new(move |text| drop(sender.send(text))));
+        result.recv().unwrap_or_else(|_| Some(self.last_words()))
+    }
+
+    /// Waits, or else makes a report. `done` is dropped without a call if the node has ended.
+    fn inspect(&self, wait: Option<Wait>, done: Callback) {
+        let Some((parts, runtime)) = self.node.get() else { return };
+        let Some(parts) = parts.upgrade() else { return };
+        runtime.spawn(async move {
+            let inspector = Inspector {
+                parts: &parts,
+                brokers: &Broadcast::default(),
+                may_describe: &|_, _| true,
+                sees_warnings: true,
+                since: 0,
+                absent: Vec::new(),
+            };
+            done(match wait {
+                Some(it) => {
+                    inspector.wait(&it.condition, it.timeout).await.err().map(|it| it.to_string())
+                }
+                None => inspector.report(None).await,
+            });
+        });
+    }
+
+    fn last_words(&self) -> String {
+        [vec![NOT_RUNNING.to_owned()], self.warnings.since(Timestamp(0))].concat().join("\n")
     }
 }

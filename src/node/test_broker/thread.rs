@@ -30,7 +30,7 @@ pub struct Running {
 /// The id of a node, and the result of its start.
 pub type StartResult = (i32, Result<Running, TestBrokerError>);
 
-/// Dropping it stops the node, waits for that, and prints its report.
+/// Dropping it stops the node, and waits for that.
 #[derive(Debug)]
 pub struct NodeThread {
     stop: Option<oneshot::Sender<()>>,
@@ -70,7 +70,6 @@ impl Drop for NodeThread {
     fn drop(&mut self) {
         self.begin_stop();
         let _ = self.thread.take().map(JoinHandle::join);
-        self.report.print();
     }
 }
 
@@ -85,7 +84,7 @@ async fn run(
         Ok(broker) => broker,
         Err(error) => return report(Err(error.into())),
     };
-    seen.begin(broker.core.parts.hints.as_ref());
+    seen.begin(&broker.core.parts);
     let serving = async {
         let mut images = broker.core.parts.image.subscribe();
         within(PEER_TIMEOUT, images.wait_for(|it| it.unfenced_brokers().count() >= brokers)).await;

@@ -1,0 +1,311 @@
+//! The lines of a report. `[P]`
+//!
+//! Each section has its own limit, so that none displaces another, and begins with what is most
+//! likely to explain a failure.
+
+use std::fmt::Display;
+
+use indexmap::IndexMap;
+use ottla_groups::Quoted;
+
+use super::Condition;
+use super::counts::Counts;
+use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
+use crate::types::{Sort as _, SortedMap, SortedSet};
+
+/// Maximum number of hints, of refusals and of warnings.
+const MAX_MESSAGES: usize = 10;
+const MAX_TOPICS: usize = 10;
+const MAX_GROUPS: usize = 5;
+/// Maximum number of partitions of a group, and of transactions.
+const MAX_DETAILS: usize = 3;
+/// Maximum number of names in a line.
+const MAX_NAMES: usize = 8;
+
+type PartitionsOf<'a> = &'a (dyn Fn(&str) -> Vec<PartitionName> + Sync);
+
+pub struct Facts<'a> {
+    pub state: State,
+    /// For the [`ranges`] of the state.
+    pub counts: Counts,
+    /// Those that the brokers advertise.
+    pub addresses: Vec<String>,
+    pub focus: Option<&'a Condition>,
+    pub partitions_of: PartitionsOf<'a>,
+}
+
+/// The partitions whose records a report needs, each with the offset from which on.
+pub fn ranges<'a>(
+    state: &'a State,
+    focus: Option<&'a Condition>,
+    partitions_of: PartitionsOf<'a>,
+) -> impl Iterator<Item = (PartitionName, i64)> {
+    let shown = topics(state, focus).into_iter().take(MAX_TOPICS);
+    let of_groups = state.groups.iter().flat_map(move |group| {
+        group.topics().into_iter().flat_map(partitions_of).map(|it| (it.clone(), group.offset(&it)))
+    });
+    shown.flat_map(partitions_of).map(|it| (it, 0)).chain(of_groups)
+}
+
+/// The topic of the wait, those that were written, and those that were read.
+fn topics<'a>(state: &'a State, focus: Option<&'a Condition>) -> Vec<&'a str> {
+    let awaited = focus.and_then(Condition::topic);
+    let written: SortedSet<_> = state.writes.iter().map(|it| &*it.topic).collect();
+    let read = state.reads.iter().filter(|it| it.fetched.is_some()).map(|it| &*it.partition.0);
+    let all: SortedSet<_> = read.chain(written.iter().copied()).chain(awaited).collect();
+    let mut all = Vec::from_iter(all);
+    all.order_by_key(|it| (Some(*it) != awaited, !written.contains(it)));
+    all
+}
+
+impl Facts<'_> {
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = self.state.gaps.clone();
+        lines.extend(self.messages(MessageKind::Hint, "Hint: ", "hint"));
+        lines.extend(self.messages(MessageKind::Refusal, "Refused: ", "refusal"));
+        lines.push(self.clients());
+
+        let topics = topics(&self.state, self.focus);
+        lines.extend(topics.iter().take(MAX_TOPICS).map(|it| self.topic(it)));
+        lines.extend(more(topics.len(), MAX_TOPICS, "topic"));
+        if topics.is_empty() && !self.state.clients.is_empty() && self.is_whole() {
+            lines.push("No records were written or read.".to_owned());
+        }
+
+        let awaited = self.focus.and_then(Condition::group);
+        let mut groups = Vec::from_iter(self.state.groups.iter().map(|it| (it, self.lags(it))));
+        groups.order_by_key(|(group, lags)| {
+            let is_done = !lags.is_empty() && lags.iter().all(|it| it.1 == Some(0));
+            (Some(&*group.name) != awaited, group.client_ids.is_empty(), is_done, &group.name)
+        });
+        for (group, lags) in groups.iter().take(MAX_GROUPS) {
+            lines.push(self.group(group, lags));
+            let shown = lags.iter().take(MAX_DETAILS);
+            lines.extend(shown.map(|(partition, _)| self.position(group, partition)));
+            lines.extend(more(lags.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
+        }
+        lines.extend(more(groups.len(), MAX_GROUPS, "group"));
+
+        let mut transactions = Vec::from_iter(&self.state.transactions);
+        transactions.order_by_key(|it| -it.age_ms);
+        lines.extend(transactions.iter().take(MAX_DETAILS).map(|it| transaction(it)));
+        lines.extend(more(transactions.len(), MAX_DETAILS, "open transaction"));
+        lines.extend(self.messages(MessageKind::Warning, "", "warning"));
+        lines
+    }
+
+    /// Only then the report may say that something has not happened.
+    fn is_whole(&self) -> bool {
+        self.state.gaps.is_empty() && !self.state.lacks_activity
+    }
+
+    /// The latest messages of a kind; equal ones are counted.
+    fn messages(&self, kind: MessageKind, label: &str, noun: &str) -> Vec<String> {
+        let mut counts = IndexMap::<&str, u64>::new();
+        for message in self.state.messages.iter().filter(|it| it.kind == kind) {
+            *counts.entry(&message.text).or_default() += message.count;
+        }
+        let latest = counts.iter().skip(counts.len().saturating_sub(MAX_MESSAGES));
+        // A hint is counted each time that the broker looks, which tells a reader nothing.
+        let lines = latest.map(|(text, count)| match *count > 1 && kind != MessageKind::Hint {
+            true => format!("{label}{text} ({count} times)"),
+            false => format!("{label}{text}"),
+        });
+        lines.chain(more(counts.len(), MAX_MESSAGES, noun)).collect()
+    }
+
+    fn clients(&self) -> String {
+        let mut clients = SortedMap::<&str, Presence>::new();
+        for (id, presence) in &self.state.clients {
+            let known = clients.entry(id).or_insert(*presence);
+            *known = (*known).min(*presence);
+        }
+        let mut clients = Vec::from_iter(clients);
+        clients.order_by_key(|it| it.1);
+        let names = list(Vec::from_iter(clients.iter().map(|(id, presence)| match presence {
+            Presence::Active => Quoted(id).to_string(),
+            Presence::Closed => format!("{} (closed)", Quoted(id)),
+            Presence::Idle => format!("{} (idle)", Quoted(id)),
+        })));
+        let addresses = list(self.addresses.clone());
+        match clients.first() {
+            _ if self.state.lacks_activity => {
+                "Clients, their writes and hints are known only with ottla.hints.enable=true."
+                    .to_owned()
+            }
+            None if self.is_whole() => format!("No client has connected to {addresses}."),
+            None => "No client is known.".to_owned(),
+            Some((_, Presence::Idle)) if self.is_whole() => {
+                format!("No client has sent a request to {addresses}. Clients: {names}")
+            }
+            Some(_) => format!("Clients: {names}"),
+        }
+    }
+
+    fn topic(&self, name: &str) -> String {
+        let writes = Vec::from_iter(self.state.writes.iter().filter(|it| it.topic == name));
+        let least: u64 = writes.iter().map(|it| it.least).sum();
+        let most: u64 = writes.iter().map(|it| it.most).sum();
+        let writers = quoted(writes.iter().map(|it| &*it.client_id).collect());
+        let mut sentences = vec![match most {
+            0 if self.is_whole() => "no records written".to_owned(),
+            0 => "no writes are known".to_owned(),
+            _ if least == most => format!("{} written by {writers}", plural(&most, "record")),
+            _ => format!("{least} to {most} records written by {writers}"),
+        }];
+
+        let reads = self.state.reads.iter().filter(|it| it.partition.0 == name);
+        let mut readers: SortedSet<_> =
+            reads.filter(|it| it.fetched.is_some()).map(|it| &*it.client_id).collect();
+        // A share group has a start offset from its first fetch on.
+        for group in self.state.groups.iter().filter(|it| it.kind == "share") {
+            if group.commits.iter().any(|it| it.partition.0 == name) {
+                readers.extend(group.client_ids.iter().map(String::as_str));
+                readers.extend(group.members.iter().map(|it| &*it.client_id));
+            }
+        }
+        let partitions = (self.partitions_of)(name);
+        if !readers.is_empty() {
+            sentences.push(format!("Read by {}", quoted(readers)));
+        } else if self.is_whole() && !partitions.is_empty() {
+            sentences.push("No consumer has read it".to_owned());
+        }
+        sentences.extend(self.contents(partitions, most));
+        format!("Topic {}: {}.", Quoted(name), sentences.join(". "))
+    }
+
+    /// What a topic has, if that is known, and not just the records that were `written`.
+    fn contents(&self, partitions: Vec<PartitionName>, written: u64) -> Option<String> {
+        if partitions.is_empty() {
+            return Some("It does not exist".to_owned());
+        }
+        let mut records = 0;
+        let mut aborted = 0;
+        for partition in partitions {
+            let count = self.counts.get(&(partition, 0)).filter(|it| it.next >= it.log_end)?;
+            records += count.records.unsigned_abs();
+            aborted += count.aborted;
+        }
+        let has = format!("It has {}", plural(&records, "record"));
+        match aborted {
+            0 => (records != written).then_some(has),
+            _ => Some(format!("{has}, and {aborted} of aborted transactions")),
+        }
+    }
+
+    fn count(&self, group: &Group, partition: &PartitionName) -> Option<&Count> {
+        self.counts.get(&(partition.clone(), group.offset(partition)))
+    }
+
+    /// The partitions of a group: first those whose lag is unknown, then by lag, and empty ones last.
+    fn lags(&self, group: &Group) -> Vec<(PartitionName, Option<i64>)> {
+        let mut lags = Vec::new();
+        for partition in group.topics().into_iter().flat_map(self.partitions_of) {
+            let lag = self.count(group, &partition).map(|it| it.lag(group.commit(&partition)));
+            lags.push((partition, lag));
+        }
+        lags.order_by_key(|(partition, lag)| (lag.map(|it| -it), group.offset(partition) == 0));
+        lags
+    }
+
+    fn group(&self, group: &Group, lags: &[(PartitionName, Option<i64>)]) -> String {
+        let members = group.members.iter().map(|it| match it.closed() {
+            Some(_) => format!("{} disconnected", Quoted(&it.client_id)),
+            None => Quoted(&it.client_id).to_string(),
+        });
+        let mut phrases = vec![group.state.clone()];
+        phrases.push(match group.members.len() {
+            0 if group.client_ids.is_empty() => "no members".to_owned(),
+            0 => format!(
+                "no members (used by {})",
+                quoted(group.client_ids.iter().map(String::as_str).collect())
+            ),
+            count => format!("{} ({})", plural(&count, "member"), list(members.collect())),
+        });
+        phrases.push(match lags.iter().map(|it| it.1).sum::<Option<i64>>() {
+            _ if lags.is_empty() => "nothing committed".to_owned(),
+            Some(lag) => format!("lag {lag}"),
+            None => "lag unknown".to_owned(),
+        });
+        let mut missing = group.topics();
+        missing.retain(|it| (self.partitions_of)(it).is_empty());
+        if !missing.is_empty() {
+            let verb = if missing.len() == 1 { "does" } else { "do" };
+            phrases.push(format!("subscribes to {}, which {verb} not exist", quoted(missing)));
+        }
+        format!("Group {}: {}", Quoted(&group.name), phrases.join(", "))
+    }
+
+    fn position(&self, group: &Group, partition: &PartitionName) -> String {
+        let commit = group.commit(partition);
+        let fetched = self.fetched(group, partition);
+        let mut line = match commit {
+            Some(commit) => format!("  {partition}: committed {}", commit.offset),
+            None => format!("  {partition}: nothing committed"),
+        };
+        line.extend(fetched.map(|(_, to)| format!(", fetched up to {to}")));
+        let Some(count) = self.count(group, partition) else { return line + ", end unknown." };
+        line += &format!(", end {}, lag {}.", count.log_end, count.lag(commit));
+        let is_assigned = group.members.iter().any(|it| it.assigned.contains(partition));
+        match (count.first_record, fetched) {
+            (Some(first), Some((from, to))) if (from..to).contains(&first) => {
+                line += &format!(" Offset {first} was fetched and not committed.");
+            }
+            (Some(first), Some((from, _))) if from > first && commit.is_none() => {
+                line += &format!(" Fetches began at offset {from}.");
+            }
+            (Some(_), _) if !is_assigned && !group.members.is_empty() => {
+                line += " No member has it."
+            }
+            _ => {}
+        }
+        line
+    }
+
+    /// The offsets that the group's consumer has fetched. A fetch names only its client id, so this is
+    /// `None` if several consumers with that id differ.
+    fn fetched(&self, group: &Group, partition: &PartitionName) -> Option<(i64, i64)> {
+        let owner = group.members.iter().find(|it| it.assigned.contains(partition));
+        let reads = self.state.reads.iter().filter(|it| {
+            let is_own = match owner {
+                Some(owner) => {
+                    it.client_id == owner.client_id && it.is_open == owner.closed().is_none()
+                }
+                None => group.client_ids.contains(&it.client_id),
+            };
+            is_own && it.partition == *partition && group.kind != "share"
+        });
+        let mut fetched = reads.filter_map(|it| it.fetched);
+        let first = fetched.next()?;
+        fetched.all(|it| it == first).then_some(first)
+    }
+}
+
+fn transaction(Transaction { id, age_ms, partitions }: &Transaction) -> String {
+    let mut line = format!("Open transaction {}, for {} s", Quoted(id), age_ms / 1000);
+    if !partitions.is_empty() {
+        line += &format!(", in {}", list(partitions.iter().map(ToString::to_string).collect()));
+    }
+    line + ": consumers with read_committed get its records only after a commit."
+}
+
+pub fn plural(count: &dyn Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+fn more(count: usize, shown: usize, noun: &str) -> Option<String> {
+    (count > shown)
+        .then(|| format!("... and {}", plural(&(count - shown), &format!("more {noun}"))))
+}
+
+fn quoted(names: SortedSet<&str>) -> String {
+    list(names.iter().map(|it| Quoted(it).to_string()).collect())
+}
+
+fn list(names: Vec<String>) -> String {
+    match names.split_at_checked(MAX_NAMES) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}

@@ -1,0 +1,102 @@
+//! `ottla wait` and `ottla report`: for scripts, what the test libraries have as methods.
+
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use hyper::{Method, StatusCode};
+
+use super::faults::client::{CallError, Client, Connect};
+use super::faults::{Failure, output, run_async};
+use crate::http::report::Fields;
+use crate::sys::clock::wall_now;
+
+/// Time for the broker's report after a wait has timed out.
+const REPORT_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+#[command(after_help = "After --timeout, at most 300 s, it prints the report and exits with 1.")]
+pub struct WaitArguments {
+    #[command(subcommand)]
+    condition: Condition,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Subcommand)]
+enum Condition {
+    /// Until a group has its partitions, so that it gets each record that is sent afterwards.
+    Assigned {
+        group: String,
+        /// The least number of members.
+        #[arg(long, default_value_t = 1)]
+        members: usize,
+        /// The partitions of this topic, instead of those of the group's topics.
+        #[arg(long)]
+        topic: Option<String>,
+    },
+    /// Until a group has committed all records.
+    Committed {
+        group: String,
+        /// The records of this topic, instead of those of the group's topics.
+        #[arg(long)]
+        topic: Option<String>,
+    },
+    /// Until a topic has at least so many records.
+    Records { topic: String, count: u64 },
+}
+
+#[derive(Debug, Args)]
+pub struct ReportArguments {
+    /// Only what has happened in the last seconds.
+    #[arg(long, value_name = "SECONDS")]
+    last: Option<u32>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Returns the exit code.
+pub fn wait(arguments: WaitArguments, err: &mut dyn Write) -> u8 {
+    let none = Fields::default();
+    let (path, mut fields) = match arguments.condition {
+        Condition::Assigned { group, members, topic } => {
+            ("/wait/assigned", Fields { group: Some(group), members: Some(members), topic, ..none })
+        }
+        Condition::Committed { group, topic } => {
+            ("/wait/committed", Fields { group: Some(group), topic, ..none })
+        }
+        Condition::Records { topic, count } => {
+            ("/wait/records", Fields { topic: Some(topic), count: Some(count), ..none })
+        }
+    };
+    let mut report = None;
+    let call = async {
+        let mut client = Client::new(&arguments.connect)?;
+        fields.timeout_ms = Some(client.timeout.as_secs() * 1000);
+        client.timeout += REPORT_TIME;
+        match client.call_route(Method::GET, &fields.url(path), None).await {
+            Err(CallError::Refused(StatusCode::GATEWAY_TIMEOUT, text)) => report = Some(text),
+            other => drop(other?),
+        }
+        Ok(())
+    };
+    let code = run_async(Box::pin(call), err);
+    let Some(report) = report else { return code };
+    let _ = print(&report, err);
+    1
+}
+
+/// Returns the exit code.
+pub fn report(arguments: &ReportArguments, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    let since = arguments.last.map(|seconds| wall_now().0 - i64::from(seconds) * 1000);
+    let url = Fields { since, ..Fields::default() }.url("/report");
+    let call = async {
+        let response = Client::new(&arguments.connect)?.call_route(Method::GET, &url, None).await?;
+        print(response["text"].as_str().unwrap_or_default(), out)
+    };
+    run_async(Box::pin(call), err)
+}
+
+fn print(report: &str, to: &mut dyn Write) -> Result<(), Failure> {
+    Ok(report.lines().try_for_each(|line| writeln!(to, "{}", output::printable(line)))?)
+}

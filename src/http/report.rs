@@ -1,0 +1,139 @@
+//! The routes `/report` and `/wait/…`, with the login of `/hints`.
+
+use std::time::Duration;
+
+use hyper::StatusCode;
+use hyper::http::request;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::login::Peer;
+use super::responses::Refusal;
+use super::slots::Slot;
+use super::{HttpState, access, hints};
+use crate::broker::authorizer::Operation;
+use crate::broker::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
+use crate::types::BrokerId;
+
+/// True for the paths of these routes.
+pub fn owns(path: &str) -> bool {
+    path == "/report" || path.starts_with("/wait/")
+}
+
+/// The query of any of these routes.
+#[derive(Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Fields {
+    pub since: Option<i64>,
+    /// Node ids with commas between them.
+    pub without: Option<String>,
+    pub timeout_ms: Option<u64>,
+    pub group: Option<String>,
+    pub topic: Option<String>,
+    pub members: Option<usize>,
+    pub count: Option<u64>,
+}
+
+fn invalid(reason: impl Into<String>) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, reason)
+}
+
+impl Fields {
+    pub fn parse(request: &request::Parts) -> Result<Self, String> {
+        let query = request.uri.query().unwrap_or_default();
+        let fields: Self =
+            serde_urlencoded::from_str(query).map_err(|it| format!("Invalid query: {it}."))?;
+        if fields.timeout() > MAX_TIMEOUT {
+            return Err(format!("A wait can last at most {} s.", MAX_TIMEOUT.as_secs()));
+        }
+        Ok(fields)
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis)
+    }
+
+    /// The path with this query.
+    pub fn url(&self, path: &str) -> String {
+        format!("{path}?{}", serde_urlencoded::to_string(self).unwrap_or_default())
+    }
+
+    /// Takes the fields of the route's condition; a report has none.
+    fn take_condition(&mut self, path: &str) -> Result<Option<Condition>, Refusal> {
+        let required = |field: &mut Option<String>, name| {
+            field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
+        };
+        let condition = match path.strip_prefix("/wait/").unwrap_or(path) {
+            // GET /report [since] [without]: the report as `text`; it does not wait for the nodes in `without`, such as `2,3`
+            "/report" => return Ok(None),
+            // GET /wait/assigned group [members] [topic] [timeout_ms] [since]: waits until a group has its partitions
+            "assigned" => Condition::Assigned {
+                group: required(&mut self.group, "group")?,
+                members: self.members.take().unwrap_or(1),
+                topic: self.topic.take(),
+            },
+            // GET /wait/committed group [topic] [timeout_ms] [since]: waits until a group has committed all records
+            "committed" => Condition::Committed {
+                group: required(&mut self.group, "group")?,
+                topic: self.topic.take(),
+            },
+            // GET /wait/records topic count [timeout_ms] [since]: waits until a topic has so many records
+            "records" => Condition::Records {
+                topic: required(&mut self.topic, "topic")?,
+                count: self.count.take().ok_or_else(|| Refusal::missing("count"))?,
+            },
+            _ => return Err(Refusal::not_found("The waits are assigned, committed and records.")),
+        };
+        self.timeout_ms = None;
+        Ok(Some(condition))
+    }
+}
+
+pub(super) async fn respond(
+    node: &HttpState,
+    peer: &Peer,
+    request: &request::Parts,
+    slot: &parking_lot::Mutex<Slot>,
+) -> Result<Value, Refusal> {
+    let (broker, user) = hints::admit(node, peer, request).await?;
+    if broker.address.is_none() {
+        return Err(Refusal::not_found("This node is only a controller. Ask a broker."));
+    }
+    let parts = &*broker.parts;
+    let mut fields = Fields::parse(request).map_err(invalid)?;
+    let timeout = fields.timeout();
+    let condition = fields.take_condition(request.uri.path())?;
+    let without = fields.without.take().unwrap_or_default();
+    let absent: Result<_, _> =
+        without.split_terminator(',').map(|it| it.parse().map(BrokerId)).collect();
+    let inspector = Inspector {
+        parts,
+        brokers: &node.for_reports,
+        may_describe: &|kind, name| {
+            parts.allows(user.principal(), user.address.ip(), Operation::Describe, kind, name)
+        },
+        sees_warnings: access::require_super_user(broker, &user).is_ok(),
+        since: fields.since.take().unwrap_or(0),
+        absent: absent.map_err(|_| invalid("The field without has node ids, such as 2,3."))?,
+    };
+    if fields != Fields::default() {
+        return Err(invalid(format!("This route does not take {}.", fields.url(""))));
+    }
+    let Some(condition) = condition else {
+        let forbidden = || {
+            Refusal::new(StatusCode::FORBIDDEN, "A report needs the right Describe on the cluster.")
+        };
+        return Ok(json!({ "text": inspector.report(None).await.ok_or_else(forbidden)? }));
+    };
+    slot.lock().hold_for(timeout).map_err(|limit| {
+        let reason = format!("This node has {limit} waits in progress, and takes no more.");
+        Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)
+    })?;
+    inspector.wait(&condition, timeout).await.map(|()| json!({})).map_err(|failure| {
+        let status = match failure {
+            WaitFailure::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
+            WaitFailure::Forbidden => StatusCode::FORBIDDEN,
+        };
+        Refusal::new(status, failure.to_string())
+    })
+}

@@ -1,0 +1,64 @@
+//! What a test can wait for.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::broker::report::{Condition, DEFAULT_TIMEOUT};
+
+/// A condition for [`TestBroker::wait`](super::TestBroker::wait), with a timeout of 30 s.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Wait {
+    pub(super) condition: Condition,
+    pub(super) timeout: Duration,
+}
+
+impl Wait {
+    /// Until the group has at least so many members, and these have their partitions and know where
+    /// they begin. They then get each record that is sent.
+    pub fn for_assignment(group: &str, members: usize) -> Self {
+        Self::new(Condition::Assigned { group: group.to_owned(), members, topic: None })
+    }
+
+    /// Until the group has committed all records of its topics.
+    pub fn for_commit(group: &str) -> Self {
+        Self::new(Condition::Committed { group: group.to_owned(), topic: None })
+    }
+
+    /// Until the topic has at least so many records that a consumer with `read_committed` gets.
+    pub fn for_records(topic: &str, count: u64) -> Self {
+        Self::new(Condition::Records { topic: topic.to_owned(), count })
+    }
+
+    /// Looks at this topic, instead of those of the group.
+    pub fn topic(mut self, name: &str) -> Self {
+        match &mut self.condition {
+            Condition::Assigned { topic, .. } | Condition::Committed { topic, .. } => {
+                *topic = Some(name.to_owned());
+            }
+            Condition::Records { topic, .. } => name.clone_into(topic),
+        }
+        self
+    }
+
+    /// Fails after this time.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    fn new(condition: Condition) -> Self {
+        Self { condition, timeout: DEFAULT_TIMEOUT }
+    }
+}
+
+/// A wait has timed out, or no node runs. Its text has the reason and the broker's report.
+#[derive(Clone, thiserror::Error)]
+#[error("{0}")]
+pub struct WaitError(pub(super) String);
+
+/// With its line breaks, because `unwrap` and `?` in a test print this form.
+impl fmt::Debug for WaitError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
