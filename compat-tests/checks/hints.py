@@ -182,6 +182,31 @@ def refusals_are_listed_and_logged_with_their_reasons(site: Site) -> None:
     expect(r"^\[\]$", str(site.get(query=f"?since={int(time.time() * 1000) + 60_000}")["refusals"]))
 
 
+def hints_that_healthy_applications_give_are_not_logged(site: Site) -> None:
+    logged = re.findall(r'Hint: Client "(?:committed|misspelt|idle|mixed|mixed-modern)/.*', site.broker.log.read_text())
+    expect(r"^\[\]$", str(logged))
+
+
+def a_restarted_consumer_is_told_for_whom_it_waits(site: Site) -> None:
+    script = site.broker.directory / "restart"
+    scenarios = [Scenario("small", None, "consumer a T; assigned a"), Scenario("one", None, f"consumer a T {MODERN}; assigned a")]
+    script.write_text("".join(f"{line}\n" for scenario in scenarios for line in site.lines(scenario, "librdkafka")))
+    command = [*CLIENTS["librdkafka"](), script]
+    # It ends with its standard input, without closing its consumers.
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
+        for scenario in scenarios:
+            wait = [site.broker.binary, "wait", "assigned", scenario.name, "--url", f"127.0.0.1:{site.http}", "--user", "admin"]
+            software.sh(wait, env={"OTTLA_FAULTS_PASSWORD": "secret"})
+
+    def logged() -> list[str]:
+        return sorted(re.findall(r'Hint: (Group "(?:small|one)" waits .*)', site.broker.log.read_text()))
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
+        until("both groups have their hints", lambda: len(logged()) == 2, 30)
+    modern, classic = logged()
+    expect(r'up to \d+ s more for member "small/a-.*connection closed \d+ s ago.* lower session.timeout.ms', classic)
+    expect(r'up to \d+ s more .*client "one/a".*group.consumer.session.timeout.ms', modern)
+
+
 def a_user_sees_only_what_it_may_describe(site: Site) -> None:
     try:
         site.get(None)
@@ -227,5 +252,6 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
                 counts.append(play(site, client))
                 if client == "librdkafka":
                     counts.append(run_steps([refusals_are_listed_and_logged_with_their_reasons, a_user_sees_only_what_it_may_describe,
+                                             hints_that_healthy_applications_give_are_not_logged, a_restarted_consumer_is_told_for_whom_it_waits,
                                              too_few_replicas_in_sync_are_explained], site))
     return tuple(total(counts))

@@ -233,7 +233,7 @@ impl Report {
         let is_wanted = |hint: &&Finding| {
             // To open the page of a topic or a group is to ask about it.
             let is_requested = names.iter().any(|(_, name)| name.is_some());
-            (is_requested || !hint.is_only_on_request())
+            (is_requested || !hint.is_only_on_request)
                 && names.iter().all(|(kind, name)| {
                     let has =
                         |name: &str| hint.resources.iter().any(|it| it == &(*kind, name.into()));

@@ -1,5 +1,5 @@
-use ottla::TestBroker;
 use ottla::faults::{Effect, Rule};
+use ottla::{TestBroker, Wait};
 use rskafka::client::ClientBuilder;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::Record;
@@ -12,6 +12,7 @@ async fn an_order_is_stored_after_an_error() -> Result<(), Box<dyn std::error::E
     let client = ClientBuilder::new(vec![kafka.bootstrap_servers().to_string()]).build().await?;
     let orders = client.partition_client("orders", 0, UnknownTopicHandling::Error).await?;
     assert_eq!(orders.produce(vec![record("book")], Compression::NoCompression).await?, [0]);
+    kafka.wait(Wait::for_records("orders", 1)).await?;
     assert_eq!(kafka.faults().hits(rule)?, 1);
     Ok(())
 }

@@ -75,3 +75,37 @@ fn is_awaited(group: &Group, member: &Member) -> bool {
 fn seconds(milliseconds: i64) -> u64 {
     milliseconds.max(1).unsigned_abs().div_ceil(1000)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::report::state::{Contact, PartitionName};
+
+    /// The old member has the only partition, and another has joined at the time 2000.
+    fn text(state: &str, old: Option<Contact>, now: i64) -> Option<String> {
+        let assigned = vec![PartitionName::default()];
+        let contact = Some(Contact { first_request: 2000, ..Contact::default() });
+        let members = vec![
+            Member { id: "old".to_owned(), assigned, contact: old, ..Member::default() },
+            Member { id: "new".to_owned(), contact, ..Member::default() },
+        ];
+        let group = Group { state: state.to_owned(), now, members, ..Group::default() };
+        hint(&group, Some(45_000)).map(|it| it.text)
+    }
+
+    #[test]
+    fn only_a_member_that_is_gone_and_awaited_is_named() {
+        let closed_at = |closed| Some(Contact { closed, ..Contact::default() });
+        for state in ["PreparingRebalance", "Stable"] {
+            let hint = text(state, closed_at(Some(1000)), 3000).unwrap();
+            assert!(
+                hint.contains("42 s more for member \"old\"") && hint.contains("closed 2 s ago")
+            );
+            assert_eq!(text(state, closed_at(None), 30_000), None);
+            assert_eq!(text(state, closed_at(Some(1900)), 2100), None);
+            assert_eq!(text(state, None, 3000), None);
+            assert!(text(state, None, 9000).unwrap().contains("has not connected"));
+        }
+        assert_eq!(text("Stable", closed_at(Some(2500)), 9000), None);
+    }
+}

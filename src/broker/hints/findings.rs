@@ -10,10 +10,6 @@ use crate::types::Timestamp;
 /// Maximum number of findings in a list.
 const MAX_FINDINGS: usize = 200;
 
-/// Healthy applications give these hints, too. They are shown only with a failure or on request.
-const ONLY_ON_REQUEST: [&str; 3] =
-    ["already-committed", "different-subscriptions", "similar-topic"];
-
 pub type Resource = (ResourceType, Arc<str>);
 
 #[derive(Clone, Debug)]
@@ -30,6 +26,8 @@ pub struct Finding {
     /// When it has last occurred.
     pub time: Timestamp,
     pub count: u64,
+    /// Healthy applications give this hint, too, so the log leaves it out.
+    pub is_only_on_request: bool,
 }
 
 impl Finding {
@@ -43,11 +41,13 @@ impl Finding {
             resources: Vec::new(),
             time: Timestamp::NONE,
             count: 1,
+            is_only_on_request: false,
         }
     }
 
-    pub fn is_only_on_request(&self) -> bool {
-        ONLY_ON_REQUEST.contains(&self.kind)
+    #[must_use]
+    pub fn only_on_request(self, is_only_on_request: bool) -> Self {
+        Self { is_only_on_request, ..self }
     }
 
     pub fn to_json(&self) -> serde_json::Value {

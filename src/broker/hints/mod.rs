@@ -102,7 +102,7 @@ impl Hints {
         let wall = self.clock.wall();
         let mut state = self.state.lock();
         let line = hint.text.clone();
-        let is_logged = !hint.is_only_on_request();
+        let is_logged = !hint.is_only_on_request;
         let is_new = state.hints.add(hint, wall, HINT_LASTS, Finding::has_same_subject);
         if is_new
             && is_logged

@@ -153,7 +153,8 @@ impl Past<'_> {
             ),
             _ => return None,
         };
-        Some(of_client(kind, &client.id, &rest).about(Topic, &partition.topic).about(Group, group))
+        let hint = of_client(kind, &client.id, &rest).only_on_request(committed.is_some());
+        Some(hint.about(Topic, &partition.topic).about(Group, group))
     }
 
     /// True if this may be a consumer that has read the partition before and only reconnects, or one
@@ -316,7 +317,9 @@ fn idle_member(
              group.id if it should get all records."
         ),
     };
-    of_client("idle-member", client_id, &rest).about(Topic, topic).about(Group, group)
+    // An application can have more threads than partitions.
+    let hint = of_client("idle-member", client_id, &rest).only_on_request(partitions > 0);
+    hint.about(Topic, topic).about(Group, group)
 }
 
 fn different_subscriptions(
@@ -332,6 +335,7 @@ fn different_subscriptions(
         Quoted(&client_ids[1])
     );
     of_client("different-subscriptions", &client_ids[0], &rest)
+        .only_on_request(true)
         .about(Topic, topic)
         .about(Group, group)
 }
@@ -343,7 +347,10 @@ fn similar_topic(client: &Client, topic: &Arc<str>, other: &Arc<str>) -> Finding
         Quoted(topic),
         Quoted(other)
     );
-    of_client("similar-topic", &client.id, &rest).about(Topic, topic).about(Topic, other)
+    of_client("similar-topic", &client.id, &rest)
+        .only_on_request(true)
+        .about(Topic, topic)
+        .about(Topic, other)
 }
 
 fn batch_too_large(

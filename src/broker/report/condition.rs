@@ -135,11 +135,16 @@ pub fn is_committed(
         return Err("it reads no topic that exists".to_owned());
     }
     let mut lag = 0;
+    let mut first = None;
     for partition in partitions {
         let count = counts.get(&(partition.clone(), group.offset(partition)));
-        lag += count.ok_or_else(|| no_leader(partition))?.lag(group.commit(partition));
+        let count = count.ok_or_else(|| no_leader(partition))?;
+        lag += count.lag(group.commit(partition));
+        first =
+            first.or_else(|| Some(format!(", from offset {} of {partition}", count.first_record?)));
     }
-    if lag == 0 { Ok(()) } else { Err(format!("its lag is {lag}")) }
+    let cause = first.unwrap_or_else(|| pending(counts));
+    if lag == 0 { Ok(()) } else { Err(format!("its lag is {lag}{cause}")) }
 }
 
 /// These partitions have at least so many records together.
@@ -152,9 +157,17 @@ pub fn has_records(
     match partitions.iter().find(|it| !counts.contains_key(&((*it).clone(), 0))) {
         _ if records >= wanted => Ok(()),
         Some(partition) => Err(no_leader(partition)),
-        None if counts.values().all(|it| it.is_complete()) => Err(format!("it has {records}")),
+        None if counts.values().all(|it| it.is_complete()) => {
+            Err(format!("it has {records}{}", pending(counts)))
+        }
         None => Err(format!("{records} are counted so far")),
     }
+}
+
+/// The end of a reason, if records do not count yet.
+fn pending(counts: &Counts) -> String {
+    let open = counts.values().find(|it| it.has_open_transaction);
+    open.map(|it| format!(", and a transaction is open in {}", it.partition)).unwrap_or_default()
 }
 
 fn no_leader(partition: &PartitionName) -> String {

@@ -97,6 +97,7 @@ pub async fn count_here(parts: &BrokerParts, ranges: Vec<(PartitionName, i64)>) 
                 log_start: offsets.log_start.0,
                 last_stable: offsets.last_stable.0,
                 log_end: offsets.log_end.0,
+                has_open_transaction: offsets.last_stable < offsets.high_watermark,
                 ..Count::default()
             };
             let floor = left.saturating_sub(PARTITION_BYTES);

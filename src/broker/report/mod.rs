@@ -80,7 +80,8 @@ impl Inspector<'_> {
         let ranges = Vec::from_iter(ranges.collect::<SortedSet<_>>());
         let counts = Counter::default().count(self, &image, ranges, &silent).await;
         let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
-        let addresses = endpoints.map(|it| format!("{}:{}", it.host, it.port)).collect();
+        let addresses = endpoints.map(|it| format!("{}:{}", it.host, it.port));
+        let addresses = Vec::from_iter(addresses.collect::<SortedSet<_>>());
         let facts = text::Facts { state, counts, addresses, focus, partitions_of: &partitions_of };
         Some(facts.lines().join("\n"))
     }

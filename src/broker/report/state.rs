@@ -185,6 +185,7 @@ pub struct Count {
     pub log_start: i64,
     pub last_stable: i64,
     pub log_end: i64,
+    pub has_open_transaction: bool,
 }
 
 impl Count {

@@ -1,1 +1,166 @@
-//! Reports and waits.
+//! The decisions of waits, the text of reports, and both on a cluster.
+
+use std::time::Duration;
+
+use super::condition::{has_records, is_assigned, is_committed, is_positioned};
+use super::counts::Counts;
+use super::state::{Commit, Contact, Count, Group, Member, Message, Presence, Read, Write};
+use super::text::Facts;
+use super::*;
+use crate::{TestBroker, Wait};
+
+fn orders(index: i32) -> PartitionName {
+    PartitionName("orders".to_owned(), index)
+}
+
+/// Its only member was sent orders-0 at the time 100.
+fn group() -> Group {
+    let member = Member {
+        id: "m".to_owned(),
+        client_id: "app".to_owned(),
+        topics: None,
+        assigned: vec![orders(0)],
+        contact: Some(Contact { assigned: 100, ..Contact::default() }),
+    };
+    let name = "billing".to_owned();
+    Group { name, state: "Stable".to_owned(), now: 200, members: vec![member], ..Group::default() }
+}
+
+fn committed_at(offset: i64) -> Group {
+    Group { commits: vec![Commit { partition: orders(0), offset, completed: 0 }], ..group() }
+}
+
+fn read(client_id: &str, positioned: i64, to: i64) -> Read {
+    let client_id = client_id.to_owned();
+    Read { client_id, partition: orders(0), is_open: true, positioned, fetched: Some((0, to)) }
+}
+
+/// For orders-0, which ends at 5.
+fn counts(from: i64, records: i64, next: i64) -> Counts {
+    let first_record = (records > 0).then_some(from);
+    let count =
+        Count { records, first_record, next, last_stable: next, log_end: 5, ..Count::default() };
+    [((orders(0), from), count)].into_iter().collect()
+}
+
+fn report(state: State, counts: Counts) -> String {
+    let partitions_of = &|topic: &str| vec![PartitionName(topic.to_owned(), 0)];
+    let addresses = vec!["localhost:9092".to_owned()];
+    Facts { state, counts, addresses, focus: None, partitions_of }.lines().join("\n")
+}
+
+#[test]
+fn a_group_is_assigned_only_with_running_members_that_have_all_partitions() {
+    let with = |change: fn(&mut Group)| {
+        let mut group = group();
+        change(&mut group);
+        is_assigned(&group, 1, &[orders(0)], false)
+    };
+    assert_eq!(with(|_| {}), Ok(()));
+    assert!(with(|it| it.members.clear()).is_err());
+    assert!(with(|it| it.state = "PreparingRebalance".to_owned()).is_err());
+    assert!(with(|it| it.members[0].contact = None).is_err());
+    assert!(with(|it| it.members[0].contact.as_mut().unwrap().closed = Some(150)).is_err());
+    assert!(with(|it| it.members[0].assigned = vec![orders(1)]).is_err());
+    assert!(is_assigned(&group(), 1, &[], false).is_err());
+}
+
+#[test]
+fn a_member_is_positioned_by_a_commit_or_its_own_read_after_the_assignment() {
+    let check = |group: Group, reads| {
+        is_positioned(&group, &group.topics(), &State { reads, ..State::default() }).is_ok()
+    };
+    assert!(!check(group(), vec![]));
+    assert!(check(committed_at(0), vec![]));
+    assert!(check(group(), vec![read("app", 101, 0)]));
+    assert!(!check(group(), vec![read("other", 101, 0)]));
+    assert!(!check(group(), vec![read("app", 99, 0)]));
+}
+
+#[test]
+fn markers_are_no_lag_and_what_is_open_or_unknown_is() {
+    let check = |counts| is_committed(&committed_at(2), &[orders(0)], &counts);
+    assert_eq!(check(counts(2, 0, 5)), Ok(()));
+    assert_eq!(check(counts(2, 1, 5)).unwrap_err(), "its lag is 1, from offset 2 of orders-0");
+    assert_eq!(check(counts(2, 0, 3)).unwrap_err(), "its lag is 2");
+    assert!(check(Counts::new()).unwrap_err().contains("no leader"));
+    assert_eq!(has_records(3, &[orders(0)], &counts(0, 2, 3)).unwrap_err(), "it has 2");
+    assert_eq!(has_records(2, &[orders(0), orders(1)], &counts(0, 2, 3)), Ok(()));
+}
+
+#[test]
+fn a_report_names_the_record_at_which_a_consumer_is_stuck_unless_clients_share_an_id() {
+    let with = |reads| {
+        report(State { reads, groups: vec![committed_at(2)], ..State::default() }, counts(2, 3, 5))
+    };
+    let line =
+        "committed 2, fetched up to 5, end 5, lag 3. Offset 2 was fetched and not committed.";
+    assert!(with(vec![read("app", 0, 5)]).ends_with(line));
+    assert!(
+        with(vec![read("app", 0, 5), read("app", 0, 1)]).ends_with("committed 2, end 5, lag 3.")
+    );
+}
+
+#[test]
+fn a_report_denies_nothing_that_a_silent_node_may_have_seen() {
+    assert_eq!(
+        report(State::default(), Counts::new()),
+        "No client has connected to localhost:9092."
+    );
+    let state =
+        State { gaps: vec!["A gap.".to_owned()], groups: vec![group()], ..State::default() };
+    let text = report(state, Counts::new());
+    assert!(text.contains("lag unknown") && !text.contains("has connected"), "{text}");
+}
+
+#[test]
+fn a_report_stays_short_and_names_stay_in_their_lines() {
+    let mut state = State::default();
+    for number in 0..300 {
+        let name = || format!("{number}\n\u{1b}[2J");
+        state.clients.push((name(), Presence::Active));
+        state.writes.push(Write { client_id: name(), topic: name(), least: 1, most: 1 });
+        state.groups.push(Group { name: name(), ..group() });
+        let text = number.to_string();
+        state.messages.push(Message {
+            kind: MessageKind::Refusal,
+            text,
+            count: 1,
+            resources: Vec::new(),
+        });
+    }
+    let text = report(state, Counts::new());
+    assert!(text.lines().count() < 40 && !text.contains('\u{1b}'), "{text}");
+    assert!(text.contains("... and 290 more topics"), "{text}");
+}
+
+#[tokio::test]
+async fn waits_and_reports_cover_all_nodes() {
+    let mut kafka = TestBroker::builder().topic("orders", 3).start_cluster(3).unwrap();
+    let servers = kafka.bootstrap_servers().to_owned();
+    let tool = |words: &str| {
+        let words =
+            format!("ottla {words} --bootstrap-server {servers} --topic orders --max-messages 9");
+        std::thread::spawn(move || {
+            crate::command_line::run(
+                words.split(' ').map(Into::into),
+                &mut Vec::new(),
+                &mut Vec::new(),
+            );
+        })
+    };
+    let consumer = tool("console-consumer --group billing");
+    kafka.wait(Wait::for_assignment("billing", 1)).await.unwrap();
+    tool("verifiable-producer --repeating-keys 9").join().unwrap();
+    kafka.wait(Wait::for_commit("billing").topic("orders")).await.unwrap();
+    consumer.join().unwrap();
+
+    let error = kafka.wait_blocking(Wait::for_records("orders", 10).timeout(Duration::ZERO));
+    let text = error.unwrap_err().to_string();
+    assert!(text.starts_with("Timed out after 0 s waiting until topic \"orders\" has 10 records"));
+    assert!(text.contains("\nTopic \"orders\": 9 records written by"), "{text}");
+
+    kafka.stop_node(1);
+    kafka.wait(Wait::for_records("orders", 9)).await.unwrap();
+    assert!(kafka.report().contains("Node 1 does not respond"));
+}

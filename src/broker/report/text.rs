@@ -40,22 +40,29 @@ pub fn ranges<'a>(
     focus: Option<&'a Condition>,
     partitions_of: PartitionsOf<'a>,
 ) -> impl Iterator<Item = (PartitionName, i64)> {
-    let shown = topics(state, focus).into_iter().take(MAX_TOPICS);
+    let shown = topics(state, focus).0.into_iter().take(MAX_TOPICS);
     let of_groups = state.groups.iter().flat_map(move |group| {
         group.topics().into_iter().flat_map(partitions_of).map(|it| (it.clone(), group.offset(&it)))
     });
     shown.flat_map(partitions_of).map(|it| (it, 0)).chain(of_groups)
 }
 
-/// The topic of the wait, those that were written, and those that were read.
-fn topics<'a>(state: &'a State, focus: Option<&'a Condition>) -> Vec<&'a str> {
+/// The topics that get a line each: that of the wait, those that were written, and a few that were only
+/// read. If many were only read, they are the second value, and share a line.
+fn topics<'a>(
+    state: &'a State,
+    focus: Option<&'a Condition>,
+) -> (Vec<&'a str>, SortedSet<&'a str>) {
     let awaited = focus.and_then(Condition::topic);
-    let written: SortedSet<_> = state.writes.iter().map(|it| &*it.topic).collect();
+    let written: SortedSet<_> = state.writes.iter().map(|it| &*it.topic).chain(awaited).collect();
     let read = state.reads.iter().filter(|it| it.fetched.is_some()).map(|it| &*it.partition.0);
-    let all: SortedSet<_> = read.chain(written.iter().copied()).chain(awaited).collect();
-    let mut all = Vec::from_iter(all);
-    all.order_by_key(|it| (Some(*it) != awaited, !written.contains(it)));
-    all
+    let mut only_read: SortedSet<_> = read.filter(|it| !written.contains(it)).collect();
+    let mut topics = Vec::from_iter(written);
+    topics.order_by_key(|it| Some(*it) != awaited);
+    if only_read.len() < MAX_DETAILS {
+        topics.extend(std::mem::take(&mut only_read));
+    }
+    (topics, only_read)
 }
 
 impl Facts<'_> {
@@ -65,10 +72,12 @@ impl Facts<'_> {
         lines.extend(self.messages(MessageKind::Refusal, "Refused: ", "refusal"));
         lines.push(self.clients());
 
-        let topics = topics(&self.state, self.focus);
+        let (topics, only_read) = topics(&self.state, self.focus);
         lines.extend(topics.iter().take(MAX_TOPICS).map(|it| self.topic(it)));
         lines.extend(more(topics.len(), MAX_TOPICS, "topic"));
-        if topics.is_empty() && !self.state.clients.is_empty() && self.is_whole() {
+        if !only_read.is_empty() {
+            lines.push(format!("Topics that were only read: {}", quoted(only_read)));
+        } else if topics.is_empty() && !self.state.clients.is_empty() && self.is_whole() {
             lines.push("No records were written or read.".to_owned());
         }
 
@@ -80,9 +89,10 @@ impl Facts<'_> {
         });
         for (group, lags) in groups.iter().take(MAX_GROUPS) {
             lines.push(self.group(group, lags));
-            let shown = lags.iter().take(MAX_DETAILS);
+            let behind = Vec::from_iter(lags.iter().filter(|it| it.1 != Some(0)));
+            let shown = behind.iter().take(MAX_DETAILS);
             lines.extend(shown.map(|(partition, _)| self.position(group, partition)));
-            lines.extend(more(lags.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
+            lines.extend(more(behind.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
         }
         lines.extend(more(groups.len(), MAX_GROUPS, "group"));
 
@@ -188,7 +198,9 @@ impl Facts<'_> {
         }
         let has = format!("It has {}", plural(&records, "record"));
         match aborted {
-            0 => (records != written).then_some(has),
+            0 if records == written => None,
+            0 if written == 0 && self.is_whole() => Some(has + " from earlier"),
+            0 => Some(has + " in all"),
             _ => Some(format!("{has}, and {aborted} of aborted transactions")),
         }
     }
@@ -224,6 +236,13 @@ impl Facts<'_> {
         });
         phrases.push(match lags.iter().map(|it| it.1).sum::<Option<i64>>() {
             _ if lags.is_empty() => "nothing committed".to_owned(),
+            Some(0) => {
+                let positions = lags.iter().map(|(partition, _)| match group.commit(partition) {
+                    Some(commit) => format!("{partition} at {}", commit.offset),
+                    None => format!("{partition} empty"),
+                });
+                format!("lag 0 ({})", list(positions.collect()))
+            }
             Some(lag) => format!("lag {lag}"),
             None => "lag unknown".to_owned(),
         });
@@ -305,7 +324,7 @@ fn quoted(names: SortedSet<&str>) -> String {
 
 fn list(names: Vec<String>) -> String {
     match names.split_at_checked(MAX_NAMES) {
-        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        Some((shown, rest @ [_, _, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
         _ => names.join(", "),
     }
 }
