@@ -2,8 +2,9 @@
 
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
-use super::link::{Encoded, Expectation, Link, Reply, decode, encode, version_of};
+use super::link::{Encode, Encoded, Expectation, Link, Reply, decode, encode, version_of};
 use super::runtime::Runtime;
 use super::{Address, Client, ClientError};
 use crate::protocol::Message;
@@ -20,15 +21,72 @@ pub struct Connection {
 impl Connection {
     /// Connects to the first address of the host that accepts, and makes the handshake.
     pub(super) fn open(client: &Client, address: &Address) -> Result<Self, ClientError> {
+        let mut connection = Self::unopened(client, address);
+        connection.wait_until_idle()?;
+        Ok(connection)
+    }
+
+    /// A connection that opens with the first wait for it.
+    pub(super) fn unopened(client: &Client, address: &Address) -> Self {
         let timeout = client.settings.request_timeout;
-        let mut connection = Self {
+        Self {
             link: Link::new(client, address, timeout),
             runtime: Rc::clone(&client.runtime),
             expectation: Expectation { timeout, has_response: true },
             is_open: true,
-        };
-        connection.wait_until_idle()?;
-        Ok(connection)
+        }
+    }
+
+    /// Sends a request on each connection, and returns the replies in the same order.
+    pub(super) fn call_all(
+        client: &Client,
+        mut connections: Vec<&mut Self>,
+        encoder: &dyn Fn() -> Encode,
+        timeout: Duration,
+    ) -> Vec<Reply> {
+        for connection in &mut connections {
+            connection.is_open &= connection.link.send(connection.expectation, encoder()).is_ok();
+        }
+        let waiting = connections.iter_mut().map(|connection| &mut **connection).collect();
+        let results = Self::wait_for_all(client, waiting, timeout);
+        let replies = connections.into_iter().zip(results).map(|(connection, result)| {
+            result?;
+            connection.link.responses.pop_front().ok_or(ClientError::NotKafka)
+        });
+        replies.collect()
+    }
+
+    /// Waits until each connection is open and has its responses. Those that fail or take longer
+    /// can no longer be used.
+    pub(super) fn wait_for_all(
+        client: &Client,
+        mut connections: Vec<&mut Self>,
+        timeout: Duration,
+    ) -> Vec<Result<(), ClientError>> {
+        let deadline = client.clock.monotonic().saturating_add(timeout);
+        let closed = || Err(ClientError::Io(io::ErrorKind::NotConnected.into()));
+        let mut results: Vec<_> = connections.iter().map(|it| (!it.is_open).then(closed)).collect();
+        while results.iter().any(Option::is_none) {
+            let time_left = deadline.saturating_sub(client.clock.monotonic());
+            let polled = client.runtime.run(time_left, &mut |cx| {
+                let all = connections.iter_mut().zip(&mut results);
+                for (connection, result) in all.filter(|(_, result)| result.is_none()) {
+                    let progress = connection.link.poll(cx);
+                    if progress.is_err() || connection.link.is_idle() {
+                        *result = Some(progress);
+                    }
+                }
+                results.iter().all(Option::is_some)
+            });
+            if polled.is_err() || time_left.is_zero() || client.is_stopping() {
+                break;
+            }
+        }
+        let results = connections.into_iter().zip(results).map(|(connection, result)| {
+            connection.is_open = matches!(result, Some(Ok(())));
+            result.unwrap_or_else(|| Err(ClientError::Io(io::ErrorKind::TimedOut.into())))
+        });
+        results.collect()
     }
 
     /// False after an error of the connection, when it can no longer be used.

@@ -10,6 +10,7 @@
 //! All of them block, and use the channels of `network::client`: a `link` has the requests to one
 //! broker, and `runtime` runs links on the caller's thread while it waits.
 
+mod all_brokers;
 mod connection;
 mod connector;
 pub mod consumer;
@@ -47,6 +48,7 @@ use ottla_system::testing;
 use ottla_types as types;
 use tokio::io::DuplexStream;
 
+use self::all_brokers::Peer;
 pub use self::connection::Connection;
 pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
@@ -56,6 +58,7 @@ use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
 };
+use crate::protocol::messages::describe_quorum_request::DescribeQuorumRequest;
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
 use crate::protocol::messages::list_groups_request::ListGroupsRequest;
@@ -66,7 +69,7 @@ use crate::protocol::messages::metadata_response::{
 };
 use crate::protocol::{ErrorCode, Message, Str};
 use crate::sys::clock::Clock;
-use crate::types::{Sort as _, SortedMap, uuid_text};
+use crate::types::{Sort as _, SortedMap, SortedSet, uuid_text};
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -131,6 +134,8 @@ pub struct Client {
     first: Option<Connection>,
     /// The index of the bootstrap server that is tried first.
     first_server: usize,
+    /// Those that have not shown a change in time. A tool with many changes loses that time once.
+    skipped_peers: SortedSet<Peer>,
     /// Called with warnings, such as that a broker cannot be reached.
     report: Box<dyn FnMut(&str)>,
     /// Not 0 after a request to stop.
@@ -155,6 +160,7 @@ impl Client {
             connections: SortedMap::new(),
             first: None,
             first_server: 0,
+            skipped_peers: SortedSet::new(),
             report,
             stop: Arc::default(),
         }
@@ -236,12 +242,20 @@ impl Client {
         &mut self,
         request: &Q,
     ) -> Result<R, ClientError> {
+        self.controller_connection()?.call(request)
+    }
+
+    fn controller_connection(&mut self) -> Result<&mut Connection, ClientError> {
         if self.brokers.is_empty() {
             self.find_nodes()?;
         }
-        match self.brokers.contains_key(&self.controller) {
-            true => self.call_broker(self.controller, request),
-            false => self.any()?.call(request),
+        // With KRaft all brokers forward, and the metadata name a random one, which this client may
+        // not reach. Brokers with ZooKeeper have no quorum to describe.
+        let forwards =
+            !self.settings.controllers && self.any()?.version::<DescribeQuorumRequest>().is_ok();
+        match !forwards && self.brokers.contains_key(&self.controller) {
+            true => self.broker(self.controller),
+            false => self.any(),
         }
     }
 
@@ -272,8 +286,11 @@ impl Client {
         if !self.brokers.contains_key(&id) {
             self.find_nodes()?;
         }
-        let address = self.own_addresses.get(&id).or_else(|| self.brokers.get(&id));
-        Connection::open(self, address.ok_or(ErrorCode::BrokerNotAvailable)?)
+        Connection::open(self, self.address_of(id).ok_or(ErrorCode::BrokerNotAvailable)?)
+    }
+
+    fn address_of(&self, id: i32) -> Option<&Address> {
+        self.own_addresses.get(&id).or_else(|| self.brokers.get(&id))
     }
 
     /// The connection to the broker with that id.
