@@ -3,10 +3,14 @@
 use clap::Parser;
 
 use crate::client::Client;
+use crate::protocol::ErrorCode;
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::types::SortedMap;
-use crate::{Connect, Console, Failure, Given, Tool};
+use crate::{Connect, Console, Failure, Given, Servers, Tool, client, read_properties, set};
+
+/// The request timeout of Kafka's tool, which is short enough for a health check.
+const TIMEOUT_MS: u32 = 5000;
 
 /// This tool helps to retrieve broker version information.
 #[derive(Debug, Parser)]
@@ -18,29 +22,40 @@ pub struct Options {
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         given.require(&["bootstrap-server"])?;
-        let mut client = self.connect.client("admin-1")?;
-        let metadata = client.retry(|client| client.metadata(Some(&[])))?;
-        for broker in &metadata.brokers {
-            let address = (&*broker.host, broker.port);
-            print(&mut client, broker.node_id, address, broker.rack.as_deref(), console)?;
+        let mut properties = Vec::new();
+        set(&mut properties, "request.timeout.ms", Some(TIMEOUT_MS));
+        // Kafka's tool tries each bootstrap server once, but only after the seconds in which its
+        // JVM starts.
+        set(&mut properties, "default.api.timeout.ms", Some(TIMEOUT_MS));
+        if let Some(file) = &self.connect.command_config {
+            properties.extend(read_properties(file)?);
         }
-        Ok(())
+        let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
+        let mut client = client(Servers::Brokers(servers), "admin-1", &properties)?;
+        let brokers = client.retry(|client| {
+            let brokers = client.metadata(Some(&[]))?.brokers;
+            // A cluster whose brokers are all fenced is not healthy.
+            if brokers.is_empty() { Err(ErrorCode::BrokerNotAvailable.into()) } else { Ok(brokers) }
+        })?;
+        let racks = brokers.iter().map(|broker| (broker.node_id, broker.rack.as_deref()));
+        print(&mut client, &racks.collect(), console)
     }
 }
 
-/// Prints the APIs of a node.
+/// Prints the APIs of each node that the client knows, or why it cannot be reached.
 pub fn print(
     client: &mut Client,
-    id: i32,
-    (host, port): (&str, i32),
-    rack: Option<&str>,
+    racks: &SortedMap<i32, Option<&str>>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let rack = rack.unwrap_or("null");
-    write!(console.out, "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> ")?;
-    match client.retry(|client| Ok(client.broker(id)?.versions().api_keys.clone())) {
-        Ok(apis) => writeln!(console.out, "(\n\t{}\n)", lines(&apis).join(",\n\t"))?,
-        Err(error) => writeln!(console.out, "ERROR: {error}")?,
+    for (id, versions) in client.versions_of_all() {
+        let Some((host, port)) = client.brokers().get(&id) else { continue };
+        let rack = racks.get(&id).copied().flatten().unwrap_or("null");
+        write!(console.out, "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> ")?;
+        match versions.map(|versions| lines(&versions.api_keys)) {
+            Ok(lines) => writeln!(console.out, "(\n\t{}\n)", lines.join(",\n\t"))?,
+            Err(error) => writeln!(console.out, "ERROR: {error}")?,
+        }
     }
     Ok(())
 }

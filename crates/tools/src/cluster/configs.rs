@@ -639,7 +639,56 @@ pub fn alter(
         let answer: IncrementalAlterConfigsResponse = ask(client, broker, &request)?;
         let mut results = answer.responses.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })
+    })?;
+    for altered in &request.resources {
+        wait_for_changes(client, resource, &altered.configs);
+    }
+    Ok(())
+}
+
+fn wait_for_changes(client: &mut Client, resource: &Resource, changes: &[AlterableConfig]) {
+    // A node changes its loggers itself, before it responds.
+    if matches!(resource, Resource::BrokerLogger(_)) {
+        return;
+    }
+    let (resource_type, name, _) = resource.parts();
+    let resources = vec![DescribeConfigsResource {
+        resource_type,
+        resource_name: name.into(),
+        configuration_keys: Some(changes.iter().map(|change| change.name.clone()).collect()),
+        ..Default::default()
+    }];
+    let request = DescribeConfigsRequest { resources, ..Default::default() };
+    client.wait_until_visible_on(resource.broker(), &request, &|response| {
+        let mut results = response.results.iter().filter(|result| result.error_code == 0);
+        results.all(|result| changes.iter().all(|change| shows(resource, &result.configs, change)))
+    });
+}
+
+/// True if the described settings of a resource include a change.
+fn shows(resource: &Resource, entries: &[Entry], change: &AlterableConfig) -> bool {
+    let (_, _, own_source) = resource.parts();
+    let entry = entries.iter().find(|it| it.name == change.name && it.config_source == own_source);
+    match entry {
+        None => change.config_operation == DELETE,
+        Some(_) if change.config_operation == DELETE => false,
+        // A password is described without its value.
+        Some(entry) => entry.value.as_deref().is_none_or(|described| {
+            normalized(described) == normalized(change.value.as_deref().unwrap_or_default())
+        }),
+    }
+}
+
+/// Brokers describe a value as they have parsed it: `0.50` as `0.5`, and `a, b, a` as `a,b`.
+fn normalized(value: &str) -> Vec<String> {
+    let mut items = Vec::new();
+    for text in value.split(',').map(str::trim) {
+        let item = text.parse().map_or_else(|_| text.to_lowercase(), |it: f64| it.to_string());
+        if !items.contains(&item) {
+            items.push(item);
+        }
+    }
+    items
 }
 
 /// `k1=v1,k2=[v1,v2]`: commas and equal signs in brackets belong to the value.
@@ -673,6 +722,16 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_is_recognized_as_brokers_describe_it() {
+        for (given, described) in [("0.50", "0.5"), ("1", "1.0"), ("TRUE", "true"), ("a, b", "a,b")]
+        {
+            assert_eq!(normalized(given), normalized(described));
+        }
+        assert_ne!(normalized("1000"), normalized("1001"));
+        assert_ne!(normalized("compact"), normalized("compact,delete"));
+    }
 
     #[test]
     fn brackets_keep_a_value_together() {

@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand};
 
 use super::release::{LATEST, highest_level, level_of_release, levels_of_features, name_of_level};
 use crate::client::{Client, check};
+use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use crate::protocol::messages::update_features_response::UpdateFeaturesResponse;
 use crate::types::{Sort as _, SortedMap};
@@ -254,6 +255,21 @@ impl Change {
     }
 }
 
+fn wait_for_levels(client: &mut Client, levels: &Levels) {
+    let request = ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    };
+    client.wait_until_visible(&request, &|response| {
+        let has_level = |(name, level): (&String, &i16)| {
+            let feature = response.finalized_features.iter().find(|it| *it.name == **name);
+            feature.map_or(0, |it| it.max_version_level) == *level
+        };
+        response.error_code != 0 || levels.iter().all(has_level)
+    });
+}
+
 fn update(
     client: &mut Client,
     what: &str,
@@ -302,6 +318,9 @@ fn update(
             let was = if is_dry_run { "can be" } else { "was" };
             writeln!(console.out, "{name} {was} {what}d{to}.")?;
         }
+    }
+    if failures == 0 && !is_dry_run {
+        wait_for_levels(client, levels);
     }
     match failures {
         0 => Ok(()),

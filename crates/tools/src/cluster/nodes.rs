@@ -6,12 +6,12 @@ use clap::{Args, Parser, Subcommand};
 
 use super::api_versions;
 use crate::client::{Client, ClientError, check};
+use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
 use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
 use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
 use crate::protocol::messages::unregister_controller_response::UnregisterControllerResponse;
-use crate::types::Sort as _;
 use crate::{Console, Failure, Given, Servers, Syntax, Tool, client, read_properties};
 
 /// The Kafka cluster tool.
@@ -118,6 +118,11 @@ impl Tool for Options {
                     check(answer.error_code, answer.error_message.as_ref())
                 });
                 print_removed(done, "Broker", id, console)?;
+                let request =
+                    DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+                client.wait_until_visible(&request, &|cluster| {
+                    cluster.brokers.iter().all(|broker| broker.broker_id != id)
+                });
             }
             Command::UnregisterController { connect, id } => {
                 let mut client = connect.client(console)?;
@@ -143,13 +148,9 @@ impl Tool for Options {
             }
             Command::ApiVersions(connect) => {
                 let mut client = connect.client(console)?;
-                let mut nodes = client.retry(|client| client.cluster(false))?.brokers;
-                nodes.order_by_key(|node| node.broker_id);
-                for node in &nodes {
-                    let rack = node.rack.as_deref();
-                    let address = (&*node.host, node.port);
-                    api_versions::print(&mut client, node.broker_id, address, rack, console)?;
-                }
+                let nodes = client.retry(|client| client.cluster(false))?.brokers;
+                let racks = nodes.iter().map(|node| (node.broker_id, node.rack.as_deref()));
+                api_versions::print(&mut client, &racks.collect(), console)?;
             }
         }
         Ok(())

@@ -476,8 +476,8 @@ fn checked(principal: &str) -> Result<String, Failure> {
     }
 }
 
-fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError> {
-    let request = DescribeAclsRequest {
+fn describe_request(filter: &Resource) -> DescribeAclsRequest {
+    DescribeAclsRequest {
         resource_type_filter: filter.kind,
         resource_name_filter: filter.name.as_deref().map(Into::into),
         pattern_type_filter: filter.pattern,
@@ -486,13 +486,21 @@ fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError>
         operation: ANY,
         permission_type: ANY,
         ..Default::default()
-    };
+    }
+}
+
+fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError> {
+    let request = describe_request(filter);
     let answer = client.retry(|client| {
         let answer: DescribeAclsResponse = client.call(&request)?;
         check(answer.error_code, answer.error_message.as_ref())?;
         Ok(answer)
     })?;
-    let acls = answer.resources.iter().map(|resource| {
+    Ok(acls_of(&answer))
+}
+
+fn acls_of(response: &DescribeAclsResponse) -> Acls {
+    let acls = response.resources.iter().map(|resource| {
         let name = Some(resource.resource_name.to_string());
         let entries = resource.acls.iter().map(|acl| Entry {
             principal: acl.principal.to_string(),
@@ -503,7 +511,18 @@ fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError>
         let pattern = resource.pattern_type;
         (Resource { kind: resource.resource_type, name, pattern }, entries.collect())
     });
-    Ok(acls.collect())
+    acls.collect()
+}
+
+/// Waits until the entries of the resources that fit show a change.
+fn wait_for_entries(
+    client: &mut Client,
+    filter: &Resource,
+    is_visible: &dyn Fn(&SortedSet<Entry>) -> bool,
+) {
+    client.wait_until_visible(&describe_request(filter), &|response| {
+        response.error_code != 0 || is_visible(&acls_of(response).into_values().flatten().collect())
+    });
 }
 
 fn create(
@@ -526,7 +545,9 @@ fn create(
         let answer: CreateAclsResponse = client.call_controller(&request)?;
         let mut results = answer.results.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })
+    })?;
+    wait_for_entries(client, resource, &|found| entries.iter().all(|entry| found.contains(entry)));
+    Ok(())
 }
 
 /// Removes these entries of the resources that fit, or all.
@@ -554,5 +575,10 @@ fn delete(
         let answer: DeleteAclsResponse = client.call_controller(&request)?;
         let mut results = answer.filter_results.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })
+    })?;
+    wait_for_entries(client, resource, &|found| match entries.is_empty() {
+        true => found.is_empty(),
+        false => !entries.iter().any(|entry| found.contains(entry)),
+    });
+    Ok(())
 }

@@ -126,6 +126,7 @@ impl Options {
             (request.owner_principal_type, request.owner_principal_name) = (kind, name);
         }
         let created = call(client, &request, |response| response.error_code)?;
+        wait_for_token(client, &created.hmac, &|expiry| expiry.is_some());
         writeln!(out, "Created delegation token with tokenId : {}", created.token_id)?;
         let renewer = |it: Principal| DescribedDelegationTokenRenewer {
             principal_type: it.kind,
@@ -153,6 +154,7 @@ impl Options {
         let hmac = self.announce("renew", renew_period_ms, out)?;
         let request = RenewDelegationTokenRequest { hmac, renew_period_ms, ..Default::default() };
         let expiry = call(client, &request, |response| response.error_code)?.expiry_timestamp_ms;
+        wait_for_token(client, &request.hmac, &|found| found.is_none_or(|it| it == expiry));
         Ok(write!(out, "Completed renew operation. New expiry date : {}", date(expiry))?)
     }
 
@@ -162,6 +164,7 @@ impl Options {
         let request =
             ExpireDelegationTokenRequest { hmac, expiry_time_period_ms, ..Default::default() };
         let expiry = call(client, &request, |response| response.error_code)?.expiry_timestamp_ms;
+        wait_for_token(client, &request.hmac, &|found| found.is_none_or(|it| it == expiry));
         Ok(write!(out, "Completed expire operation. New expiry date : {}", date(expiry))?)
     }
 
@@ -194,6 +197,15 @@ impl Options {
         write!(out, "Total number of tokens : {}", tokens.len())?;
         print(&tokens, out)
     }
+}
+
+/// `is_visible` gets the token's expiry time on a broker, or `None` if that does not list it.
+fn wait_for_token(client: &mut Client, hmac: &Bytes, is_visible: &dyn Fn(Option<i64>) -> bool) {
+    let request = DescribeDelegationTokenRequest { owners: None, ..Default::default() };
+    client.wait_until_visible(&request, &|response| {
+        let token = response.tokens.iter().find(|token| token.hmac == *hmac);
+        response.error_code != 0 || is_visible(token.map(|token| token.expiry_timestamp))
+    });
 }
 
 fn call<Q: Request>(

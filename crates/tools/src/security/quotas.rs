@@ -39,6 +39,16 @@ fn quotas(
     if names.len() > kinds.len() {
         return Err(Failure::told("More entity names specified than entity types"));
     }
+    let request = describe_request(kinds, names);
+    let answer = client.retry(|client| {
+        let answer: DescribeClientQuotasResponse = client.call(&request)?;
+        check(answer.error_code, answer.error_message.as_ref())?;
+        Ok(answer)
+    })?;
+    Ok(answer.entries.unwrap_or_default())
+}
+
+fn describe_request(kinds: &[String], names: &[String]) -> DescribeClientQuotasRequest {
     let components = kinds.iter().enumerate().map(|(index, kind)| {
         let (match_type, name) = match names.get(index) {
             Some(name) if !name.is_empty() => (0, Some(name.as_str().into())),
@@ -52,17 +62,11 @@ fn quotas(
             ..Default::default()
         }
     });
-    let request = DescribeClientQuotasRequest {
+    DescribeClientQuotasRequest {
         components: components.collect(),
         strict: true,
         ..Default::default()
-    };
-    let answer = client.retry(|client| {
-        let answer: DescribeClientQuotasResponse = client.call(&request)?;
-        check(answer.error_code, answer.error_message.as_ref())?;
-        Ok(answer)
-    })?;
-    Ok(answer.entries.unwrap_or_default())
+    }
 }
 
 /// Prints the quotas, with one line for each entity.
@@ -149,7 +153,18 @@ pub fn alter(
         let mut results = answer.entries.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     })?;
+    client.wait_until_visible(&describe_request(kinds, names), &|response| {
+        let mut changes = request.entries.iter().flat_map(|entry| &entry.ops);
+        response.error_code != 0 || changes.all(|change| shows(response, change))
+    });
     Ok(())
+}
+
+/// True if the described quotas of an entity include a change.
+fn shows(response: &DescribeClientQuotasResponse, change: &OpData) -> bool {
+    let mut quotas = response.entries.iter().flatten().flat_map(|entry| &entry.values);
+    let value = quotas.find(|quota| quota.key == change.key).map(|quota| quota.value);
+    value == (!change.remove).then_some(change.value)
 }
 
 /// Formats a number like Java: always with a fraction, and with an exponent since 10^7.

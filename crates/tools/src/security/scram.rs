@@ -89,8 +89,25 @@ pub fn alter(
             let mut results = response.results.iter();
             results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
         })?;
+        wait_for_change(client, user, &request);
     }
     Ok(())
+}
+
+/// Brokers describe only mechanisms and iterations, so a new password alone cannot be seen.
+fn wait_for_change(client: &mut Client, user: &str, change: &AlterUserScramCredentialsRequest) {
+    let users = Some(vec![UserName { name: user.into(), ..Default::default() }]);
+    let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
+    client.wait_until_visible(&request, &|response| {
+        let iterations = |mechanism: i8| {
+            let mut infos = response.results.iter().flat_map(|result| &result.credential_infos);
+            infos.find(|info| info.mechanism == mechanism).map(|info| info.iterations)
+        };
+        let are_deleted = change.deletions.iter().all(|it| iterations(it.mechanism).is_none());
+        let are_set =
+            change.upsertions.iter().all(|it| iterations(it.mechanism) == Some(it.iterations));
+        response.error_code != 0 || are_deleted && are_set
+    });
 }
 
 /// A credential with a new salt.

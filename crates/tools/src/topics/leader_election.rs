@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+use super::visibility::wait_for_partitions;
 use crate::client::leaders::by_topic;
 use crate::client::{ClientError, check};
 use crate::json::{Partition, read_list, repeated};
@@ -140,8 +141,23 @@ impl Tool for Options {
             check(answer.error_code, None)?;
             Ok(answer)
         })?;
+        wait_for_partitions(&mut client, &elected(&answer), &|_, partition| match &*kind {
+            "PREFERRED" => partition.replica_nodes.first() == Some(&partition.leader_id),
+            _ => partition.leader_id >= 0,
+        });
         print_results(&kind, &answer, console)
     }
+}
+
+/// The partitions that have got a new leader.
+fn elected(response: &ElectLeadersResponse) -> SortedSet<TopicPartition> {
+    let mut elected = SortedSet::new();
+    for topic in &response.replica_election_results {
+        for result in topic.partition_result.iter().filter(|result| result.error_code == 0) {
+            elected.insert(TopicPartition::new(&*topic.topic, result.partition_id));
+        }
+    }
+    elected
 }
 
 fn print_results(

@@ -4,6 +4,7 @@ use clap::Parser;
 use uuid::Uuid;
 
 use super::describe::{self, Filter};
+use super::visibility::{wait_for_creation, wait_for_deletion};
 use crate::client::{Client, ClientError, check};
 use crate::pattern::Pattern;
 use crate::protocol::messages::create_partitions_request::{
@@ -245,13 +246,12 @@ impl Options {
         });
         match created {
             Err(error)
-                if self.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) =>
-            {
-                Ok(())
-            }
-            Err(error) => Err(error.into()),
-            Ok(()) => Ok(writeln!(console.out, "Created topic {name}.")?),
+                if self.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+            Err(error) => return Err(error.into()),
+            Ok(()) => writeln!(console.out, "Created topic {name}.")?,
         }
+        wait_for_creation(client, &[name], 1);
+        Ok(())
     }
 
     /// The brokers of each partition.
@@ -331,11 +331,15 @@ impl Options {
         }
         let request =
             CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
-        Ok(client.retry(|client| {
+        client.retry(|client| {
             let answer: CreatePartitionsResponse = client.call_controller(&request)?;
             let results = answer.results.iter();
             first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
-        })?)
+        })?;
+        let names: Vec<_> = request.topics.iter().map(|topic| &*topic.name).collect();
+        let count = usize::try_from(self.partitions.unwrap_or_default()).unwrap_or_default();
+        wait_for_creation(client, &names, count);
+        Ok(())
     }
 
     fn delete_topics(&self, client: &mut Client) -> Result<(), Failure> {
@@ -395,11 +399,14 @@ pub fn delete(client: &mut Client, names: Vec<Str>) -> Result<(), ClientError> {
     } else {
         request.topic_names = names;
     }
-    client.retry(|client| {
+    let deleted = client.retry(|client| {
         let answer: DeleteTopicsResponse = client.call_controller(&request)?;
         let results = answer.responses.iter();
-        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
-    })
+        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))?;
+        Ok(answer.responses)
+    })?;
+    wait_for_deletion(client, &deleted);
+    Ok(())
 }
 
 /// The first error among the results of a request.

@@ -7,3 +7,4 @@ pub mod leader_election;
 pub mod manage;
 pub mod reassign_directories;
 pub mod reassign_partitions;
+mod visibility;

@@ -8,6 +8,7 @@ use clap::Parser;
 use serde::{Deserialize, Serialize};
 
 use super::reassign_directories::{self as directories, Directories, Replica};
+use super::visibility::wait_for_partitions;
 use crate::client::leaders::{Results, by_topic};
 use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{self, Resource};
@@ -347,6 +348,7 @@ impl Options {
         let factor = !self.disallow_replication_factor_change;
         let failed = alter(client, wanted.keys(), change, factor)?;
         print_failed("Error reassigning partition(s):", failed)?;
+        wait_for_start(client, &wanted);
         let s = if wanted.len() == 1 { "" } else { "s" };
         let names = list(wanted.keys(), ",");
         writeln!(console.out, "Successfully started partition reassignment{s} for {names}")?;
@@ -412,6 +414,7 @@ impl Options {
             let failed = alter(client, active.keys(), |_| None, true)?;
             let s = if failed.len() == 1 { "" } else { "s" };
             print_failed(&format!("Error cancelling partition reassignment{s} for:"), failed)?;
+            wait_for_cancellation(client, &active);
             let s = if active.len() == 1 { "" } else { "s" };
             let names = list(active.keys(), ",");
             writeln!(console.out, "Successfully cancelled partition reassignment{s} for: {names}")?;
@@ -600,6 +603,24 @@ fn alter<'n>(
         })
     });
     Ok(results.filter(|(_, result)| result.is_err()).collect())
+}
+
+/// Waits until the brokers list the new replicas, but not until those have the records.
+fn wait_for_start(client: &mut Client, wanted: &Replicas) {
+    let Ok(active) = reassignments(client) else { return };
+    wait_for_partitions(client, &wanted.keys().cloned().collect(), &|name, partition| {
+        wanted.get(name).is_none_or(|replicas| match active.contains_key(name) {
+            true => replicas.iter().all(|id| partition.replica_nodes.contains(id)),
+            false => *replicas == partition.replica_nodes,
+        })
+    });
+}
+
+fn wait_for_cancellation(client: &mut Client, cancelled: &Active) {
+    wait_for_partitions(client, &cancelled.keys().cloned().collect(), &|name, partition| {
+        let mut added = cancelled.get(name).into_iter().flat_map(|it| &it.adding_replicas);
+        !added.any(|id| partition.replica_nodes.contains(id))
+    });
 }
 
 fn print_failed(what: &str, failed: Results<()>) -> Result<(), Failure> {

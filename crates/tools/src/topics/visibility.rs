@@ -1,0 +1,58 @@
+//! Waits until the brokers' metadata show a change of topics.
+
+use crate::client::leaders::by_topic;
+use crate::client::{Client, metadata_request};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
+use crate::protocol::messages::metadata_response::{
+    MetadataResponsePartition, MetadataResponseTopic,
+};
+use crate::types::{SortedMap, SortedSet, TopicPartition};
+
+/// Waits until the topics exist with at least so many partitions.
+pub fn wait_for_creation(client: &mut Client, names: &[&str], partitions: usize) {
+    wait_for_topics(client, names, &|topic| topic.partitions.len() >= partitions);
+}
+
+/// Waits until the topics are gone, or have other ids because clients have created them again.
+pub fn wait_for_deletion(client: &mut Client, deleted: &[DeletableTopicResult]) {
+    let ids: SortedMap<_, _> =
+        deleted.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic.topic_id))).collect();
+    let names: Vec<_> = ids.keys().copied().collect();
+    wait_for_topics(client, &names, &|topic| {
+        let old_id = ids.get(topic.name.as_deref().unwrap_or_default());
+        topic.partitions.is_empty()
+            || old_id.is_some_and(|id| !id.is_nil() && *id != topic.topic_id)
+    });
+}
+
+/// Waits until each of these partitions shows its change.
+pub fn wait_for_partitions(
+    client: &mut Client,
+    changed: &SortedSet<TopicPartition>,
+    is_visible: &dyn Fn(&TopicPartition, &MetadataResponsePartition) -> bool,
+) {
+    let names: Vec<_> = by_topic(changed).keys().copied().collect();
+    wait_for_topics(client, &names, &|topic| {
+        let topic_name = topic.name.as_deref().unwrap_or_default();
+        topic.partitions.iter().all(|partition| {
+            let name = TopicPartition::new(topic_name, partition.partition_index);
+            !changed.contains(&name) || is_visible(&name, partition)
+        })
+    });
+}
+
+fn wait_for_topics(
+    client: &mut Client,
+    names: &[&str],
+    is_visible: &dyn Fn(&MetadataResponseTopic) -> bool,
+) {
+    if names.is_empty() {
+        return;
+    }
+    // The right to create a topic does not include that to describe it.
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    client.wait_until_visible(&metadata_request(Some(names), false), &|response| {
+        response.topics.iter().all(|topic| topic.error_code == denied || is_visible(topic))
+    });
+}
