@@ -10,7 +10,7 @@ import re
 import socket
 import subprocess
 import tempfile
-import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 from rig import software
@@ -21,7 +21,8 @@ from rig.security import Security
 from rig.steps import expect, run_steps, until
 from rig.tiering import ONE_NODE
 
-LAG_SECONDS = 0.1
+# Well below the 2 s for which tools wait.
+LAG_SECONDS = 0.7
 # Less than the 30 s in which a request to a silent broker times out.
 TOOL_SECONDS = 25
 # Each change, the command that shows it, and a pattern for that command's output.
@@ -63,7 +64,10 @@ def tool(directory: Path, binary: Path, command: str, address: str, config: Path
 
 def the_next_command_sees_a_change(directory: Path, binary: Path, kafka: bool) -> None:
     security = Security()
-    admin = security.admin.file(directory)
+    admin = directory / "admin.properties"
+    # Opening a PKCS #12 store takes a tool long enough to hide the lag.
+    login = [line for line in security.admin.properties() if not line.startswith("ssl.")]
+    admin.write_text("\n".join([*login, "ssl.truststore.type=PEM", f"ssl.truststore.location={security.admin.authority}"]))
     (directory / "plan.json").write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [2, 1]}]}))
     with Cluster(directory / "lagging", binary, nodes=1, kafka=[1] * kafka, settings=ONE_NODE, security=security) as cluster, contextlib.ExitStack() as stack:
         first = cluster.nodes[0]
@@ -71,14 +75,19 @@ def the_next_command_sees_a_change(directory: Path, binary: Path, kafka: bool) -
         proxy = Proxy(lagging.ports[1], first.ports[1])
         proxy.start()
         stack.callback(proxy.stop)
-        lagging.configure(f"controller.quorum.voters=1@127.0.0.1:{proxy.port}")
+        # On both nodes, since the leader tells its followers where to reach it.
+        for node in cluster.nodes:
+            node.configure(f"controller.quorum.voters=1@127.0.0.1:{proxy.port}")
+        first.configure(f"advertised.listeners=SASL_SSL://{first.address},CONTROLLER://127.0.0.1:{proxy.port}")
         cluster.start()
         until("both brokers are listed", lambda: "(id: 2 " in tool(directory, binary, "broker-api-versions", first.address, admin))
-        proxy.delay_seconds = LAG_SECONDS
+        pool = stack.enter_context(ThreadPoolExecutor())
         for change, reading, pattern in CHANGES:
-            begun = time.monotonic()
-            tool(directory, binary, change, first.address, admin)
-            print(f"      {time.monotonic() - begun:.2f} s  {change}")
+            with proxy.gate:
+                running = pool.submit(tool, directory, binary, change, first.address, admin)
+                if wait([running], LAG_SECONDS).done:
+                    raise RuntimeError(f"{change} has returned before broker 2 could know of it: {running.result()}")
+            running.result()
             expect(pattern, tool(directory, binary, reading, lagging.address, admin))
         # This user may not see the topic that it creates.
         tool(directory, binary, "acls --add --allow-principal User:stranger --operation Create --cluster", first.address, admin)

@@ -4,7 +4,6 @@ import contextlib
 import socket
 import struct
 import threading
-import time
 
 
 class Proxy:
@@ -12,7 +11,8 @@ class Proxy:
 
     def __init__(self, port: int, target: int) -> None:
         self.port, self.target = port, target
-        self.delay_seconds = 0.0
+        # Whoever holds it holds up all bytes.
+        self.gate = threading.Lock()
         self.lock = threading.Lock()
         self.listener: socket.socket | None = None
         self.open: set[socket.socket] = set()
@@ -51,7 +51,8 @@ class Proxy:
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
-                time.sleep(self.delay_seconds)
+                with self.gate:
+                    pass
                 sink.sendall(data)
         with self.lock:
             self.open.discard(source)
