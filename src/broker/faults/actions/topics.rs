@@ -12,7 +12,7 @@ use tracing::info;
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, applied, choices, in_time};
 use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
-use crate::config::keys;
+use crate::config::{Config, keys};
 use crate::controller::{
     AlterReassignments, CreateTopic, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
     PartitionRef, Reassignment, Results, TopicRef, is_moving,
@@ -26,6 +26,7 @@ use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::clock::{sleep, within};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::blocking;
+use crate::tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
 use crate::types::{BrokerId, Sort as _, TopicId};
 
 const NO_QUORUM: &str = "the controllers have no majority";
@@ -36,7 +37,10 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of topics in one deletion; the controller limits the records of a command.
 const TOPICS_PER_DELETION: usize = 5000;
 
-/// Deletes all topics and creates those of the configuration again.
+/// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
+const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
+
+/// Deletes all topics but those of [`survives_reset`], and creates those of the configuration again.
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
@@ -71,6 +75,17 @@ pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
     .await
 }
 
+/// `[P]` True for the topics that describe something which a reset cannot reach.
+///
+/// | topic | why it stays |
+/// |---|---|
+/// | the registry's | serializers cache ids and do not register again, so each id must stay readable |
+/// | tiered storage's | it is the only list of the objects that the deleted topics have in the store |
+fn survives_reset(config: &Config, topic: &str) -> bool {
+    [DEFAULT_SCHEMAS_TOPIC, REMOTE_METADATA_TOPIC].contains(&topic)
+        || topic == config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)
+}
+
 async fn replace_topics(
     parts: &BrokerParts,
     deleted: &mut HashSet<TopicId>,
@@ -78,6 +93,7 @@ async fn replace_topics(
 ) -> Result<(), ApiError> {
     let (config, image) = (parts.config.current(), parts.controller.image());
     let mut old: Vec<_> = image.topics.values().collect();
+    old.retain(|topic| !survives_reset(&config, &topic.name));
     // Transactions end first, so that they write no markers to the new topics.
     old.order_by_key(|topic| !is_internal(&topic.name));
     deleted.extend(old.iter().map(|topic| topic.id));
@@ -87,7 +103,10 @@ async fn replace_topics(
         // The only error for a single topic is that it has been deleted already.
         parts.controller.submit(DeleteTopics(ids)).await?;
     }
-    let wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
+    let mut wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
+    wanted.retain(|topic| {
+        !survives_reset(&config, &topic.name) || image.topic(&topic.name).is_none()
+    });
     if wanted.is_empty() {
         return Ok(());
     }

@@ -68,6 +68,7 @@ impl Faults {
 
     /// Deletes all topics, groups and transactions of the cluster and creates the topics at start
     /// again. If that succeeds, it also removes the rules and recent requests of this broker.
+    /// The schemas of a registry stay, since serializers cache their ids.
     pub async fn reset(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand");
         self.run(actions::reset(&self.broker()?)).await?;
