@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::json::Value;
 use crate::{Budget, Result, bail};
@@ -82,6 +82,8 @@ impl<'a> Place<'a> {
 #[derive(Default)]
 pub struct Documents<'a> {
     places: IndexMap<String, Place<'a>>,
+    /// The top level of each document.
+    roots: IndexSet<*const Value>,
 }
 
 impl<'a> Documents<'a> {
@@ -101,6 +103,7 @@ impl<'a> Documents<'a> {
         let uri = join(base, name);
         let place = Place { value, draft, base: uri.as_str().into(), resource: value }
             .child(value, budget)?;
+        self.roots.insert(value);
         self.insert(uri, &place, budget)?;
         self.insert(name.to_owned(), &place, budget)?;
         self.index(&place, budget)?;
@@ -159,11 +162,18 @@ impl<'a> Documents<'a> {
         }
         let fragment = percent_decode(fragment);
         if let Some(pointer) = fragment.strip_prefix('/') {
-            for step in pointer.split('/') {
+            let mut steps: Vec<_> = pointer.split('/').collect();
+            if let Some(place) = &found
+                && let [keyword @ "$defs", name, ..] = &mut steps[..]
+                && self.falls_back_to_definitions(place.value, &unescape(name))
+            {
+                *keyword = "definitions";
+            }
+            for step in steps {
                 let Some(place) = &found else { break };
                 let next = match place.value {
                     Value::Array(items) => step.parse().ok().and_then(|at: usize| items.get(at)),
-                    other => other.get(&step.replace("~1", "/").replace("~0", "~")),
+                    other => other.get(&unescape(step)),
                 };
                 found = next.map(|value| place.child(value, budget)).transpose()?;
             }
@@ -176,6 +186,19 @@ impl<'a> Documents<'a> {
         };
         Ok(found)
     }
+
+    /// Confluent's registry looks in `definitions` for a name that `$defs` lacks: in each draft, but
+    /// only at the top level of a document, and never the other way round.
+    fn falls_back_to_definitions(&self, schema: &Value, name: &str) -> bool {
+        let lacks_name = |defs: &Value| defs.as_object().is_some() && defs.get(name).is_none();
+        self.roots.contains(&std::ptr::from_ref(schema))
+            && schema.get("$defs").is_none_or(lacks_name)
+    }
+}
+
+/// The key for a step of a JSON pointer.
+fn unescape(step: &str) -> String {
+    step.replace("~1", "/").replace("~0", "~")
 }
 
 fn split_fragment(uri: &str) -> (&str, &str) {

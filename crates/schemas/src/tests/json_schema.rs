@@ -32,6 +32,30 @@ fn references_are_found_by_name_id_and_anchor() {
 }
 
 #[test]
+fn a_name_that_defs_lacks_is_found_in_the_definitions_of_a_document() {
+    let part = "{'definitions':{'a':{'type':'null'}}}";
+    let resolved = "
+        {'items':{'$ref':'#/$defs/a'},'definitions':{'a':{'type':'null'}}}
+        {V2020,'items':{'$ref':'#/$defs/a'},'$defs':{'b':{}},'definitions':{'a':{'type':'null'}}}
+        {V4,'items':{'$ref':'#/$defs/a~1b/items'},'definitions':{'a/b':{'items':{'type':'null'}}}}
+        {'items':{'$ref':'#/$defs/a'},'$defs':{'a':{'type':'null'}},'definitions':{'a':{}}}
+        {'items':{'$ref':'p.json#/$defs/a'}}";
+    for [text] in rows(&drafts(resolved)) {
+        let schema = with_references(Json, text, &[("p.json", part)]).unwrap();
+        assert_fails(schema.encode("[null,1]", None), "/1: expected null");
+    }
+    let refused = "
+        {'items':{'$ref':'#/definitions/a'},'$defs':{'a':{}}}
+        {'items':{'$ref':'#/$defs/a'},'$defs':1,'definitions':{'a':{}}}
+        {'items':{'$ref':'#/$defs/a/items'},'$defs':{'a':{}},'definitions':{'a':{'items':{}}}}
+        {'items':{'$ref':'#/not/$defs/a'},'not':{'definitions':{'a':{}}}}
+        {'items':{'$id':'urn:inner','items':{'$ref':'#/$defs/a'},'definitions':{'a':{}}}}";
+    for [text] in rows(refused) {
+        assert_fails(with_references(Json, text, &[]), "is not in this schema");
+    }
+}
+
+#[test]
 fn wider_schemas_read_narrower_ones() {
     let table = "
         {'exclusiveMaximum':9.5} | {'exclusiveMaximum':1e2} | exclusiveMaximum 9.5 is narrower
