@@ -24,9 +24,6 @@ impl Tool for Options {
         given.require(&["bootstrap-server"])?;
         let mut properties = Vec::new();
         set(&mut properties, "request.timeout.ms", Some(TIMEOUT_MS));
-        // Kafka's tool tries each bootstrap server once, but only after the seconds in which its
-        // JVM starts.
-        set(&mut properties, "default.api.timeout.ms", Some(TIMEOUT_MS));
         if let Some(file) = &self.connect.command_config {
             properties.extend(read_properties(file)?);
         }
