@@ -15,7 +15,9 @@ use crate::sys::clock::wall_now;
 const REPORT_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
-#[command(after_help = "After --timeout, at most 300 s, it prints the report and exits with 1.")]
+#[command(
+    after_help = "--timeout limits the wait, to at most 300 s. Then it prints the report and exits with 1."
+)]
 pub struct WaitArguments {
     #[command(subcommand)]
     condition: Condition,
@@ -27,6 +29,7 @@ pub struct WaitArguments {
 enum Condition {
     /// Until a group has its partitions, so that it gets each record that is sent afterwards.
     Assigned {
+        /// The id of the group.
         group: String,
         /// The least number of members.
         #[arg(long, default_value_t = 1)]
@@ -37,13 +40,19 @@ enum Condition {
     },
     /// Until a group has committed all records.
     Committed {
+        /// The id of the group.
         group: String,
         /// The records of this topic, instead of those of the group's topics.
         #[arg(long)]
         topic: Option<String>,
     },
     /// Until a topic has at least so many records.
-    Records { topic: String, count: u64 },
+    Records {
+        /// The name of the topic.
+        topic: String,
+        /// Records of aborted and open transactions do not count.
+        count: u64,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -43,6 +43,9 @@ impl Fields {
         let query = request.uri.query().unwrap_or_default();
         let fields: Self =
             serde_urlencoded::from_str(query).map_err(|it| format!("Invalid query: {it}."))?;
+        if fields.topic.as_deref() == Some("") {
+            return Err("The field topic is empty.".to_owned());
+        }
         if fields.timeout() > MAX_TIMEOUT {
             return Err(format!("A wait can last at most {} s.", MAX_TIMEOUT.as_secs()));
         }
@@ -63,22 +66,22 @@ impl Fields {
         let required = |field: &mut Option<String>, name| {
             field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
         };
-        let condition = match path.strip_prefix("/wait/").unwrap_or(path) {
+        let condition = match path.strip_prefix("/wait").unwrap_or(path) {
             // GET /report [since] [without]: the report as `text`; it does not wait for the nodes in `without`, such as `2,3`
-            "/report" => return Ok(None),
+            "/report" if path == "/report" => return Ok(None),
             // GET /wait/assigned group [members] [topic] [timeout_ms] [since]: waits until a group has its partitions
-            "assigned" => Condition::Assigned {
+            "/assigned" => Condition::Assigned {
                 group: required(&mut self.group, "group")?,
                 members: self.members.take().unwrap_or(1),
                 topic: self.topic.take(),
             },
             // GET /wait/committed group [topic] [timeout_ms] [since]: waits until a group has committed all records
-            "committed" => Condition::Committed {
+            "/committed" => Condition::Committed {
                 group: required(&mut self.group, "group")?,
                 topic: self.topic.take(),
             },
             // GET /wait/records topic count [timeout_ms] [since]: waits until a topic has so many records
-            "records" => Condition::Records {
+            "/records" => Condition::Records {
                 topic: required(&mut self.topic, "topic")?,
                 count: self.count.take().ok_or_else(|| Refusal::missing("count"))?,
             },
@@ -132,6 +135,7 @@ pub(super) async fn respond(
     inspector.wait(&condition, timeout).await.map(|()| json!({})).map_err(|failure| {
         let status = match failure {
             WaitFailure::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
+            WaitFailure::NeedsHints => StatusCode::CONFLICT,
             WaitFailure::Forbidden => StatusCode::FORBIDDEN,
         };
         Refusal::new(status, failure.to_string())

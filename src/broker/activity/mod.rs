@@ -29,6 +29,7 @@ pub const MAX_READ_PARTITIONS: usize = 1000;
 /// The connections and group members of a node.
 #[derive(Debug)]
 pub struct Activity {
+    pub started: Timestamp,
     connections: Mutex<Connections>,
     /// By group and member id.
     members: Mutex<IndexMap<(String, String), Membership>>,
@@ -58,6 +59,8 @@ pub struct Traffic {
     pub last_request: Timestamp,
     pub writes: HashMap<Arc<str>, Writes>,
     pub reads: HashMap<TopicPartition, Reads>,
+    /// The group whose committed offset it has asked for, and when it was first told.
+    pub offset_fetches: HashMap<TopicPartition, (Arc<str>, Timestamp)>,
     /// True if a topic or a partition did not fit.
     pub is_incomplete: bool,
 }
@@ -67,6 +70,8 @@ pub struct Traffic {
 pub struct Reads {
     /// When it last looked up an offset, or else fetched for the first time.
     pub positioned: Timestamp,
+    /// When it was last read. A fetch session reads only partitions with new records.
+    pub last_fetch: Timestamp,
     /// The lowest offset that it has fetched, and the offset after its last fetch.
     pub fetched: Option<(Offset, Offset)>,
 }
@@ -109,7 +114,12 @@ pub struct Recorder {
 
 impl Activity {
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { connections: Mutex::default(), members: Mutex::default(), clock })
+        Arc::new(Self {
+            started: clock.wall(),
+            connections: Mutex::default(),
+            members: Mutex::default(),
+            clock,
+        })
     }
 
     pub fn open(self: &Arc<Self>, client_id: &str) -> Recorder {
@@ -117,6 +127,7 @@ impl Activity {
             last_request: self.clock.wall(),
             writes: HashMap::default(),
             reads: HashMap::default(),
+            offset_fetches: HashMap::default(),
             is_incomplete: false,
         };
         let connection = Arc::new(Connection {
@@ -188,15 +199,26 @@ impl Recorder {
                 traffic.is_incomplete = true;
                 return false;
             }
-            traffic.reads.insert(partition.clone(), Reads { positioned, fetched });
+            traffic
+                .reads
+                .insert(partition.clone(), Reads { positioned, last_fetch: positioned, fetched });
             return fetched.is_some();
         };
         let Some((from, to)) = fetched else {
             reads.positioned = positioned;
             return false;
         };
+        // A fetch that waits can have arrived long before.
+        reads.last_fetch = self.activity.clock.wall();
         let lowest = reads.fetched.map_or(from, |(lowest, _)| lowest.min(from));
         reads.fetched.replace((lowest, to)).is_none()
+    }
+
+    pub fn offset_fetch(&self, group: &Arc<str>, partition: TopicPartition) {
+        let known = &mut self.connection.traffic.lock().offset_fetches;
+        if known.get(&partition).map_or(known.len() < MAX_READ_PARTITIONS, |it| it.0 != *group) {
+            known.insert(partition, (Arc::clone(group), self.activity.clock.wall()));
+        }
     }
 
     /// Notes a request of a member. True if it is the first.
@@ -262,11 +284,13 @@ mod tests {
             let name = Arc::from(number.to_string());
             recorder.write(&name, 1);
             recorder.read(&TopicPartition::new(&*name, 0), None);
+            recorder.offset_fetch(&name, TopicPartition::new(&*name, 0));
             recorder.member("group", &name, MemberRequest::Other);
         }
         let traffic = recorder.connection.traffic.lock();
         assert_eq!(traffic.writes.len(), MAX_WRITTEN_TOPICS);
         assert_eq!(traffic.reads.len(), MAX_READ_PARTITIONS);
+        assert_eq!(traffic.offset_fetches.len(), MAX_READ_PARTITIONS);
         assert!(traffic.is_incomplete);
         drop(traffic);
         assert_eq!(activity.members_since(Timestamp(0)).len(), MAX_MEMBERS);

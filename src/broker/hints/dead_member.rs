@@ -2,8 +2,8 @@
 //!
 //! | the member | the group | hint |
 //! |---|---|---|
-//! | its connection has closed | a classic group rebalances, and has others | yes: all wait for its join |
-//! | its connection has closed | another has joined since, and this one alone has a partition | yes |
+//! | its connection has closed | a classic group rebalances, and has others | yes: all wait for it |
+//! | its connection has closed | another has joined since or just before, and this one alone has a partition | yes |
 //! | it has partitions and has sent nothing, as after a restart of the broker | another has waited longer than a heartbeat takes | yes |
 //! | any other | | no: nobody waits, or the member can be reconnecting |
 
@@ -20,6 +20,8 @@ use crate::broker::report::state::{Group, Member};
 const RECONNECT_MS: i64 = 400;
 /// Longer than the default time between two heartbeats, with any protocol.
 const HEARTBEAT_MS: i64 = 6000;
+/// A new process can join so long before the old one ends.
+const OVERLAP_MS: i64 = 10_000;
 
 /// `session_timeout_ms` is that of members that do not name their own.
 pub fn hint(group: &Group, session_timeout_ms: Option<i64>) -> Option<Finding> {
@@ -35,16 +37,22 @@ pub fn hint(group: &Group, session_timeout_ms: Option<i64>) -> Option<Finding> {
         }
         None => "until its session times out".to_owned(),
     };
-    let advice = match own_timeout.is_some() || group.kind == "classic" {
-        true => "set group.instance.id, or lower session.timeout.ms".to_owned(),
+    let advice = match dead.is_static {
+        true => "give the new process the same group.instance.id",
+        false => {
+            "close the consumer before its process ends (in Kafka Streams, with the option to leave the group)"
+        }
+    };
+    let setting = match own_timeout.is_some() || group.kind == "classic" {
+        true => "session.timeout.ms".to_owned(),
         false => format!(
-            "or lower the broker's group.{0}.session.timeout.ms and group.{0}.min.session.timeout.ms",
+            "the broker's group.{0}.session.timeout.ms and group.{0}.min.session.timeout.ms",
             group.kind
         ),
     };
     let text = format!(
         "Group {} waits {end} for member {} (client {}), {evidence}. To restart without this wait, \
-         close the consumer before its process ends, {advice}.",
+         {advice}, or lower {setting}.",
         Quoted(&group.name),
         Quoted(&dead.id),
         Quoted(&dead.client_id),
@@ -57,7 +65,7 @@ pub fn hint(group: &Group, session_timeout_ms: Option<i64>) -> Option<Finding> {
 fn is_awaited(group: &Group, member: &Member) -> bool {
     let others = || group.members.iter().filter(|it| it.id != member.id && it.closed().is_none());
     let mut joins = others().filter_map(|it| Some(it.contact?.first_request));
-    let is_rebalancing = group.state == "PreparingRebalance";
+    let is_rebalancing = matches!(&*group.state, "PreparingRebalance" | "CompletingRebalance");
     // Only in a share group can another member have the same partitions.
     let withholds = || {
         let is_shared = |partition| others().any(|it| it.assigned.contains(partition));
@@ -66,7 +74,7 @@ fn is_awaited(group: &Group, member: &Member) -> bool {
     match (member.contact, member.closed()) {
         (_, Some(closed)) if group.now - closed < RECONNECT_MS => false,
         (_, Some(_)) if is_rebalancing => others().next().is_some(),
-        (_, Some(closed)) => joins.any(|time| time >= closed) && withholds(),
+        (_, Some(closed)) => joins.any(|time| time >= closed - OVERLAP_MS) && withholds(),
         (None, _) => joins.any(|time| group.now - time >= HEARTBEAT_MS) && withholds(),
         (Some(_), None) => false,
     }
@@ -106,6 +114,7 @@ mod tests {
             assert_eq!(text(state, None, 3000), None);
             assert!(text(state, None, 9000).unwrap().contains("has not connected"));
         }
-        assert_eq!(text("Stable", closed_at(Some(2500)), 9000), None);
+        assert!(text("Stable", closed_at(Some(2500)), 9000).is_some());
+        assert_eq!(text("Stable", closed_at(Some(20_000)), 30_000), None);
     }
 }

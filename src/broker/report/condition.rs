@@ -7,14 +7,11 @@ use std::fmt;
 use ottla_groups::Quoted;
 
 use super::counts::Counts;
-use super::state::{Group, Member, PartitionName, State};
+use super::readers::{Readers, fetched};
+use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::plural;
 use crate::broker::activity::MAX_READ_PARTITIONS;
-use crate::types::{SortedMap, SortedSet};
-
-/// A member that keeps a partition over a rebalance does not look up its offset again. After this time
-/// without a lookup, its earlier reads count.
-const KEEPS_POSITION_MS: i64 = 1000;
+use crate::types::{Sort as _, SortedSet};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -66,7 +63,6 @@ pub fn is_assigned(
     group: &Group,
     members: usize,
     partitions: &[PartitionName],
-    lacks_activity: bool,
 ) -> Result<(), String> {
     for member in &group.members {
         if member.closed().is_some() {
@@ -80,7 +76,7 @@ pub fn is_assigned(
         return Err(format!("it is in the state {}", group.state));
     }
     // It is known only from the log, and can have ended before this broker started.
-    if let Some(member) = group.members.iter().find(|it| it.contact.is_none() && !lacks_activity) {
+    if let Some(member) = group.members.iter().find(|it| it.contact.is_none()) {
         return Err(format!("member {} has sent no heartbeat", Quoted(&member.id)));
     }
     let assigned: SortedSet<_> = group.members.iter().flat_map(|it| &it.assigned).collect();
@@ -93,28 +89,26 @@ pub fn is_assigned(
 
 /// The members know where they begin in these topics. Until then, one with `auto.offset.reset=latest`
 /// would skip a record that is sent now.
-pub fn is_positioned(
-    group: &Group,
-    topics: &SortedSet<&str>,
-    leaders: &State,
-) -> Result<(), String> {
-    // A fetch names no group, so only the client id connects it with a member.
-    let mut positioned = SortedMap::new();
-    for read in &leaders.reads {
-        let time = positioned.entry((&read.client_id, &read.partition)).or_insert(read.positioned);
-        *time = read.positioned.max(*time);
-    }
+pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> Result<(), String> {
+    let readers = Readers::all(nodes);
     let has_position = |member: &Member, partition: &PartitionName| {
-        let assigned = member.contact.map_or(0, |it| it.assigned);
-        match positioned.get(&(&member.client_id, partition)) {
+        match readers.get(&(&*member.client_id, partition)) {
             _ if group.commit(partition).is_some() => true,
+            // Its start offset is its position.
             _ if group.kind == "share" => false,
-            Some(time) => *time >= assigned || group.now - assigned >= KEEPS_POSITION_MS,
-            None => leaders.lacks_activity || member.assigned.len() > MAX_READ_PARTITIONS,
+            readers => {
+                readers.is_some_and(|it| it.has_position(group, member.contact.unwrap_or_default()))
+            }
         }
     };
     for member in &group.members {
         let mut wanted = member.assigned.iter().filter(|it| topics.contains(&*it.0));
+        // Of so many partitions, the broker notes only some.
+        if member.assigned.len() > MAX_READ_PARTITIONS
+            && wanted.clone().any(|it| has_position(member, it))
+        {
+            continue;
+        }
         if let Some(partition) = wanted.find(|it| !has_position(member, it)) {
             let client = Quoted(&member.client_id);
             return Err(format!(
@@ -123,6 +117,20 @@ pub fn is_positioned(
         }
     }
     Ok(())
+}
+
+/// Where the group has no commit, gives it one at the offset where its member began. Java commits that
+/// itself, but most clients commit nothing for the records that `auto.offset.reset=latest` skips.
+pub fn without_skipped(mut group: Group, partitions: &[PartitionName], nodes: &State) -> Group {
+    let readers = Readers::all(nodes);
+    let uncommitted = partitions.iter().filter(|it| group.commit(it).is_none());
+    let starts = Vec::from_iter(uncommitted.filter_map(|partition| {
+        let (offset, _) = fetched(&group, partition, &readers)?;
+        Some(Commit { partition: partition.clone(), offset, completed: 0 })
+    }));
+    group.commits.extend(starts);
+    group.commits.order_by(|a, b| a.partition.cmp(&b.partition));
+    group
 }
 
 /// No record of these partitions lies at or after the group's offset.

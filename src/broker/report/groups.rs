@@ -80,6 +80,7 @@ fn of_consumers(described: &consumer::DescribedGroup) -> Group {
         let has_pattern = it.subscribed_topic_regex.as_ref().is_some_and(|it| !it.is_empty());
         let topics = (!has_pattern).then_some(&it.subscribed_topic_names[..]);
         let mut member = member(&it.member_id, &it.client_id, topics);
+        member.is_static = it.instance_id.is_some();
         for topic in &it.assignment.topic_partitions {
             assign(&mut member, &topic.topic_name, &topic.partitions);
         }
@@ -122,6 +123,7 @@ fn of_classic(described: Description, max_bytes: usize) -> Group {
     let is_readable = &*described.protocol_type == "consumer" && sizes.sum::<usize>() <= max_bytes;
     let members = described.members.into_iter().map(|it| {
         let mut member = member(&it.member, &it.client_id, None);
+        member.is_static = it.instance.is_some();
         if is_readable && let Ok(assigned) = decode_assignment(it.assignment) {
             member.topics =
                 Subscription::decode(it.metadata).ok().map(|it| Vec::from_iter(it.topics));

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::state::{
-    Group, Message, MessageKind, PartitionName, Presence, Query, Read, State, Transaction, Write,
+    Group, Message, MessageKind, OffsetFetch, PartitionName, Presence, Query, Read, State,
+    Transaction, Write,
 };
 use super::{coordinator_of, counts, groups};
 use crate::broker::BrokerParts;
@@ -51,6 +52,11 @@ pub async fn respond(parts: &BrokerParts, query: Query) -> State {
                 if !add_connections(&hints.activity, since, &|_| true, &mut state) {
                     let gap = format!("Node {node} has had more reads and writes than it keeps.");
                     state.gaps.push(gap);
+                }
+                if since.0 > 0 && hints.activity.started > since {
+                    state.gaps.push(format!(
+                        "Node {node} knows only what happened since its last start."
+                    ));
                 }
                 add_messages(parts, &image, hints, since, &mut state.messages);
             }
@@ -160,7 +166,7 @@ fn add_connections(
 ) -> bool {
     let mut is_complete = !activity.has_forgotten(since);
     for connection in activity.connections(since) {
-        if state.reads.len() + state.writes.len() >= MAX_ENTRIES {
+        if state.reads.len() + state.writes.len() + state.offset_fetches.len() >= MAX_ENTRIES {
             return false;
         }
         let client_id = || connection.client_id.clone();
@@ -184,11 +190,22 @@ fn add_connections(
                 });
             }
         }
+        for (name, (group, time)) in
+            traffic.offset_fetches.iter().filter(|it| is_wanted(&it.0.topic))
+        {
+            state.offset_fetches.push(OffsetFetch {
+                client_id: client_id(),
+                partition: PartitionName(name.topic.to_string(), name.partition),
+                group: group.to_string(),
+                time: time.0,
+            });
+        }
         for (name, reads) in traffic.reads.iter().filter(|(name, _)| is_wanted(&name.topic)) {
             state.reads.push(Read {
                 client_id: client_id(),
                 partition: PartitionName(name.topic.to_string(), name.partition),
                 is_open,
+                is_recent: reads.last_fetch >= since,
                 positioned: reads.positioned.0,
                 fetched: reads.fetched.map(|(from, to)| (from.0, to.0)),
             });

@@ -13,6 +13,7 @@ mod condition;
 mod counts;
 pub mod groups;
 pub mod local;
+mod readers;
 pub mod state;
 #[cfg(test)]
 mod tests;
@@ -71,7 +72,10 @@ impl Inspector<'_> {
         let silent =
             Vec::from_iter(image.brokers.keys().copied().filter(|it| !responded.contains(it)));
         for id in &silent {
-            state.gaps.push(format!("Node {id} does not respond, so what it has seen is missing."));
+            state.gaps.push(match self.absent.contains(id) {
+                true => format!("The following lacks what node {id} has seen."),
+                false => format!("Node {id} does not respond, so what it has seen is missing."),
+            });
         }
         self.hide(&mut state);
 
@@ -90,11 +94,17 @@ impl Inspector<'_> {
     fn hide(&self, state: &mut State) {
         let may = self.may_describe;
         let sees_topic = |name: &str| may(ResourceType::Topic, name);
+        let uses = state.writes.len() + state.reads.len() + state.groups.len();
         state.writes.retain(|it| sees_topic(&it.topic));
         state.reads.retain(|it| sees_topic(&it.partition.0));
         state.groups.retain(|it| {
             may(ResourceType::Group, &it.name) && it.topics().into_iter().all(sees_topic)
         });
+        if state.writes.len() + state.reads.len() + state.groups.len() < uses {
+            state
+                .gaps
+                .push("Topics and groups that this user may not describe are left out.".to_owned());
+        }
         state.transactions.retain_mut(|it| {
             it.partitions.retain(|name| sees_topic(&name.0));
             may(ResourceType::TransactionalId, &it.id)

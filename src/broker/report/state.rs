@@ -44,6 +44,7 @@ pub struct State {
     pub clients: Vec<(String, Presence)>,
     pub writes: Vec<Write>,
     pub reads: Vec<Read>,
+    pub offset_fetches: Vec<OffsetFetch>,
     pub groups: Vec<Group>,
     pub transactions: Vec<Transaction>,
     pub messages: Vec<Message>,
@@ -57,6 +58,7 @@ impl State {
         self.clients.extend(other.clients);
         self.writes.extend(other.writes);
         self.reads.extend(other.reads);
+        self.offset_fetches.extend(other.offset_fetches);
         self.groups.extend(other.groups);
         self.transactions.extend(other.transactions);
         self.messages.extend(other.messages);
@@ -90,8 +92,20 @@ pub struct Read {
     pub client_id: String,
     pub partition: PartitionName,
     pub is_open: bool,
+    /// It was read in the time of the report.
+    pub is_recent: bool,
     pub positioned: i64,
     pub fetched: Option<(i64, i64)>,
+}
+
+/// A connection was told a group's offset, as a consumer is before it begins to read.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct OffsetFetch {
+    pub client_id: String,
+    pub partition: PartitionName,
+    pub group: String,
+    pub time: i64,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -117,6 +131,8 @@ pub struct Group {
 pub struct Member {
     pub id: String,
     pub client_id: String,
+    /// It has a `group.instance.id`.
+    pub is_static: bool,
     /// `None` for a pattern that the broker matches, and while a classic group rebalances.
     pub topics: Option<Vec<String>>,
     pub assigned: Vec<PartitionName>,

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::condition::{has_records, is_assigned, is_committed, is_positioned};
+use super::condition::{has_records, is_assigned, is_committed, is_positioned, without_skipped};
 use super::counts::Counts;
-use super::state::{Commit, Contact, Count, Group, Member, Message, Presence, Read, Write};
+use super::state::{
+    Commit, Contact, Count, Group, Member, Message, OffsetFetch, Presence, Read, Write,
+};
 use super::text::Facts;
 use super::*;
 use crate::{TestBroker, Wait};
@@ -18,6 +20,7 @@ fn group() -> Group {
     let member = Member {
         id: "m".to_owned(),
         client_id: "app".to_owned(),
+        is_static: false,
         topics: None,
         assigned: vec![orders(0)],
         contact: Some(Contact { assigned: 100, ..Contact::default() }),
@@ -32,7 +35,14 @@ fn committed_at(offset: i64) -> Group {
 
 fn read(client_id: &str, positioned: i64, to: i64) -> Read {
     let client_id = client_id.to_owned();
-    Read { client_id, partition: orders(0), is_open: true, positioned, fetched: Some((0, to)) }
+    Read {
+        client_id,
+        partition: orders(0),
+        is_open: true,
+        is_recent: true,
+        positioned,
+        fetched: Some((0, to)),
+    }
 }
 
 /// For orders-0, which ends at 5.
@@ -54,7 +64,7 @@ fn a_group_is_assigned_only_with_running_members_that_have_all_partitions() {
     let with = |change: fn(&mut Group)| {
         let mut group = group();
         change(&mut group);
-        is_assigned(&group, 1, &[orders(0)], false)
+        is_assigned(&group, 1, &[orders(0)])
     };
     assert_eq!(with(|_| {}), Ok(()));
     assert!(with(|it| it.members.clear()).is_err());
@@ -62,7 +72,7 @@ fn a_group_is_assigned_only_with_running_members_that_have_all_partitions() {
     assert!(with(|it| it.members[0].contact = None).is_err());
     assert!(with(|it| it.members[0].contact.as_mut().unwrap().closed = Some(150)).is_err());
     assert!(with(|it| it.members[0].assigned = vec![orders(1)]).is_err());
-    assert!(is_assigned(&group(), 1, &[], false).is_err());
+    assert!(is_assigned(&group(), 1, &[]).is_err());
 }
 
 #[test]
@@ -75,6 +85,34 @@ fn a_member_is_positioned_by_a_commit_or_its_own_read_after_the_assignment() {
     assert!(check(group(), vec![read("app", 101, 0)]));
     assert!(!check(group(), vec![read("other", 101, 0)]));
     assert!(!check(group(), vec![read("app", 99, 0)]));
+}
+
+#[test]
+fn the_fetches_of_another_group_with_the_same_client_id_do_not_count() {
+    let check = |now, asked: &[&str], readers| {
+        let offset_fetches = asked.iter().map(|name| OffsetFetch {
+            client_id: "app".to_owned(),
+            partition: orders(0),
+            group: (*name).to_owned(),
+            time: 101,
+        });
+        let reads = (0..readers).map(|_| read("app", 102, 0)).collect();
+        let state = State { reads, offset_fetches: offset_fetches.collect(), ..State::default() };
+        is_positioned(&Group { now, ..group() }, &group().topics(), &state).is_ok()
+    };
+    assert!(!check(9000, &["other"], 1));
+    assert!(!check(200, &["other", "billing"], 1));
+    assert!(check(200, &["other", "billing"], 2));
+    assert!(check(9000, &["other", "billing"], 1));
+}
+
+#[test]
+fn records_before_the_first_fetch_need_no_commit() {
+    let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 0, 5) }];
+    let state = State { reads, ..State::default() };
+    let offset = |group| without_skipped(group, &[orders(0)], &state).offset(&orders(0));
+    assert_eq!(offset(group()), 3);
+    assert_eq!(offset(committed_at(1)), 1);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use ottla_groups::Quoted;
 
 use super::Condition;
 use super::counts::Counts;
+use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
@@ -87,11 +88,12 @@ impl Facts<'_> {
             let is_done = !lags.is_empty() && lags.iter().all(|it| it.1 == Some(0));
             (Some(&*group.name) != awaited, group.client_ids.is_empty(), is_done, &group.name)
         });
+        let readers = Readers::all(&self.state);
         for (group, lags) in groups.iter().take(MAX_GROUPS) {
             lines.push(self.group(group, lags));
             let behind = Vec::from_iter(lags.iter().filter(|it| it.1 != Some(0)));
             let shown = behind.iter().take(MAX_DETAILS);
-            lines.extend(shown.map(|(partition, _)| self.position(group, partition)));
+            lines.extend(shown.map(|(partition, _)| self.position(group, partition, &readers)));
             lines.extend(more(behind.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
         }
         lines.extend(more(groups.len(), MAX_GROUPS, "group"));
@@ -146,7 +148,9 @@ impl Facts<'_> {
             None if self.is_whole() => format!("No client has connected to {addresses}."),
             None => "No client is known.".to_owned(),
             Some((_, Presence::Idle)) if self.is_whole() => {
-                format!("No client has sent a request to {addresses}. Clients: {names}")
+                format!(
+                    "No client has sent a request to {addresses} in this time. Clients: {names}"
+                )
             }
             Some(_) => format!("Clients: {names}"),
         }
@@ -164,7 +168,12 @@ impl Facts<'_> {
             _ => format!("{least} to {most} records written by {writers}"),
         }];
 
-        let reads = self.state.reads.iter().filter(|it| it.partition.0 == name);
+        // A consumer that has not fetched the new records is no reader any more.
+        let reads = self
+            .state
+            .reads
+            .iter()
+            .filter(|it| it.partition.0 == name && (it.is_recent || most == 0));
         let mut readers: SortedSet<_> =
             reads.filter(|it| it.fetched.is_some()).map(|it| &*it.client_id).collect();
         // A share group has a start offset from its first fetch on.
@@ -255,9 +264,14 @@ impl Facts<'_> {
         format!("Group {}: {}", Quoted(&group.name), phrases.join(", "))
     }
 
-    fn position(&self, group: &Group, partition: &PartitionName) -> String {
+    fn position(
+        &self,
+        group: &Group,
+        partition: &PartitionName,
+        readers: &AllReaders<'_>,
+    ) -> String {
         let commit = group.commit(partition);
-        let fetched = self.fetched(group, partition);
+        let fetched = fetched(group, partition, readers);
         let mut line = match commit {
             Some(commit) => format!("  {partition}: committed {}", commit.offset),
             None => format!("  {partition}: nothing committed"),
@@ -279,24 +293,6 @@ impl Facts<'_> {
             _ => {}
         }
         line
-    }
-
-    /// The offsets that the group's consumer has fetched. A fetch names only its client id, so this is
-    /// `None` if several consumers with that id differ.
-    fn fetched(&self, group: &Group, partition: &PartitionName) -> Option<(i64, i64)> {
-        let owner = group.members.iter().find(|it| it.assigned.contains(partition));
-        let reads = self.state.reads.iter().filter(|it| {
-            let is_own = match owner {
-                Some(owner) => {
-                    it.client_id == owner.client_id && it.is_open == owner.closed().is_none()
-                }
-                None => group.client_ids.contains(&it.client_id),
-            };
-            is_own && it.partition == *partition && group.kind != "share"
-        });
-        let mut fetched = reads.filter_map(|it| it.fetched);
-        let first = fetched.next()?;
-        fetched.all(|it| it == first).then_some(first)
     }
 }
 

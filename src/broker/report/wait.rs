@@ -7,7 +7,7 @@ use ottla_groups::Quoted;
 
 use super::condition::{self, Condition};
 use super::counts::Counter;
-use super::state::{Group, Query};
+use super::state::{Group, Query, State};
 use super::{Inspector, coordinator_of, partitions};
 use crate::broker::authorizer::ResourceType;
 use crate::cluster::ClusterImage;
@@ -31,6 +31,8 @@ pub enum WaitFailure {
     TimedOut(String),
     #[error("This wait needs the right Describe on its group and its topics.")]
     Forbidden,
+    #[error("To know when consumers have begun, all brokers need ottla.hints.enable=true.")]
+    NeedsHints,
 }
 
 /// Why one check has not ended the wait.
@@ -38,7 +40,7 @@ enum Unmet {
     NotYet(String),
     /// The next check can count on at once.
     Counting(String),
-    Forbidden,
+    Never(WaitFailure),
 }
 
 impl From<String> for Unmet {
@@ -57,7 +59,7 @@ impl Inspector<'_> {
         let reason = loop {
             let (reason, pause) = match self.check(condition, &mut counter).await {
                 Ok(()) => return Ok(()),
-                Err(Unmet::Forbidden) => return Err(WaitFailure::Forbidden),
+                Err(Unmet::Never(failure)) => return Err(failure),
                 Err(Unmet::Counting(reason)) => (reason, MIN_PAUSE),
                 Err(Unmet::NotYet(reason)) => (reason, waited() / PAUSE_DIVISOR),
             };
@@ -84,6 +86,9 @@ impl Inspector<'_> {
             image.topic(topic).ok_or_else(|| format!("there is no topic {}", Quoted(topic)))?;
         }
         let (name, members) = match condition {
+            Condition::Assigned { .. } if self.parts.hints.is_none() => {
+                return Err(Unmet::Never(WaitFailure::NeedsHints));
+            }
             Condition::Assigned { group, members, .. } => (group, Some(*members)),
             Condition::Committed { group, .. } => (group, None),
             Condition::Records { topic, count } => {
@@ -95,48 +100,62 @@ impl Inspector<'_> {
                 return condition::has_records(*count, &partitions, &counts).map_err(unmet);
             }
         };
-        let (group, lacks_activity) = self.group(&image, name).await?;
+        let group = self.group(&image, name).await?;
         let topics = condition.topics_of(&group);
         topics.iter().try_for_each(|topic| self.require(ResourceType::Topic, topic))?;
         let partitions = Vec::from_iter(topics.iter().flat_map(|it| partitions(&image, it)));
 
         if let Some(members) = members {
-            condition::is_assigned(&group, members, &partitions, lacks_activity)?;
-            let uncommitted = partitions.iter().filter(|it| group.commit(it).is_none());
-            let leaders: SortedSet<_> =
-                uncommitted.filter_map(|it| image.partition(&it.0, it.1)?.leader).collect();
-            let query = Query::Reads(topics.iter().map(ToString::to_string).collect());
-            let queries = leaders.into_iter().map(|id| (id, query.clone())).collect();
-            return Ok(condition::is_positioned(
-                &group,
-                &topics,
-                &self.ask(&image, queries).await.0,
-            )?);
+            condition::is_assigned(&group, members, &partitions)?;
+            if let Some(topic) = topics.iter().find(|it| image.topic(it).is_none()) {
+                return Err(format!("its topic {} does not exist", Quoted(topic)).into());
+            }
+            if partitions.iter().all(|it| group.commit(it).is_some()) {
+                return Ok(());
+            }
+            let nodes = self.reads(&image, &topics).await;
+            if nodes.lacks_activity {
+                return Err(Unmet::Never(WaitFailure::NeedsHints));
+            }
+            return Ok(condition::is_positioned(&group, &topics, &nodes)?);
         }
         // While it rebalances, a new member's topics are not known.
         if condition.topic().is_none() && !matches!(&*group.state, "Stable" | "Empty") {
             return Err(format!("it is in the state {}", group.state).into());
         }
+        let nodes = match partitions.iter().filter(|it| group.commit(it).is_some()).count() {
+            // Without any commit, the records that it has skipped are likely the awaited ones.
+            committed if committed == 0 || committed == partitions.len() => State::default(),
+            _ => self.reads(&image, &topics).await,
+        };
+        drop(topics);
+        let group = condition::without_skipped(group, &partitions, &nodes);
         // The ends are read after the offsets, or a record in between could be overlooked.
         let ranges = partitions.iter().map(|it| (it.clone(), group.offset(it))).collect();
         let counts = counter.count(self, &image, ranges, &[]).await;
         Ok(condition::is_committed(&group, &partitions, &counts)?)
     }
 
-    /// The group, and true if its coordinator does not note what clients do.
-    async fn group(&self, image: &ClusterImage, name: &str) -> Result<(Group, bool), String> {
+    /// Asks not only the leaders: any node can coordinate another group with the same client id.
+    async fn reads(&self, image: &ClusterImage, topics: &SortedSet<&str>) -> State {
+        let query = Query::Reads(topics.iter().map(ToString::to_string).collect());
+        let queries = image.unfenced_brokers().map(|it| (it.id, query.clone())).collect();
+        self.ask(image, queries).await.0
+    }
+
+    async fn group(&self, image: &ClusterImage, name: &str) -> Result<Group, String> {
         let query = coordinator_of(image, name).map(|id| (id, Query::Group(name.to_owned())));
         let (mut state, responded) = self.ask(image, Vec::from_iter(query)).await;
         let is_known =
             image.topic(GROUP_TOPIC).is_none() || (!responded.is_empty() && state.gaps.is_empty());
         match state.groups.pop() {
-            Some(group) => Ok((group, state.lacks_activity)),
+            Some(group) => Ok(group),
             None if is_known => Err("no consumer has joined it".to_owned()),
             None => Err("its coordinator does not respond".to_owned()),
         }
     }
 
     fn require(&self, kind: ResourceType, name: &str) -> Result<(), Unmet> {
-        (self.may_describe)(kind, name).then_some(()).ok_or(Unmet::Forbidden)
+        (self.may_describe)(kind, name).then_some(()).ok_or(Unmet::Never(WaitFailure::Forbidden))
     }
 }

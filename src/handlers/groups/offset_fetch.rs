@@ -178,6 +178,11 @@ async fn fetch(
 /// Tells the hints of the first partitions. A few are enough to explain a consumer.
 fn report(context: &RequestContext<'_>, group: &str, fetched: &[FetchedOffset]) {
     let group: Arc<str> = cut(group).into();
+    if let Some(recorder) = context.recorder() {
+        for it in fetched.iter().filter(|it| !it.pending) {
+            recorder.offset_fetch(&group, TopicPartition::new(it.topic.clone(), it.partition));
+        }
+    }
     for it in fetched.iter().filter(|it| !it.pending).take(MAX_REPORTED) {
         let (group, partition) =
             (Arc::clone(&group), TopicPartition::new(it.topic.clone(), it.partition));
