@@ -10,6 +10,7 @@ use ottla_groups::Quoted;
 use tracing::info;
 
 use super::RequestContext;
+use super::topics::kafka3_hints;
 use crate::broker::authorizer::ResourceType;
 use crate::broker::faults::recent::cut;
 use crate::broker::hints::{Event, Finding};
@@ -151,6 +152,14 @@ impl RequestContext<'_> {
         if let Some(omitted) = admitted {
             let from = self.connection;
             info!(target: "ottla::refusals", "Refused: {}; from {from}{omitted}", refusal.text);
+        }
+        // An injected error has no reason, and a wrong type of timestamp another one.
+        if code == ErrorCode::InvalidTimestamp
+            && self.reason_for(code).is_some_and(|reason| reason.contains("out of range"))
+            && let Some((_, topic)) =
+                refusal.resources.iter().find(|it| it.0 == ResourceType::Topic)
+        {
+            kafka3_hints::refused_timestamp(self, topic);
         }
         if let Some(hints) = &self.broker.hints {
             hints.add_refusal(refusal);

@@ -136,7 +136,7 @@ impl Table {
 
 /// The table of all keys, which is parsed on first use.
 pub fn table() -> &'static Table {
-    static TABLE: LazyLock<Table> = LazyLock::new(read_table);
+    static TABLE: LazyLock<Table> = LazyLock::new(|| read_table_with(&[]));
     &TABLE
 }
 
@@ -157,11 +157,19 @@ const FILES: [(Scope, &str); 12] = [
 
 const NOT_YET: &str = include_str!("keys/not_yet.txt");
 
-fn read_table() -> Table {
+/// The keys in `changes` are added, and replace those of the same name.
+pub(crate) fn read_table_with(changes: &[(Scope, &'static str)]) -> Table {
     let mut definitions = Vec::with_capacity(512);
     for (scope, text) in FILES {
         read_file(scope, text, &mut definitions);
     }
+    let mut changed = Vec::new();
+    for (scope, text) in changes {
+        read_file(*scope, text, &mut changed);
+    }
+    definitions
+        .retain(|old| !changed.iter().any(|new| new.scope == old.scope && new.name == old.name));
+    definitions.append(&mut changed);
     definitions.order_by_key(|definition: &Definition| definition.name);
     let by_name =
         definitions.iter().enumerate().map(|(i, key)| ((key.scope, key.name), i)).collect();
@@ -291,8 +299,8 @@ mod tests {
     #[test]
     fn keys_are_unique_in_each_scope() {
         let count = |scope| table().of(scope).count();
-        // 379 of Kafka's static keys, three that are only dynamic, and 28 of Ottla.
-        assert_eq!(count(Scope::Broker), 411);
+        // 379 of Kafka's static keys, three that are only dynamic, and 30 of Ottla.
+        assert_eq!(count(Scope::Broker), 412);
         assert_eq!(count(Scope::Topic), 38);
         assert_eq!(count(Scope::Group), 27);
         assert_eq!(count(Scope::ClientMetrics), 3);

@@ -6,7 +6,8 @@ use super::definition::is_effective_when_dynamic;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
 use super::{
-    Config, Scope, advertised, keys, nearest, providers, table, tiering, without_file, zookeeper,
+    Config, Scope, advertised, kafka3, keys, nearest, providers, table, tiering, without_file,
+    zookeeper,
 };
 use crate::security::sasl::strimzi_warnings;
 use crate::security::tls::java_warnings;
@@ -65,7 +66,12 @@ pub fn warnings(config: &Config) -> Vec<String> {
 
 /// Why a setting in the metadata log has no effect; `None` if it has one.
 pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option<String> {
-    match (scope, table().get(scope, key)) {
+    if scope == Scope::Topic
+        && let Some(reason) = kafka3::why_ignored(key, text)
+    {
+        return Some(format!("{key} has no effect: {reason}"));
+    }
+    match (scope, config.table().get(scope, key)) {
         (Scope::Broker, Some(known)) if known.effective => {
             let is_applied = !advertised::is_read_only(known) && is_effective_when_dynamic(key);
             (!is_applied).then(|| format!("{key} has no effect; only its static value counts"))
@@ -138,7 +144,7 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     {
         return Some(format!("{key} has no effect: {successor} takes precedence"));
     }
-    if let Some(known) = table().get(Scope::Broker, key) {
+    if let Some(known) = config.table().get(Scope::Broker, key) {
         return (!known.effective).then(|| not_yet(key));
     }
     let no_effect = |reason| format!("{} has no effect: {reason}", key.escape_debug());
@@ -218,6 +224,9 @@ fn not_yet(key: &str) -> String {
 }
 
 fn unknown(scope: Scope, key: &str) -> String {
+    if kafka3::is_removed(scope, key) {
+        return format!("{key} is ignored: Kafka 4 has removed it. {}", kafka3::ADVICE);
+    }
     let names = table().of(scope).map(|definition| definition.name);
     let shown = key.escape_debug();
     match nearest::nearest(key, names) {

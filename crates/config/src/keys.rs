@@ -273,6 +273,7 @@ keys! {
     OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG: Option<String> = "ottla.http.view.schema.registry.config",
     OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL: Option<String> = "ottla.http.view.schema.registry.url",
     OTTLA_HTTP_VIEW_WRITE_ENABLE: bool = "ottla.http.view.write.enable",
+    OTTLA_KAFKA3_ENABLE: bool = "ottla.kafka3.enable",
     OTTLA_LOG_FLUSH_INTERVAL_BYTES: i64 = "ottla.log.flush.interval.bytes",
     OTTLA_LOG_VERIFY_BYTES_PER_SECOND: i64 = "ottla.log.verify.bytes.per.second",
     OTTLA_LOG_VERIFY_INTERVAL_MS: i64 = "ottla.log.verify.interval.ms",

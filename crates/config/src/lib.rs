@@ -29,6 +29,7 @@ pub mod ignored;
 pub mod images;
 mod java_agents;
 pub mod java_options;
+pub mod kafka3;
 pub mod keys;
 pub mod listener_config;
 pub mod listeners;
@@ -140,6 +141,7 @@ type Settings = HashMap<&'static str, Setting>;
 /// All settings of a node at one time.
 #[derive(Clone)]
 pub struct Config {
+    behavior: &'static kafka3::Behavior,
     given: Settings,
     dynamic_default: Settings,
     dynamic_broker: Settings,
@@ -193,6 +195,7 @@ impl Config {
         }
         tiering::complete(&mut gathered.settings);
         let mut config = Self {
+            behavior: kafka3::choose(&mut gathered.settings),
             given: HashMap::default(),
             dynamic_default: HashMap::default(),
             dynamic_broker: HashMap::default(),
@@ -267,7 +270,7 @@ impl Config {
     /// The current value of a broker key, and its source.
     pub fn lookup(&self, name: &str) -> Option<(Source, &Value)> {
         self.in_force(name).map(|(source, setting)| (source, &setting.value)).or_else(|| {
-            let default = table().get(Scope::Broker, name)?.default.as_ref()?;
+            let default = self.table().get(Scope::Broker, name)?.default.as_ref()?;
             Some((Source::Default, default))
         })
     }
@@ -282,7 +285,7 @@ impl Config {
         let set = layers.into_iter().filter_map(|(source, settings)| {
             Some((source, settings.get(name)?.text.as_str().into()))
         });
-        let default = table().get(Scope::Broker, name).and_then(|key| key.default.as_ref());
+        let default = self.table().get(Scope::Broker, name).and_then(|key| key.default.as_ref());
         let default = default.filter(|value| **value != Value::Null);
         set.chain(default.map(|value| (Source::Default, value.to_string().into()))).collect()
     }
@@ -419,7 +422,7 @@ impl Config {
     }
 
     fn take(&mut self, key: String, given: Given) -> Result<(), ConfigError> {
-        let Some(definition) = table().get(Scope::Broker, &key) else {
+        let Some(definition) = self.table().get(Scope::Broker, &key) else {
             return self.take_other(key, given);
         };
         if definition.update == UpdateMode::DynamicOnly {
@@ -433,7 +436,16 @@ impl Config {
             "listeners" | "advertised.listeners" => given.text.trim().trim_end_matches(','),
             _ => &given.text,
         };
-        let value = definition.parse(text).map_err(|it| self.invalid(&key, it, &given.origin))?;
+        let value = definition.parse(text).map_err(|mut invalid| {
+            if self.behavior.needs_kafka3(Scope::Broker, &key, text) {
+                invalid.message = format!("{}. {}", invalid.message, kafka3::ADVICE);
+            }
+            self.invalid(&key, invalid, &given.origin)
+        })?;
+        // Callers list all settings by the public table and `others`.
+        if kafka3::is_removed(Scope::Broker, &key) {
+            self.others.insert(key, given.clone());
+        }
         let text = text.to_owned();
         self.given.insert(definition.name, Setting { value, text, origin: given.origin });
         Ok(())

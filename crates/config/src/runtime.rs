@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use super::definition::Table;
 use super::{Config, ConfigError, Invalid, Scope, Setting, Settings};
-use super::{advertised, checks, keys, providers, table};
+use super::{advertised, checks, keys, providers};
 use crate::sys::hash::HashMap;
 
 /// Origin of the defaults of all brokers.
@@ -64,8 +65,8 @@ impl RuntimeConfig {
             broker.remove(advertised::KEY);
             bad.push(reason.escape_debug().to_string());
         }
-        next.dynamic_default = dynamic(&default, DEFAULT, &mut bad);
-        next.dynamic_broker = dynamic(&broker, OWN, &mut bad);
+        next.dynamic_default = dynamic(next.table(), &default, DEFAULT, &mut bad);
+        next.dynamic_broker = dynamic(next.table(), &broker, OWN, &mut bad);
         next.dynamic_listeners = [of_listeners(&default), of_listeners(&broker)];
         self.current.store(Arc::new(next));
         bad
@@ -102,9 +103,9 @@ impl Config {
         let mut next = self.clone();
         let mut bad = Vec::new();
         if is_default_of_all {
-            next.dynamic_default = dynamic(values, DEFAULT, &mut bad);
+            next.dynamic_default = dynamic(self.table(), values, DEFAULT, &mut bad);
         } else {
-            next.dynamic_broker = dynamic(values, OWN, &mut bad);
+            next.dynamic_broker = dynamic(self.table(), values, OWN, &mut bad);
         }
         next.dynamic_listeners[usize::from(!is_default_of_all)] = of_listeners(values);
         next
@@ -127,10 +128,15 @@ impl Config {
     }
 }
 
-fn dynamic(values: &BTreeMap<Arc<str>, Arc<str>>, origin: &str, bad: &mut Vec<String>) -> Settings {
+fn dynamic(
+    table: &Table,
+    values: &BTreeMap<Arc<str>, Arc<str>>,
+    origin: &str,
+    bad: &mut Vec<String>,
+) -> Settings {
     let mut settings = Settings::default();
     for (name, text) in values {
-        let Some(key) = table().get(Scope::Broker, name) else { continue };
+        let Some(key) = table.get(Scope::Broker, name) else { continue };
         if advertised::is_read_only(key) {
             continue;
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Config, Definition, FromValue, Scope, Value, keys, table};
+use super::{Config, Definition, FromValue, Scope, Value, keys};
 use crate::log::compaction::cleaner::CleanerLimits;
 use crate::log::{CleanupPolicy, LogConfig, TieringConfig};
 use crate::records::batch::TimestampType;
@@ -27,7 +27,7 @@ pub fn cleaner_limits(config: &Config) -> CleanerLimits {
 ///
 /// If a value is invalid, because another version wrote it, the broker's value is used.
 pub fn value(name: &str, overrides: &Overrides, config: &Config) -> Option<Value> {
-    let key = table().get(Scope::Topic, name)?;
+    let key = config.table().get(Scope::Topic, name)?;
     let own = overrides.get(name).and_then(|text| key.parse(text).ok());
     own.or_else(|| broker_value(key, config))
 }
@@ -103,10 +103,8 @@ pub fn log_config(overrides: &Overrides, config: &Config) -> LogConfig {
             .size("max.decompressed.message.bytes", defaults.max_decompressed_message_bytes),
         preallocate: topic.get("preallocate", defaults.preallocate),
         message_timestamp_type: topic.timestamp_type(),
-        message_timestamp_before_max_ms: topic
-            .get("message.timestamp.before.max.ms", defaults.message_timestamp_before_max_ms),
-        message_timestamp_after_max_ms: topic
-            .get("message.timestamp.after.max.ms", defaults.message_timestamp_after_max_ms),
+        message_timestamp_before_max_ms: topic.timestamp_limit("message.timestamp.before.max.ms"),
+        message_timestamp_after_max_ms: topic.timestamp_limit("message.timestamp.after.max.ms"),
         min_insync_replicas: topic.get("min.insync.replicas", defaults.min_insync_replicas),
         unclean_leader_election_enable: topic
             .get("unclean.leader.election.enable", defaults.unclean_leader_election_enable),
@@ -140,6 +138,14 @@ impl Reader<'_> {
         match internal.and_then(|size| u64::try_from(size).ok()) {
             Some(size) => size,
             None => self.size("segment.bytes", or),
+        }
+    }
+
+    /// Only Kafka 3 has the key for both directions.
+    fn timestamp_limit(self, name: &str) -> i64 {
+        match self.get(name, i64::MAX) {
+            i64::MAX => self.get("message.timestamp.difference.max.ms", i64::MAX),
+            limit => limit,
         }
     }
 

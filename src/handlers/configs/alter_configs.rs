@@ -11,6 +11,7 @@ use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
 use crate::controller::{AlterConfigs, ReplaceSettings, Results};
 use crate::handlers::controller_call::code_and_text;
+use crate::handlers::topics::kafka3_hints;
 use crate::handlers::{RequestContext, forwarding};
 use crate::protocol::ApiError;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
@@ -32,6 +33,11 @@ pub async fn handle(
     )
     .await;
     let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
+        if let Err(error) = &result {
+            let target = (resource.resource_type, &*resource.resource_name);
+            let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
+            kafka3_hints::refused_settings(context, target, settings, error);
+        }
         let (error_code, error_message) = code_and_text(&result);
         AlterConfigsResourceResponse {
             error_code,

@@ -156,7 +156,9 @@ fn check_values(
     refuse_names(secret, &names(&is_store))?;
     for (name, text) in settings {
         let base = base_name(name);
-        if let Some(Err(invalid)) = table().get(Scope::Broker, base).map(|key| key.parse(text)) {
+        if let Some(Err(invalid)) =
+            config.table().get(Scope::Broker, base).map(|key| key.parse(text))
+        {
             return refuse(invalid.message);
         }
     }

@@ -108,7 +108,7 @@ impl Here<'_> {
         match ResourceType::from_code(resource.resource_type) {
             Some(ResourceType::Topic) => self.topic(name),
             Some(ResourceType::Broker) if name.is_empty() => {
-                Ok(default_broker_entries(&self.settings(ResourceType::Broker, "")))
+                Ok(default_broker_entries(&self.settings(ResourceType::Broker, ""), self.config))
             }
             Some(ResourceType::Broker) => {
                 self.check_broker(name, " or empty string,")?;

@@ -11,8 +11,10 @@ use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
+use crate::config::Scope;
 use crate::controller::{AlterSettings, IncrementalAlterConfigs, Results, SettingChange};
 use crate::handlers::controller_call::code_and_text;
+use crate::handlers::topics::kafka3_hints;
 use crate::handlers::{RequestContext, forwarding};
 use crate::logging::loggers::loggers;
 use crate::protocol::messages::incremental_alter_configs_request::{
@@ -40,6 +42,11 @@ pub async fn handle(
     )
     .await;
     let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
+        if let Err(error) = &result {
+            let target = (resource.resource_type, &*resource.resource_name);
+            let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
+            kafka3_hints::refused_settings(context, target, settings, error);
+        }
         let (error_code, error_message) = code_and_text(&result);
         AlterConfigsResourceResponse {
             error_code,
@@ -97,7 +104,10 @@ fn command(
     if kind == ResourceType::Broker && !context.is_for_controller() {
         check_broker_name(name, context.broker.node_id)?;
         let image = context.image();
-        let before = image.settings(&target).cloned().unwrap_or_default();
+        let mut before = image.settings(&target).map(|it| (**it).clone()).unwrap_or_default();
+        // What Kafka 3 has left is ignored, and must not block the change of another key.
+        let behavior = context.broker.config.current().behavior();
+        before.retain(|key, value| !behavior.needs_kafka3(Scope::Broker, key, value));
         let after = after_changes(&before, &changes)?;
         check_dynamic(&after, name.is_empty(), context.broker)?;
     } else if kind == ResourceType::Broker && !context.is_forwarded {

@@ -108,7 +108,8 @@ pub fn logger_entries(levels: &BTreeMap<String, LogLevel>) -> Vec<Entry> {
 
 /// All keys of a topic; internal ones only if they are set.
 pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
-    let keys = table().of(Scope::Topic);
+    let settings = &config.behavior().to_shown(settings);
+    let keys = config.table().of(Scope::Topic);
     let shown = keys.filter(|key| !key.internal || settings.contains_key(key.name));
     shown
         .map(|key| {
@@ -177,7 +178,7 @@ pub fn client_metrics_entries(settings: &Settings) -> Vec<Entry> {
 /// All keys of this broker, and other settings that it was given: static ones, its own dynamic
 /// ones, and those for all brokers.
 pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<Entry> {
-    let keys = table().of(Scope::Broker);
+    let keys = config.table().of(Scope::Broker);
     let shown = keys.filter(|key| match key.update {
         UpdateMode::DynamicOnly => own.contains_key(key.name) || all.contains_key(key.name),
         _ => !key.internal || config.is_set(key.name),
@@ -193,7 +194,7 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
     let given: SortedMap<_, _> = config.others().map(|(name, text, _)| (name, text)).collect();
     let names = own.keys().chain(all.keys()).map(|name| &**name).chain(given.keys().copied());
     let others: SortedSet<_> =
-        names.filter(|name| table().get(Scope::Broker, name).is_none()).collect();
+        names.filter(|name| config.table().get(Scope::Broker, name).is_none()).collect();
     entries.extend(others.into_iter().map(|name| {
         let layers = [
             (ConfigSource::DynamicBroker, own.get(name).map(|text| &**text)),
@@ -215,10 +216,10 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
 }
 
 /// The dynamic defaults of all brokers.
-pub fn default_broker_entries(settings: &Settings) -> Vec<Entry> {
+pub fn default_broker_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
     let known = settings.iter().map(|(name, text)| {
         let source = ConfigSource::DynamicDefaultBroker;
-        let Some(key) = table().get(Scope::Broker, name) else {
+        let Some(key) = config.table().get(Scope::Broker, name) else {
             return other_entry(name, [(source, &**text)]);
         };
         let mut entry = entry(key, None);
@@ -313,8 +314,9 @@ fn broker_synonyms(name: &str, config: &Config) -> Vec<Synonym> {
     let mut all = Vec::new();
     for wanted in sources {
         for (name, values) in &layers {
-            let is_secret = table().get(Scope::Broker, name).is_none_or(Definition::is_sensitive)
-                || config.is_provided(name);
+            let is_secret =
+                config.table().get(Scope::Broker, name).is_none_or(Definition::is_sensitive)
+                    || config.is_provided(name);
             let found = values.iter().filter(|(source, _)| *source == wanted);
             all.extend(found.map(|(source, text)| Synonym {
                 name: (*name).to_owned(),
@@ -423,7 +425,7 @@ mod tests {
         ];
         assert_eq!(chain(entry), expected);
         assert_eq!(find(&entries, name).synonyms[0].value.as_deref(), Some("TRUE"));
-        let defaults = default_broker_entries(&own);
+        let defaults = default_broker_entries(&own, &config.current());
         assert_eq!(find(&defaults, rate).value.as_deref(), Some("1000000"));
     }
 
@@ -431,7 +433,8 @@ mod tests {
     fn keys_of_single_listeners_have_the_type_of_the_general_key() {
         let name = "listener.name.plaintext.max.connections";
         let own = settings(&[(name, "70")]);
-        let entries = broker_entries(&Config::from_overrides(&[]).unwrap(), &own, &settings(&[]));
+        let config = Config::from_overrides(&[]).unwrap();
+        let entries = broker_entries(&config, &own, &settings(&[]));
         let entry = find(&entries, name);
         assert_eq!((entry.value.as_deref(), entry.read_only), (Some("70"), true));
         assert_eq!(entry.kind, Type::Int.wire());
@@ -439,7 +442,7 @@ mod tests {
             chain(entry),
             [format!("{name}=70 DynamicBroker"), "max.connections=2147483647 Default".to_owned()]
         );
-        let default = default_broker_entries(&settings(&[("my.own", "v")]));
+        let default = default_broker_entries(&settings(&[("my.own", "v")]), &config);
         assert_eq!(chain(&default[0]), ["my.own=- DynamicDefaultBroker"]);
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::broker::BrokerParts;
@@ -17,6 +18,7 @@ use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::sys::hash::HashMap;
 use crate::tiering::record::METADATA_TOPIC;
 use crate::types::Sort as _;
 
@@ -26,13 +28,16 @@ const VERSION: i16 = 7;
 /// Maximum number of topics of a request that get hints. Each is compared with all others.
 const MAX_EXPLAINED: usize = 10;
 
+/// The topics that the controller has not created, with its errors.
+pub type Failures = HashMap<String, ErrorCode>;
+
 /// Asks the controller to create the topics, and does not wait: the client gets an error and tries
 /// again. The names must be valid, and the client must have the right to create them.
-pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
+pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<JoinHandle<Failures>> {
     let config = context.broker.config.current();
     names.retain(|_| mutations::admit_automatic(context, config.get(keys::NUM_PARTITIONS)));
     if names.is_empty() {
-        return;
+        return None;
     }
     let image = context.image();
     let brokers = image.unfenced_brokers().count();
@@ -47,7 +52,8 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     let (creation, hints) = (create(context, topics), Creations::of(context));
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
+        let mut failures = Failures::default();
         match creation.await {
             Ok(results) => {
                 for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
@@ -59,12 +65,15 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {
                         warn!("Auto topic creation failed for {name} with error '{error}'.");
+                        failures.insert(name.clone(), error.code);
                     }
                 }
             }
             Err(error) => warn!("Auto topic creation failed for {names:?} with error '{error}'."),
         }
+        failures
     });
+    Some(task)
 }
 
 /// Creates topics that the client has the right to create. The future can outlive its request.

@@ -1,5 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
+use super::timeout;
 use crate::broker::authorizer::Operation;
 use crate::controller::NewPartitions;
 use crate::handlers::RequestContext;
@@ -28,7 +29,8 @@ pub async fn handle(
     );
     let names: Vec<String> = wanted.iter().map(|topic| topic.topic.clone()).collect();
     let growing = mutations::create_partitions(context, wanted, request.validate_only);
-    let results = for_each(within(context, request.timeout_ms, growing).await, names.len());
+    let timeout_ms = timeout::effective(context, request.timeout_ms);
+    let results = for_each(within(context, timeout_ms, growing).await, names.len());
     answers.extend(names.iter().zip(&results).map(|(name, result)| answer(name, result)));
     CreatePartitionsResponse { results: answers, ..Default::default() }
 }

@@ -1,6 +1,8 @@
 //! CreateTopics: the controller decides; the response has the settings of the new topics.
 
+use super::{kafka3_hints, timeout};
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::cluster;
 use crate::config::Config;
 use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::handlers::RequestContext;
@@ -25,12 +27,21 @@ pub async fn handle(
     refused.append(&mut authorize(context, &mut topics));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let replicas: Vec<_> = topics.iter().map(|topic| topic.replication_factor).collect();
+    let for_hints = if context.hints().is_some() { topics.clone() } else { Vec::new() };
+    let timeout_ms = timeout::effective(context, request.timeout_ms);
     let creating = mutations::create_topics(context, topics, request.validate_only);
-    let results = for_each(within(context, request.timeout_ms, creating).await, names.len());
+    let results = for_each(within(context, timeout_ms, creating).await, names.len());
     let hints = Creations::of(context);
     for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
         if let Err(error) = result {
             hints.refused(name, error, replicas, None);
+        }
+    }
+    for (topic, result) in for_hints.iter().zip(&results) {
+        if let Err(error) = result {
+            let target = (cluster::ResourceType::Topic.code(), topic.name.as_str());
+            let settings = topic.settings.iter().map(|(key, value)| (&**key, value.as_deref()));
+            kafka3_hints::refused_settings(context, target, settings, error);
         }
     }
     let config = context.broker.config.current();

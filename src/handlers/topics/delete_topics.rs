@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use super::timeout;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::ClusterImage;
 use crate::config::keys;
@@ -34,7 +35,8 @@ pub async fn handle(
     let denied = |topic: TopicRef| (!deletes_all).then(|| refusal(context, &image, &topic))?;
     let (wanted, mut answers) = sort_out(&request, &image, denied);
     let deleting = mutations::delete_topics(context, wanted.clone());
-    let results = for_each(within(context, request.timeout_ms, deleting).await, wanted.len());
+    let timeout_ms = timeout::effective(context, request.timeout_ms);
+    let results = for_each(within(context, timeout_ms, deleting).await, wanted.len());
     for (topic, result) in wanted.iter().zip(results) {
         let mut answer = answer(topic, &result);
         if let Ok(deleted) = result {

@@ -1,11 +1,12 @@
 //! Metadata: the brokers, the topics, and the leaders of their partitions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::auto_creation;
 use super::view::{NO_LEADER, View, ids, is_internal};
+use super::{auto_creation, kafka3_hints};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::metadata_answers::Question;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
@@ -18,6 +19,7 @@ use crate::protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use crate::protocol::{ErrorCode, ErrorResponse as _, Message as _, Str, Writer};
+use crate::sys::clock;
 use crate::types::BrokerId;
 
 /// First version in which an empty list means no topic instead of all.
@@ -26,6 +28,9 @@ const EMPTY_IS_NONE: i16 = 1;
 const TELLS_MISSING_LISTENER: i16 = 6;
 /// First version with topic ids in the request (KIP-516).
 const ASKS_BY_ID: i16 = 12;
+
+/// How long a response waits to report that its topics cannot be created.
+const CREATION_WAIT: Duration = Duration::from_millis(500);
 
 /// Answers from the image, or with a cached response to the same request. Creates topics that do
 /// not exist if that is allowed.
@@ -41,6 +46,7 @@ pub async fn handle(
         return Outcome::Disconnect;
     }
     context.note_metadata(&request, &image);
+    kafka3_hints::note_retry(context, &request);
     let view = View { image: &image, listener: &context.connection.listener.name };
     let (version, listener) = (context.api_version, &context.connection.listener);
     let controller = view.any_broker(&context.broker.random);
@@ -71,11 +77,12 @@ pub async fn handle(
             return Outcome::Encoded(body);
         }
     }
-    let (mut topics, mut unknown) = describe(view, version, requested);
+    let (mut topics, unknown) = describe(view, version, requested);
     let is_of_image_alone = unknown.is_empty();
     if !is_of_image_alone {
-        denied.splice(..0, create(context, &request, &mut unknown));
-        topics.extend(unknown.into_iter().map(unknown_topic));
+        let mut unknown: Vec<_> = unknown.into_iter().map(unknown_topic).collect();
+        denied.splice(..0, create(context, &request, &mut unknown).await);
+        topics.append(&mut unknown);
     }
     let mut response = answer(context, view, &request, topics);
     response.topics.append(&mut denied);
@@ -128,10 +135,10 @@ fn denied_topic(name: Option<Str>) -> MetadataResponseTopic {
 
 /// Creates the missing topics if request and settings want that. Removes those that the client may
 /// not create, and returns their errors.
-fn create(
+async fn create(
     context: &RequestContext<'_>,
     request: &MetadataRequest,
-    unknown: &mut Vec<Str>,
+    unknown: &mut Vec<MetadataResponseTopic>,
 ) -> Vec<MetadataResponseTopic> {
     let missing = ErrorCode::UnknownTopicOrPartition;
     if !request.allow_auto_topic_creation {
@@ -144,20 +151,51 @@ fn create(
     }
     context.expect_error(missing);
     let creates_all = context.is_allowed_cluster_wide(Operation::Create);
-    let denied = unknown.extract_if(.., |name| {
-        !creates_all && !context.is_allowed(Operation::Create, ResourceType::Topic, name)
+    let denied = unknown.extract_if(.., |topic| {
+        !creates_all && !context.is_allowed(Operation::Create, ResourceType::Topic, name_of(topic))
     });
-    let error = |name: Str| MetadataResponseTopic {
-        is_internal: is_internal(&name),
-        ..denied_topic(Some(name))
+    let error = |topic: MetadataResponseTopic| MetadataResponseTopic {
+        is_internal: topic.is_internal,
+        ..denied_topic(topic.name)
     };
     let denied = denied.map(error).collect();
-    let legal = unknown.iter().filter(|name| invalid_name(name).is_none());
-    let legal: Vec<String> = legal.map(ToString::to_string).collect();
-    if !legal.is_empty() {
-        auto_creation::start(context, legal);
-    }
+    let legal: Vec<_> = unknown.iter_mut().filter(|it| it.error_code == missing.code()).collect();
+    start_creation(context, legal).await;
     denied
+}
+
+/// Kafka 4 calls the topics unknown until they exist. Kafka 3 tells whether they will.
+async fn start_creation(context: &RequestContext<'_>, topics: Vec<&mut MetadataResponseTopic>) {
+    let Some(first) = topics.first() else { return };
+    let names = topics.iter().map(|topic| name_of(topic).to_owned()).collect();
+    let creation = auto_creation::start(context, names);
+    if !context.broker.config.current().behavior().reports_auto_creation {
+        kafka3_hints::called_unknown(context, name_of(first));
+        return;
+    }
+    let mut failures = auto_creation::Failures::default();
+    if let Some(creation) = creation
+        && let Some(Ok(reported)) = clock::within(CREATION_WAIT, creation).await
+    {
+        failures = reported;
+    }
+    for topic in topics {
+        let error = match failures.get(name_of(topic)) {
+            // Asking again does not help, and pykafka would do so for ever.
+            Some(
+                lasting @ (ErrorCode::InvalidReplicationFactor
+                | ErrorCode::InvalidPartitions
+                | ErrorCode::InvalidTopicException
+                | ErrorCode::PolicyViolation),
+            ) => *lasting,
+            _ => ErrorCode::LeaderNotAvailable,
+        };
+        topic.error_code = error.code();
+    }
+}
+
+fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_deref().unwrap_or_default()
 }
 
 /// The topics in the request.

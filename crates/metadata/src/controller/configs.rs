@@ -11,6 +11,7 @@ use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, check_size
 use super::topics::invalid_name;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
+use crate::config::kafka3::NewValue;
 use crate::config::lists;
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
 use crate::protocol::{ApiError, ErrorCode};
@@ -20,9 +21,6 @@ use crate::types::BrokerId;
 const MAX_VALUE_LENGTH: usize = 32_767;
 
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
-
-/// A key and its new value; `None` for the default.
-type NewValue = (String, Option<String>);
 
 /// Keys and values of one resource.
 type Map = BTreeMap<Arc<str>, Arc<str>>;
@@ -34,6 +32,22 @@ pub trait ConfigRules: Debug + Send + Sync + 'static {
 
     /// The default of the key as text, to which values can be appended.
     fn default_value(&self, kind: ResourceType, key: &str) -> Option<String>;
+
+    /// The changes that are stored for those that a client asks for.
+    fn to_stored(&self, _kind: ResourceType, changes: Vec<NewValue>) -> Vec<NewValue> {
+        changes
+    }
+
+    /// What the cluster's `min.insync.replicas` becomes if a client removes it while it is needed.
+    /// `None` if that is refused.
+    fn min_isr_after_removal(&self) -> Option<String> {
+        None
+    }
+
+    /// True for a setting that was valid when it was stored, and is ignored now.
+    fn is_obsolete(&self, _kind: ResourceType, _key: &str, _value: &str) -> bool {
+        false
+    }
 
     /// Checks all settings that a resource has after a change: the keys must be known, the values
     /// valid, and their combination allowed. Errors have Kafka's code and message (mostly
@@ -145,6 +159,17 @@ impl ControllerMachine {
         Ok(value.unwrap_or_default())
     }
 
+    fn stored_values(&self, resource: &ConfigResource, mut values: Vec<NewValue>) -> Vec<NewValue> {
+        if self.elr_enabled()
+            && *resource == ConfigResource::all_brokers()
+            && let Some((_, value @ None)) =
+                values.iter_mut().find(|it| it.0 == MIN_INSYNC_REPLICAS)
+        {
+            *value = self.rules.min_isr_after_removal();
+        }
+        self.rules.to_stored(resource.kind, values)
+    }
+
     fn write_settings(
         &self,
         each: Vec<(&ConfigResource, Result<Vec<NewValue>, ApiError>)>,
@@ -155,6 +180,7 @@ impl ControllerMachine {
         // Two changes of one request can conflict, too.
         let mut all = self.image.configs.clone();
         for (resource, values) in each {
+            let values = values.map(|it| self.stored_values(resource, it));
             let written = values.and_then(|it| self.setting_records(resource, &it, &mut all));
             results.push(written.map(|written| records.extend(written)));
         }
@@ -194,7 +220,12 @@ impl ControllerMachine {
             }
             records.push(config_record(resource, key, value.as_deref()));
         }
-        self.check_settings(resource, &after, &before, all)?;
+        // What Kafka 3 has left must not block the change of another key.
+        let mut checked = after.clone();
+        checked.retain(|key, value| {
+            before.get(key) != Some(value) || !self.rules.is_obsolete(resource.kind, key, value)
+        });
+        self.check_settings(resource, &checked, &before, all)?;
         self.check_exists(resource)?;
         all.insert(resource.clone(), Arc::new(after));
         Ok(records)

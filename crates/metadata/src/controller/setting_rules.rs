@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use super::ConfigRules;
 use crate::cluster::{ConfigResource, ResourceType, SharedMap, TIERED};
+use crate::config::definition::Table;
+use crate::config::kafka3::NewValue;
 pub use crate::config::rules::SettingRules;
-use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, table, topic};
+use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, keys, table, topic};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::SortedSet;
 
@@ -44,6 +46,24 @@ impl ConfigRules for SettingRules {
             _ => definition.default.clone(),
         };
         value.filter(|value| *value != Value::Null).map(|value| value.to_config_text())
+    }
+
+    fn to_stored(&self, kind: ResourceType, changes: Vec<NewValue>) -> Vec<NewValue> {
+        match kind {
+            ResourceType::Topic => self.config.current().behavior().to_stored(changes),
+            _ => changes,
+        }
+    }
+
+    fn min_isr_after_removal(&self) -> Option<String> {
+        let node = self.config.current();
+        let at_start = on_broker(&node, &ConfigResource::all_brokers(), &AllSettings::default());
+        node.behavior().resets_min_isr.then(|| at_start.get(keys::MIN_INSYNC_REPLICAS).to_string())
+    }
+
+    fn is_obsolete(&self, kind: ResourceType, key: &str, value: &str) -> bool {
+        let behavior = self.config.current().behavior();
+        scope_of(kind).is_some_and(|scope| behavior.needs_kafka3(scope, key, value))
     }
 
     fn validate(&self, resource: &ConfigResource, settings: &Settings) -> Result<(), ApiError> {
@@ -126,8 +146,8 @@ fn check_defaults(
             continue;
         }
         for (topic, settings) in before.iter().filter(|(it, _)| it.kind == ResourceType::Topic) {
-            if let Err(error) = check_topic(&new, settings)
-                && check_topic(&old, settings).is_ok()
+            if let Err(error) = check_combination(&new, settings)
+                && check_combination(&old, settings).is_ok()
             {
                 let (name, reason) = (&topic.name, error.message.unwrap_or_default());
                 return config(format!("Topic {name} cannot inherit these settings: {reason}"));
@@ -146,14 +166,14 @@ fn config(message: impl Into<String>) -> Result<(), ApiError> {
 }
 
 /// Parses all values; the first unknown key or invalid value is the error.
-fn parse(scope: Scope, kind: &str, settings: &Settings) -> Result<(), ApiError> {
+fn parse(table: &Table, scope: Scope, kind: &str, settings: &Settings) -> Result<(), ApiError> {
     for name in settings.keys() {
-        if table().get(scope, name).is_none() {
+        if table.get(scope, name).is_none() {
             return config(format!("Unknown {kind} config name: {name}"));
         }
     }
     for (name, text) in settings {
-        if let Some(Err(invalid)) = table().get(scope, name).map(|key| key.parse(text)) {
+        if let Some(Err(invalid)) = table.get(scope, name).map(|key| key.parse(text)) {
             return config(invalid.message);
         }
     }
@@ -161,7 +181,12 @@ fn parse(scope: Scope, kind: &str, settings: &Settings) -> Result<(), ApiError> 
 }
 
 fn check_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
-    parse(Scope::Topic, "topic", settings)?;
+    parse(broker.table(), Scope::Topic, "topic", settings)?;
+    check_combination(broker, settings)
+}
+
+/// The rules about several keys of a topic, of which it can inherit some.
+fn check_combination(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
     let number = |name| topic::get::<i64>(name, settings, broker).unwrap_or(0);
     let (min, max) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
     if min > max {
@@ -200,7 +225,7 @@ fn check_group(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
     {
         return config(format!("{TAGS} must not contain duplicate tag keys."));
     }
-    parse(Scope::Group, "group", settings)?;
+    parse(table(), Scope::Group, "group", settings)?;
     for name in settings.keys() {
         let Some(value) = own::<i32>(Scope::Group, name, settings) else { continue };
         match group::bounds(broker, name) {
@@ -280,7 +305,7 @@ fn client_metrics(settings: &Settings) -> Result<(), ApiError> {
             return request(format!("Unknown client metrics configuration: {name}"));
         }
     }
-    parse(Scope::ClientMetrics, "client metrics", settings)?;
+    parse(table(), Scope::ClientMetrics, "client metrics", settings)?;
     if let Some(interval) = own::<i32>(Scope::ClientMetrics, "interval.ms", settings)
         && !(100..=3_600_000).contains(&interval)
     {

@@ -117,12 +117,15 @@ impl ControllerMachine {
             let text = format!("Null value not supported for topic configs: {}", missing.join(","));
             return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
-        let given = topic.settings.iter().filter_map(|(key, value)| {
-            Some((Arc::from(key.as_str()), Arc::from(value.as_deref()?)))
-        });
-        let settings: BTreeMap<_, _> = given.collect();
+        let resource = ConfigResource::topic(topic.name.as_str());
+        let mut settings = BTreeMap::<Arc<str>, Arc<str>>::new();
+        for (key, value) in self.rules.to_stored(resource.kind, topic.settings.clone()) {
+            match value {
+                Some(value) => settings.insert(key.into(), value.into()),
+                None => settings.remove(key.as_str()),
+            };
+        }
         if !settings.is_empty() {
-            let resource = ConfigResource::topic(topic.name.as_str());
             self.check_settings(&resource, &settings, &BTreeMap::new(), &self.image.configs)?;
         }
         Ok(settings)

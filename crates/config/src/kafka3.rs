@@ -1,0 +1,200 @@
+//! What Kafka 3 with ZooKeeper did otherwise than Kafka 4, as far as clients break without it.
+//! `ottla.kafka3.enable` chooses the row of [`Behavior`]; no other code reads that key. `[P]`
+//!
+//! Whatever is stored must stay valid for Kafka 4.4, and for a node without the setting:
+//!
+//! | setting | stored | Kafka 4.4 |
+//! |---|---|---|
+//! | a small `segment.bytes` | as `internal.segment.bytes`, which has no minimum | obeys it |
+//! | a small dynamic `log.segment.bytes` | as it is | ignores a broker's invalid value |
+//! | a key that Kafka 4 has removed | as it is | ignores an unknown key |
+
+use std::sync::LazyLock;
+
+use crate::definition::{Table, read_table_with};
+use crate::sources::{Given, GivenSettings};
+use crate::topic::Overrides;
+use crate::{Config, Scope, Type, Value, keys, table, zookeeper};
+
+/// What depends on the release of Kafka that a node follows.
+#[derive(Debug)]
+pub struct Behavior {
+    /// The keys, with their defaults and ranges.
+    table: fn() -> &'static Table,
+    /// Clients know `internal.segment.bytes` as a small `segment.bytes`.
+    renames_small_segments: bool,
+    /// A Metadata request that creates a topic gets `LEADER_NOT_AVAILABLE`, or the error of the
+    /// creation, instead of `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub reports_auto_creation: bool,
+    /// A request with a timeout of 0 creates, extends or deletes its topics, instead of expiring.
+    pub accepts_zero_timeout: bool,
+    /// Removing the cluster's `min.insync.replicas`, as an AlterConfigs without it does, restores the
+    /// static value. Kafka 4 refuses, because eligible leader replicas need a stored one.
+    pub resets_min_isr: bool,
+}
+
+const KAFKA_3: Behavior = Behavior {
+    table: kafka3_table,
+    renames_small_segments: true,
+    reports_auto_creation: true,
+    accepts_zero_timeout: true,
+    resets_min_isr: true,
+};
+
+const KAFKA_4: Behavior = Behavior {
+    table,
+    renames_small_segments: false,
+    reports_auto_creation: false,
+    accepts_zero_timeout: false,
+    resets_min_isr: false,
+};
+
+const DEFINITIONS: [(Scope, &str); 2] = [
+    (Scope::Broker, include_str!("keys/kafka3_broker.txt")),
+    (Scope::Topic, include_str!("keys/kafka3_topic.txt")),
+];
+
+/// Ends a message about something that Kafka 3 accepts.
+pub const ADVICE: &str = "For the behavior of Kafka 3, set ottla.kafka3.enable=true on all nodes.";
+
+const SEGMENT_BYTES: &str = "segment.bytes";
+const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
+
+/// A key and its new value; `None` removes it.
+pub type NewValue = (String, Option<String>);
+
+fn kafka3_table() -> &'static Table {
+    static TABLE: LazyLock<Table> = LazyLock::new(|| read_table_with(&DEFINITIONS));
+    &TABLE
+}
+
+/// The behavior that the settings ask for. Adds the key if `zookeeper.connect` implies it.
+pub(crate) fn choose(settings: &mut GivenSettings) -> &'static Behavior {
+    let key = keys::OTTLA_KAFKA3_ENABLE.name;
+    let had_zookeeper =
+        settings.get(zookeeper::CONNECT).is_some_and(|it| !it.text.trim().is_empty());
+    if had_zookeeper && !settings.contains_key(key) {
+        let origin = format!("implied by {}", zookeeper::CONNECT);
+        settings.insert(key.to_owned(), Given { text: "true".to_owned(), origin });
+    }
+    // An invalid value is reported later, like that of any key.
+    match settings.get(key).map(|it| Value::parse(Type::Boolean, &it.text)) {
+        Some(Ok(Value::Boolean(true))) => &KAFKA_3,
+        _ => &KAFKA_4,
+    }
+}
+
+/// True for a key that only Kafka 3 has.
+pub fn is_removed(scope: Scope, key: &str) -> bool {
+    table().get(scope, key).is_none() && kafka3_table().get(scope, key).is_some()
+}
+
+/// Why a topic's setting that Kafka 3 has is stored in vain; `None` if it is obeyed.
+pub(crate) fn why_ignored(key: &str, text: &str) -> Option<&'static str> {
+    match key {
+        "message.format.version" => Some("records are always stored in format 2"),
+        "message.downconversion.enable" if text.trim().eq_ignore_ascii_case("false") => {
+            Some("records are always converted for old consumers")
+        }
+        _ => None,
+    }
+}
+
+fn is_small_segment(text: &str) -> bool {
+    KAFKA_4.needs_kafka3(Scope::Topic, SEGMENT_BYTES, text)
+}
+
+impl Behavior {
+    fn accepts(&self, scope: Scope, key: &str, text: &str) -> bool {
+        (self.table)().get(scope, key).is_some_and(|key| key.parse(text).is_ok())
+    }
+
+    /// True for a setting that is invalid here, and valid in Kafka 3.
+    pub fn needs_kafka3(&self, scope: Scope, key: &str, text: &str) -> bool {
+        !self.accepts(scope, key, text) && KAFKA_3.accepts(scope, key, text)
+    }
+
+    /// Changes of a topic's settings, as they are stored.
+    pub fn to_stored(&self, mut changes: Vec<NewValue>) -> Vec<NewValue> {
+        if !self.renames_small_segments {
+            return changes;
+        }
+        // CreateTopics can repeat a key, and then the last value counts.
+        let Some((_, size)) = changes.iter_mut().rfind(|(key, _)| key == SEGMENT_BYTES) else {
+            return changes;
+        };
+        // Any other size removes the internal key, which would take precedence.
+        let small = size.take_if(|text| is_small_segment(text));
+        match changes.iter_mut().rfind(|(key, _)| key == INTERNAL_SEGMENT_BYTES) {
+            Some((_, Some(_set_by_client))) => {}
+            Some((_, removed)) => *removed = small,
+            None => changes.push((INTERNAL_SEGMENT_BYTES.to_owned(), small)),
+        }
+        changes
+    }
+
+    /// A topic's stored settings, as clients see them.
+    pub fn to_shown(&self, stored: &Overrides) -> Overrides {
+        let mut shown = stored.clone();
+        if self.renames_small_segments
+            && let Some(size) = stored.get(INTERNAL_SEGMENT_BYTES)
+            && is_small_segment(size)
+        {
+            shown.remove(INTERNAL_SEGMENT_BYTES);
+            shown.insert(SEGMENT_BYTES.into(), size.clone());
+        }
+        shown
+    }
+}
+
+#[doc(hidden)]
+impl Config {
+    pub fn behavior(&self) -> &'static Behavior {
+        self.behavior
+    }
+
+    /// The keys as this node knows them.
+    pub fn table(&self) -> &'static Table {
+        (self.behavior.table)()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zookeeper_implies_the_setting_unless_it_is_given() {
+        let is_on = |settings: &[(&str, &str)]| {
+            let config = Config::from_overrides(settings).unwrap();
+            assert_eq!(
+                config.behavior().reports_auto_creation,
+                config.get(keys::OTTLA_KAFKA3_ENABLE)
+            );
+            config.behavior().reports_auto_creation
+        };
+        assert!(!is_on(&[]));
+        assert!(!is_on(&[("zookeeper.connect", "")]));
+        assert!(is_on(&[("zookeeper.connect", "zk")]));
+        assert!(is_on(&[("ottla.kafka3.enable", " TRUE")]));
+        assert!(!is_on(&[("zookeeper.connect", "zk"), ("ottla.kafka3.enable", "false")]));
+    }
+
+    #[test]
+    fn no_change_stores_a_segment_size_that_kafka_4_refuses() {
+        let changes = |size: Option<&str>, internal: Option<&str>| {
+            vec![
+                (SEGMENT_BYTES.to_owned(), size.map(str::to_owned)),
+                (INTERNAL_SEGMENT_BYTES.to_owned(), internal.map(str::to_owned)),
+            ]
+        };
+        for (given, stored) in [
+            (changes(Some("14"), None), changes(None, Some("14"))),
+            (changes(Some("1048575"), Some("99")), changes(None, Some("99"))),
+            (changes(Some("1048576"), None), changes(Some("1048576"), None)),
+        ] {
+            assert_eq!(KAFKA_4.to_stored(given.clone()), given);
+            assert_eq!(KAFKA_3.to_stored(given), stored);
+        }
+    }
+}
