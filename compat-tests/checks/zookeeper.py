@@ -67,8 +67,7 @@ def takeover(directory: Path, name: str) -> None:
         for node in stack.nodes:
             node.settings["log.segment.delete.delay.ms"] = 0
         stack.start_ottla()
-        for changed_setting in ("segment.bytes", "message.downconversion.enable"):
-            expect(f"WARN.*{changed_setting}", "".join(node.output() for node in stack.nodes))
+        expect("WARN.*message.downconversion.enable", "".join(node.output() for node in stack.nodes))
         stack.check_contents()
         check_transactions(stack)
         write_compact_and_delete(stack)

@@ -87,12 +87,12 @@ def dynamic_settings(address: str, kind: int, name: str) -> dict[str, str]:
 
 
 def in_kafka_4(found: dict[str, str], kind: int) -> dict[str, str]:
-    """Evens out what Kafka 4 has removed, split or limited, and the default that its controller stores."""
+    """Evens out what Kafka 4 has removed, split or renamed, and the default that its controller stores."""
     found.pop("message.downconversion.enable", None)
     if difference := found.pop("message.timestamp.difference.max.ms", None):
         found.update({"message.timestamp.before.max.ms": difference, "message.timestamp.after.max.ms": difference})
-    if int(found.get("segment.bytes", 0)) <= 1 << 20:
-        found.pop("segment.bytes", None)
+    if small := found.pop("internal.segment.bytes", None):
+        found["segment.bytes"] = small
     return {"min.insync.replicas": "1", **found} if kind == BROKER else found
 
 

@@ -98,7 +98,7 @@ pub fn from_zookeeper(
     let topics = topics::read(tree, old, standing, config)?;
     topics::add(&mut import, &topics);
     for topic in &topics {
-        settings::add_topic(&mut import, tree, &topic.name)?;
+        settings::add_topic(&mut import, tree, &topic.name, config)?;
     }
     settings::add_brokers(&mut import, tree, config)?;
     access::add_acls(&mut import, tree)?;

@@ -28,10 +28,18 @@ const NOT_OF_ONE_BROKER: [&str; 4] = [
     keys::MIN_INSYNC_REPLICAS.name,
 ];
 
-pub fn add_topic(import: &mut Import, tree: &Tree, name: &str) -> Result<(), String> {
+pub fn add_topic(
+    import: &mut Import,
+    tree: &Tree,
+    name: &str,
+    config: &Config,
+) -> Result<(), String> {
     let path = format!("/config/topics/{name}");
     let mut is_cleanup_known = tree.contains_key(&path);
-    for (key, value) in with_new_keys(entries(tree, &path)?) {
+    let given = with_new_keys(entries(tree, &path)?).into_iter();
+    let changes = given.map(|(key, value)| (key, Some(value))).collect();
+    for (key, value) in config.behavior().to_stored(changes) {
+        let Some(value) = value else { continue };
         if key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
             return Err(format!("the topic {name:?} has tiered storage, and cannot be imported"));
         }
@@ -73,7 +81,11 @@ pub fn add_brokers(import: &mut Import, tree: &Tree, config: &Config) -> Result<
     for node in children(tree, "/config/brokers") {
         let name = if node == "<default>" { "" } else { node };
         for (key, value) in with_new_keys(entries(tree, &format!("/config/brokers/{node}"))?) {
-            let reason = match definition_of(&key) {
+            let reason = match config
+                .table()
+                .get(Scope::Broker, &key)
+                .or_else(|| definition_of(&key))
+            {
                 Some(known) if known.is_sensitive() => {
                     if config.text(&key).or_else(|| config.text(known.name)).is_none() {
                         return Err(format!(
