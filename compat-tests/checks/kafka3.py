@@ -1,0 +1,273 @@
+"""What works on Kafka 3.9.2 with ZooKeeper and not on Kafka 4 works with ottla.kafka3.enable.
+
+The same steps run on both. Without the setting they fail, and a hint names it. Afterwards Kafka 4.4, and Ottla without the setting, must
+serve and alter the topics."""
+
+import argparse
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+from differential import batches
+from rig import software, wire, zookeeper
+from rig.broker import Broker
+from rig.messages import Client
+from rig.steps import expect, run_steps, total, until
+from rig.zookeeper_contents import BROKER, TOPIC, messages, same
+
+ENABLED = "ottla.kafka3.enable=true"
+HOUR_MS = 3_600_000
+UNKNOWN_TOPIC = 3
+LEADER_NOT_AVAILABLE = 5
+INVALID_TOPIC = 17
+LARGER_THAN_SEGMENT = 18
+INVALID_TIMESTAMP = 32
+INVALID_CONFIG = 40
+SET_FOR_TOPIC = 1
+SMALL = {"segment.bytes": "10000"}
+REMOVED = {"message.format.version": "3.0-IV1", "message.downconversion.enable": "true", "message.timestamp.difference.max.ms": str(3 * HOUR_MS)}
+KAFKAJS = software.node("first_start.js", "kafkajs@2.2.4")
+PYKAFKA = ("pykafka==2.8.0", "setuptools==80.9.0")
+
+Step = Callable[[str], None]
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--quick", action="store_true", help="without Kafka, KafkaJS and pykafka")
+
+
+def call(address: str, api: str, version: int, **fields: Any) -> dict:
+    # Of the hints of one kind for one client and topic, only the first is logged.
+    with closing(Client(messages(), address, name=api)) as client:
+        return client.call(api, version, **fields)
+
+
+def metadata(address: str, topic: str, creates: bool = False) -> dict:
+    return call(address, "Metadata", 8, Topics=[{"Name": topic}], AllowAutoTopicCreation=creates)["Topics"][0]
+
+
+def entries(settings: dict[str, str]) -> list[dict[str, str]]:
+    return [{"Name": key, "Value": value} for key, value in settings.items()]
+
+
+def create(address: str, topic: str, settings: dict[str, str], timeout_ms: int = 30_000) -> int:
+    wanted = {"Name": topic, "NumPartitions": 1, "ReplicationFactor": 1, "Configs": entries(settings)}
+    return call(address, "CreateTopics", 5, Topics=[wanted], timeoutMs=timeout_ms)["Topics"][0]["ErrorCode"]
+
+
+def create_and_fill(address: str, topic: str, settings: dict[str, str]) -> None:
+    same(f"the creation of {topic}", 0, create(address, topic, settings))
+    until(f"{topic} is served", lambda: produce(address, topic) == 0)
+
+
+def alter(address: str, kind: int, name: str, key: str, value: str | None) -> int:
+    change = {"Name": key, "Value": value, "ConfigOperation": int(value is None)}
+    resource = {"ResourceType": kind, "ResourceName": name, "Configs": [change]}
+    return call(address, "IncrementalAlterConfigs", 1, Resources=[resource])["Responses"][0]["ErrorCode"]
+
+
+def replace(address: str, kind: int, name: str, settings: dict[str, str]) -> int:
+    resource = {"ResourceType": kind, "ResourceName": name, "Configs": entries(settings)}
+    return call(address, "AlterConfigs", 1, Resources=[resource])["Responses"][0]["ErrorCode"]
+
+
+def described(address: str, topic: str) -> list[dict]:
+    resource = {"ResourceType": TOPIC, "ResourceName": topic, "ConfigurationKeys": None}
+    return call(address, "DescribeConfigs", 2, Resources=[resource])["Results"][0]["Configs"]
+
+
+def own_settings(address: str, topic: str) -> dict[str, str]:
+    return {each["Name"]: each["Value"] for each in described(address, topic) if each["ConfigSource"] == SET_FOR_TOPIC}
+
+
+def produce(address: str, topic: str, size: int = 10, hours_ahead: int = 0) -> int:
+    batch = wire.batch([bytes(size)], timestamp=int(time.time() * 1000) + hours_ahead * HOUR_MS)
+    with closing(wire.Connection(address)) as connection:
+        return wire.produced(topic, connection.call(wire.produce(topic, {0: batch})))[0]
+
+
+def wait_for_segments(address: str, topic: str, small: bool) -> None:
+    error = LARGER_THAN_SEGMENT if small else 0
+    until(f"20 kB for {topic} get error {error}", lambda: produce(address, topic, 20_000) == error)
+
+
+def auto_creation(address: str) -> None:
+    same("without creation", UNKNOWN_TOPIC, metadata(address, "new.topic")["ErrorCode"])
+    same("with creation", LEADER_NOT_AVAILABLE, metadata(address, "new.topic", creates=True)["ErrorCode"])
+    until("the topic exists", lambda: metadata(address, "new.topic")["ErrorCode"] == 0)
+    until("a name that collides is refused", lambda: metadata(address, "new_topic", creates=True)["ErrorCode"] == INVALID_TOPIC)
+
+
+def record_from_the_future(address: str) -> None:
+    create_and_fill(address, "limited", {"message.timestamp.after.max.ms": str(HOUR_MS)})
+    same("with a limit", INVALID_TIMESTAMP, produce(address, "limited", hours_ahead=2))
+    create_and_fill(address, "future", {})
+    same("by default", 0, produce(address, "future", hours_ahead=2))
+
+
+def small_segments_of_a_topic(address: str) -> None:
+    same("below Kafka 3's minimum", INVALID_CONFIG, create(address, "tiny", {"segment.bytes": "13"}))
+    create_and_fill(address, "small", SMALL)
+    same("the settings", SMALL, own_settings(address, "small"))
+    for size in ("2000000", "10000", None, "10000"):
+        same(f"the change to {size}", 0, alter(address, TOPIC, "small", "segment.bytes", size))
+        wait_for_segments(address, "small", size == "10000")
+        same("the settings", {"segment.bytes": size} if size else {}, own_settings(address, "small"))
+    for settings in ({}, SMALL, SMALL):
+        same("the replacement", 0, replace(address, TOPIC, "small", settings))
+        wait_for_segments(address, "small", bool(settings))
+
+
+def removed_topic_settings(address: str) -> None:
+    create_and_fill(address, "removed", REMOVED)
+    same("the settings", REMOVED, own_settings(address, "removed"))
+    errors = [produce(address, "removed", hours_ahead=hours) for hours in (-4, -2, 2, 4)]
+    same("the limits of timestamps", [INVALID_TIMESTAMP, 0, 0, INVALID_TIMESTAMP], errors)
+    create_and_fill(address, "defaults", {})
+    defaults = {each["Name"]: each["Value"] for each in described(address, "defaults") if each["Name"] in REMOVED}
+    same("the defaults", {**REMOVED, "message.timestamp.difference.max.ms": str(2**63 - 1)}, defaults)
+
+
+def timeout_of_zero(address: str) -> None:
+    create(address, "hurried", {}, timeout_ms=0)
+    # Kafka 3 answers REQUEST_TIMED_OUT, so only a second attempt shows at once that the first has counted.
+    if create(address, "hurried", {}) == 0:
+        raise RuntimeError("the topic was not created")
+    until("the topic is served", lambda: produce(address, "hurried") == 0)
+    call(address, "CreatePartitions", 1, Topics=[{"Name": "hurried", "Count": 2, "Assignments": None}], TimeoutMs=0)
+    until("the topic has grown", lambda: len(metadata(address, "hurried")["Partitions"]) == 2)
+    call(address, "DeleteTopics", 3, TopicNames=["hurried"], TimeoutMs=0)
+    until("the topic is gone", lambda: metadata(address, "hurried")["ErrorCode"] == UNKNOWN_TOPIC)
+
+
+def replaced_defaults(address: str) -> None:
+    def min_isr() -> str:
+        return next(each["Value"] for each in described(address, "replicated") if each["Name"] == "min.insync.replicas")
+
+    create_and_fill(address, "replicated", {})
+    same("the first defaults", 0, replace(address, BROKER, "", {"min.insync.replicas": "2"}))
+    until("the default applies", lambda: min_isr() == "2")
+    same("other defaults", 0, replace(address, BROKER, "", {"message.max.bytes": "2000000"}))
+    until("the static value applies", lambda: min_isr() == "1")
+
+
+def defaults_of_brokers(address: str) -> None:
+    create_and_fill(address, "inheriting", {})
+    for name in ("", "1"):
+        same("the size", 0, alter(address, BROKER, name, "log.segment.bytes", "10000"))
+        wait_for_segments(address, "inheriting", small=True)
+    same("the limit", 0, alter(address, BROKER, "", "log.message.timestamp.difference.max.ms", str(HOUR_MS)))
+    until("an old record is refused", lambda: produce(address, "inheriting", hours_ahead=-2) == INVALID_TIMESTAMP)
+
+
+def first_start_of_kafkajs(address: str) -> None:
+    # The producer survives on Kafka 4, and a wrong hint for it would come before the consumer's.
+    for role in ("producer", "consumer"):
+        software.sh([*KAFKAJS(), role, address, f"js-{role}"], timeout=120)
+
+
+def first_start_of_pykafka(address: str) -> None:
+    program = "import sys, pykafka; client = pykafka.KafkaClient(sys.argv[1]); client.topics['python']"
+    software.sh([software.venv(*PYKAFKA), "-c", program, address], timeout=120)
+
+
+# Each with a part of its hint. A client that is not known to break gets none.
+REQUESTS: dict[Step, str | None] = {
+    auto_creation: None,
+    record_from_the_future: '"future" a record',
+    small_segments_of_a_topic: '"small" a segment.bytes',
+    removed_topic_settings: '"removed" a message.',
+    timeout_of_zero: "CreateTopics with a timeout",
+    replaced_defaults: "the cluster's min.insync.replicas",
+    defaults_of_brokers: "a broker a log.segment.bytes",
+}
+CLIENTS: dict[Step, str | None] = {first_start_of_kafkajs: '"js-consumer" got', first_start_of_pykafka: '"pykafka" got'}
+
+
+def hints(broker: Broker) -> list[str]:
+    return [line for line in broker.log.read_text().splitlines() if "Hint:" in line and ENABLED in line]
+
+
+def each_fails_with_its_hint(broker: Broker, steps: dict[Step, str | None]) -> None:
+    for step in steps:
+        try:
+            step(broker.address)
+        except RuntimeError:
+            continue
+        raise RuntimeError(f"{step.__name__} has passed")
+    expected = [text for text in steps.values() if text]
+    until(f"the hints {expected}", lambda: all(text in "".join(hints(broker)) for text in expected))
+    same("other hints", [], [line for line in hints(broker) if not any(text in line for text in expected)])
+
+
+def topics_are_served_and_altered(address: str) -> None:
+    # A new value, so that each broker has something to store.
+    retention = str(int(time.time() * 1000))
+    for topic in ("future", "small", "removed", "inheriting"):
+        until(f"{topic} is served", lambda topic=topic: produce(address, topic) == 0)
+        wanted = {"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1 << 20}]}
+        records = call(address, "Fetch", 11, Topics=[wanted])["Responses"][0]["Partitions"][0]["Records"]
+        same(f"the start of {topic}", [0], [batch["FirstOffset"] for batch in batches.contents(records)[:1]])
+        same(f"a change of {topic}", 0, alter(address, TOPIC, topic, "retention.ms", retention))
+    for name in ("", "1"):
+        same("a change of brokers", 0, alter(address, BROKER, name, "log.retention.ms", retention))
+    create_and_fill(address, f"later-{retention}", {})
+    same("the size", "10000", own_settings(address, "small").get("internal.segment.bytes"))
+    wait_for_segments(address, "small", small=True)
+    wait_for_segments(address, "inheriting", small=False)
+    same("a record beyond the removed limit", 0, produce(address, "removed", hours_ahead=-4))
+
+
+def static_small_segments(address: str) -> None:
+    create_and_fill(address, "static", {})
+    wait_for_segments(address, "static", small=True)
+    until("groups have a coordinator", lambda: call(address, "FindCoordinator", 2, Key="group")["ErrorCode"] == 0)
+
+
+def zookeeper_implies_it(directory: Path) -> None:
+    settings = ["zookeeper.connect=127.0.0.1:1", "log.segment.bytes=10000", "offsets.topic.segment.bytes=10000", "offsets.topic.num.partitions=1"]
+    with Broker(directory / "implied", settings=settings) as broker:
+        static_small_segments(broker.format().start().address)
+    try:
+        Broker(directory / "declined", settings=[*settings, "ottla.kafka3.enable=false"]).format()
+    except RuntimeError as error:
+        expect(f"log.segment.bytes.*{ENABLED}", str(error))
+    else:
+        raise RuntimeError("an explicit false does not win")
+
+
+def run_on_kafka3(directory: Path, steps: list[Step], settings: dict[str, int]) -> tuple[int, ...]:
+    with zookeeper.Stack(directory, zookeeper.Recipe("3.9.2")) as stack:
+        stack.start_zookeeper()
+        stack.nodes[0].settings.update({"auto.create.topics.enable": "true", **settings})
+        stack.nodes[0].kafka()
+        zookeeper.wait_until_in_sync(stack.nodes)
+        return run_steps(steps, stack.address)
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    steps = REQUESTS if arguments.quick else CLIENTS | REQUESTS
+    counts = []
+    with tempfile.TemporaryDirectory(prefix="ottla-kafka3-") as name:
+        directory = Path(name)
+        if not arguments.quick:
+            print("Kafka 3.9.2:")
+            counts.append(run_on_kafka3(directory / "kafka", list(steps), {}))
+            counts.append(run_on_kafka3(directory / "static", [static_small_segments], {"log.segment.bytes": 10_000, "offsets.topic.segment.bytes": 10_000}))
+        print("Ottla without the setting:")
+        with Broker(directory / "off", settings=["ottla.hints.enable=true"]) as broker:
+            counts.append(run_steps([each_fails_with_its_hint], broker.format().start(), steps))
+        print("Ottla with the setting:")
+        counts.append(run_steps([zookeeper_implies_it], directory))
+        with Broker(directory / "on", settings=[ENABLED]) as first:
+            counts.append(run_steps(steps, first.format().start().address))
+            first.stop()
+        for is_kafka in [False] if arguments.quick else [False, True]:
+            print("Kafka 4.4 on its data:" if is_kafka else "Ottla without the setting on its data:")
+            with Broker(first.directory, kafka=is_kafka, ports=first.ports) as broker:
+                counts.append(run_steps([topics_are_served_and_altered], broker.start().address))
+                broker.stop()
+    return total(counts)
