@@ -106,7 +106,7 @@ def go_library_has_only_portable_files_for_windows(_directory):
     """`GOOS=windows go vet` would first compile the standard library again, which takes over a minute."""
     listing = [software.go_compiler(), "list", "-f", '{{join .GoFiles " "}}']
     files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "windows"}).split()
-    libraries.go("build", *files)
+    libraries.go("test", "-vet=off", *files, "process_other_test.go")
     # Windows has both of these.
     same("names of syscall", {"SIGTERM", "ForkLock"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
 

@@ -14,12 +14,22 @@ from rig.software import REPOSITORY, need, sh
 from rig.steps import expect, run_steps, total
 
 PACKAGES = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "packages"
+UV = "uv==0.14.0"
+ON_WINDOWS = "Ottla does not run on Windows. Run these tests in WSL"
+# Only the library sees the other system: Python's own modules would look for Windows' libraries.
+AS_ON_WINDOWS = """
+import types, ottla._binary
+ottla._binary.sys = types.SimpleNamespace(platform="win32")
+"""
 
 
 def build(package, pattern, profile):
     """Builds a package; returns its file."""
     shutil.rmtree(PACKAGES, ignore_errors=True)
-    sh([REPOSITORY / "packages/build", "--profile", profile, package])
+    flags = ["--profile", profile]
+    if os.environ.get("CHECKED_BINARY"):
+        flags += ["--prebuilt", sh(["rustc", "--print", "host-tuple"]).strip(), software.ottla()]
+    sh([REPOSITORY / "packages/build", *flags, package])
     if not (file := next(PACKAGES.glob(pattern), None)):
         raise RuntimeError(f"no {pattern} in {PACKAGES}")
     return file
@@ -90,6 +100,46 @@ def wheel(directory, profile):
         passes([programs / "pytest", "-q", "-p", "ottla", "test_orders.py"], project, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", **variables)
 
 
+def wheel_library(directory: Path, profile: str) -> None:
+    """A team has both wheels and one lock file. Each installer takes the one without a binary only where it must."""
+    wheels = directory / "wheels"
+    wheels.mkdir()
+    shutil.copy(build("wheel", "*.whl", profile), wheels)
+    shutil.copy(build("wheel-library", "wheel-library/*.whl", profile), wheels)
+    python = software.venv(UV, "pytest==9.2.0")
+    source = ["--no-index", "--find-links=wheels"]
+
+    pip = [python, "-m", "pip", "install", *source, "--only-binary=:all:", "ottla"]
+    sh([*pip, "--target=here"], cwd=directory)
+    sh([directory / "here/bin/ottla", "--version"])
+    sh([*pip, "--target=windows", "--platform=win_amd64"], cwd=directory)
+
+    (directory / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.9"\ndependencies = ["ottla"]\n')
+    sync = [python.with_name("uv"), "sync", "--no-cache", "--offline", f"--python={python}", *source]
+    sh(sync, cwd=directory)
+    sh([directory / ".venv/bin/ottla", "--version"])
+    shutil.rmtree(directory / ".venv")
+    expect(r"\+ ottla==", sh([*sync, "--locked", "--python-platform=windows"], cwd=directory))
+
+    (directory / "test_shop.py").write_text("def test_without_a_broker(): pass\ndef test_with_a_broker(ottla): pass\n")
+    for conftest, message in ("", "has no binary for .* OTTLA_BINARY"), (AS_ON_WINDOWS, ON_WINDOWS):
+        (directory / "conftest.py").write_text(conftest)
+        output = passes(["sh", "-c", '! "$0" -m pytest -q -W error test_shop.py', python], directory, PYTHONPATH=directory / "windows")
+        expect(f"FileNotFoundError: .*{message}", output)
+        expect("1 passed, 1 error", output)
+
+
+def npm_installs_without_a_binary(project: Path) -> None:
+    """With the lock file of this platform. npm's --os applies only to optional packages, so the library must not name a system."""
+    environment = {**software.node_environment(), "OTTLA_BINARY": ""}
+    for system, message in ("win32", ON_WINDOWS), ("freebsd", "no binary for freebsd-.* OTTLA_BINARY"):
+        sh(["npm", "ci", f"--os={system}", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=project, env=environment)
+        expect("^undefined$", sh(["node", "-p", 'require("ottla/package.json").os'], cwd=project, env=environment))
+        script = f"""Object.defineProperty(process, "platform", {{ value: "{system}" }});
+            require("ottla").startBroker().catch((error) => console.log(error.message));"""
+        expect(message, sh(["node", "--input-type=commonjs", "-e", script], cwd=project, env=environment))
+
+
 def npm(directory, profile):
     os.environ["PATH"] = f"{software.venv(software.NODE).parent}:{os.environ['PATH']}"
     file = build("npm", "*.tgz", profile)
@@ -102,6 +152,7 @@ def npm(directory, profile):
     tsc = libraries.node_package() / "node_modules/.bin/tsc"
     sh([tsc, "--strict", "--skipLibCheck", "--module", "nodenext", "--outDir", "out", "orders.test.ts", "required.cts"], cwd=project)
     passes(["node", "out/required.cjs"], project)
+    npm_installs_without_a_binary(project)
 
 
 def private_repository(artifacts):
@@ -133,6 +184,10 @@ def go(directory, profile):
     expect("--- PASS", passes([libraries.go_test_binary(project, directory / "shop.test"), "-test.v"], project, OTTLA_BINARY=directory / "ottla"))
 
 
+def go_for_windows(_directory: Path, _profile: str) -> None:
+    libraries.go("build", GOOS="windows")
+
+
 def rust(directory, _profile):
     project = new_project("rust", directory)
     replace_in(project / "Cargo.toml", "../..", REPOSITORY)
@@ -157,7 +212,7 @@ def deb(directory, profile):
     serves(directory / "usr/bin/ottla", directory)
 
 
-STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, maven, go, rust, features, deb)}
+STEPS = {step.__name__: step for step in (crate, git, archive, wheel, wheel_library, npm, maven, go, go_for_windows, rust, features, deb)}
 
 
 def options(parser):

@@ -21,7 +21,7 @@ from pathlib import Path
 from unittest import mock
 
 from checks.docker import Engine, NoEngine, docker, wait_until_healthy
-from checks.packages import maven_test, new_project, replace_in, serves
+from checks.packages import maven_test, new_project, npm_installs_without_a_binary, replace_in, serves
 from rig import libraries, registries, software
 from rig.registries import USER, token_of
 from rig.software import REPOSITORY, need, sh
@@ -190,8 +190,9 @@ def the_owner_can_publish_without_a_platform(it):
     with contextlib.ExitStack() as stack:
         other = Rehearsal(stack, it.profile)
         other.files = it.files
-        output = other.release("publish", "--allow-missing-platforms", "npm", "maven", secrets=other.secrets)
+        output = other.release("publish", "--allow-missing-platforms", "pypi", "npm", "maven", secrets=other.secrets)
         same("warnings", len(re.findall("warning: .*1 of 4 platforms", output)), 2)
+        same("wheels", len(list((other.directory / "wheels").glob("*.whl"))), 2)
         same("packages on npm", len(list((other.directory / "npm").rglob("*.tgz"))), 2)
         expect(f"ottla-test-{VERSION}.jar", " ".join(other.site.files))
 
@@ -205,8 +206,8 @@ def channels_without_credentials_are_skipped(it):
 def a_second_run_finishes_a_failed_one(it):
     it.site.breaks_at = ".tar.gz.sha256"
     wrong = dict.fromkeys(("IMAGE_TOKEN", "NPM_TOKEN", "MAVEN_PASSWORD"), "wrong")
-    output = it.release("publish", "--allow-missing-platforms", *EARLY, *LATE, secrets=it.secrets | wrong, status=1)
-    expect("(?s)pypi is up to date.*github, go, homebrew, image, npm, maven failed", output)
+    expect("(?s)pypi is up to date.*github, go, image failed", it.release("publish", *EARLY, secrets=it.secrets | wrong, status=1))
+    expect("homebrew, npm, maven failed", it.release("publish", "--allow-missing-platforms", *LATE, secrets=it.secrets | wrong, status=1))
     it.site.breaks_at = None
     # A second build has other bytes.
     for file in [*it.files.glob("*.tar.gz"), *it.files.glob("*.whl")]:
@@ -252,6 +253,7 @@ def npm_installs(it):
     # The lock file that was written on Linux serves on a Mac.
     it.as_user(project, "npm ci --os=darwin --cpu=arm64 --ignore-scripts")
     same("binaries", os.listdir(project / "node_modules/@rehearsal"), ["ottla-darwin-arm64"])
+    npm_installs_without_a_binary(project)
 
 
 def go_gets(it):
@@ -290,11 +292,12 @@ def the_image_runs(it):
 
 
 def other_platforms_come_later(it):
+    same("wheels that a Mac would take in place of its own", list((it.directory / "wheels").glob("*-any.whl")), [])
     variables = {"OTTLA_PACKAGES": str(it.files), "OTTLA_HOME_PAGE": f"{it.site.url}/{NAMES['repository']}", "OTTLA_NPM_NAME": NAMES["npm"],
-                 "OTTLA_NPM_SCOPE": NAMES["npm_scope"], "OTTLA_MAVEN_GROUP": NAMES["maven_group"]}
+                 "OTTLA_NPM_SCOPE": NAMES["npm_scope"], "OTTLA_MAVEN_GROUP": NAMES["maven_group"], "OTTLA_PYPI_NAME": NAMES["pypi"]}
     platforms = {f"{processor}-{system}" for processor in ("x86_64", "aarch64") for system in ("apple-darwin", "unknown-linux-gnu")}
     for platform in platforms - {f"{os.uname().machine}-unknown-linux-gnu"}:
-        for kind in ("archive", "npm-binary", "maven-binary"):
+        for kind in ("archive", "wheel", "npm-binary", "maven-binary"):
             sh([REPOSITORY / "packages/build", "--prebuilt", platform, shutil.which("false"), kind], env=software.node_environment() | variables)
     it.release("assemble")
     it.release("publish", *EARLY, *LATE, secrets=it.secrets)
@@ -302,6 +305,16 @@ def other_platforms_come_later(it):
     same("archives", len(archives), 4)
     for url, checksum in archives:
         same(url, sh(f"curl -fsS {url} | sha256sum", shell=True).split()[0], checksum)
+
+
+def each_platform_gets_its_wheel(it: Rehearsal) -> None:
+    platforms = {"manylinux2014_x86_64": True, "musllinux_1_2_aarch64": True, "macosx_14_0_arm64": True, "macosx_14_0_x86_64": True,
+                 "win_amd64": False, "win_arm64": False, "manylinux2014_s390x": False}
+    for platform, has_binary in platforms.items():
+        root = it.directory / platform
+        sh([software.venv("pip"), "-m", "pip", "install", f"--index-url=http://{it.pypi}/simple", f"--platform={platform}", "--only-binary=:all:",
+            "--target", root, NAMES["pypi"]])
+        same(f"{platform} has the binary", (root / "bin/ottla").exists(), has_binary)
 
 
 def maven_resolves(it):
@@ -357,8 +370,8 @@ def cargo_adds(it):
 STEPS = [the_workflow_is_valid, scripts_say_which_python_they_need, the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
          pip_takes_the_wheel_for_alpine, npm_and_maven_wait_for_all_platforms, the_owner_can_publish_without_a_platform,
          channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
-         pip_installs, go_gets, the_image_runs, other_platforms_come_later, npm_installs, maven_resolves, the_crates_wait_for_the_limit,
-         a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
+         pip_installs, go_gets, the_image_runs, other_platforms_come_later, each_platform_gets_its_wheel, npm_installs, maven_resolves,
+         the_crates_wait_for_the_limit, a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
 
 
 def options(parser):

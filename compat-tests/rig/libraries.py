@@ -57,10 +57,10 @@ def node_package():
         return once(directory, recipe, build)
 
 
-def go(*arguments, cwd=GO):
+def go(*arguments, cwd=GO, **variables):
     # On a new machine, nearly all the time goes into compiling the standard library, so that is done without optimisation.
     quick = {"CGO_ENABLED": "0", "GOGC": "400", "GOFLAGS": "'-gcflags=all=-N -l -dwarf=false'"}
-    return sh([software.go_compiler(), *arguments], cwd=cwd, env={**os.environ, **quick})
+    return sh([software.go_compiler(), *arguments], cwd=cwd, env={**os.environ, **quick, **variables})
 
 
 def go_test_binary(module=GO, binary=software.WORK / "bin/ottlatest.test"):

@@ -48,16 +48,12 @@ type process struct {
 }
 
 func run(subcommand []string, settings map[string]string, timeout time.Duration) (_ *process, err error) {
-	program, err := findBinary()
+	cmd, err := newCommand(append(subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin"))
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(program, append(subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin")...)
 	for key, value := range settings {
 		cmd.Args = append(cmd.Args, "--override="+key+"="+value)
-	}
-	if err := detach(cmd); err != nil {
-		return nil, err
 	}
 	// A file, because a pipe would block the broker while a debugger holds the test. Without a name, it goes even if the test is killed.
 	stderr, err := os.CreateTemp("", "ottla-*.log")

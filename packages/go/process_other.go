@@ -7,6 +7,6 @@ import (
 	"os/exec"
 )
 
-func detach(*exec.Cmd) error {
-	return errors.New("it runs only on Linux and macOS; on Windows, run these tests in WSL, or use its image with Testcontainers")
+func newCommand([]string) (*exec.Cmd, error) {
+	return nil, errors.New("it runs only on Linux and macOS; on Windows, run these tests in WSL, use its image with Testcontainers, or skip them")
 }

@@ -74,7 +74,13 @@ def pypi(release: Release, work: Path, token: str) -> None:
         index = call("GET", f"{PYPI_INDEX}/{release.names.pypi}/").decode()
     except NotFound:
         index = ""
-    if wheels := [file for file in release.files(f"*-{VERSION}-*.whl") if file.name not in index]:
+    files = release.files(f"*-{VERSION}-*.whl")
+    # The wheel without a binary comes last: pip would install it on a platform whose own wheel is not there yet.
+    if len(files) >= PLATFORMS or release.allow_missing_platforms:
+        files += release.files(f"wheel-library/*-{VERSION}-*.whl")
+    else:
+        notice(f"the wheel without a binary, which Windows needs, waits for the wheels of all {PLATFORMS} platforms")
+    if wheels := [file for file in files if file.name not in index]:
         run(sys.executable, "-m", "venv", work)
         run(work / "bin/pip", "install", TWINE)
         run(work / "bin/twine", "upload", "--non-interactive", "--repository-url", PYPI_UPLOAD, *wheels,

@@ -61,6 +61,7 @@ class Release:
         """Adds what is the same for all platforms, to the files of those that have been built."""
         shutil.copy(ROOT / "packages/install.sh", self.directory)
         replace(self.directory / "install.sh", "^archives=$", f"archives={self.downloads}/ottla-{VERSION}")
+        self.package("wheel-library")
         if self.names.npm:
             self.package("npm-library")
         if self.names.maven_group:

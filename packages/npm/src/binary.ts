@@ -1,16 +1,24 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
+/** `OTTLA_BINARY`, or else the binary of this package. */
+export function findBinary(): string {
+  if (process.platform === "win32") {
+    throw new Error("Ottla does not run on Windows. Run these tests in WSL, use Ottla's image with Testcontainers, or skip them on Windows.");
+  }
+  return process.env.OTTLA_BINARY || packagedBinary();
+}
+
 /** The published package has the binary in an optional package for each platform. One that is built for a single platform contains it. */
-export function packagedBinary(): string {
-  const { optionalDependencies } = JSON.parse(readFileSync(join(__dirname, "..", "package.json"), "utf8"));
-  if (!optionalDependencies) {
+function packagedBinary(): string {
+  const manifest = JSON.parse(readFileSync(join(__dirname, "..", "package.json"), "utf8"));
+  const platform = `${process.platform}-${process.arch}`;
+  if (manifest.binaryPlatform === platform) {
     return join(__dirname, "..", "ottla");
   }
-  const platform = `${process.platform}-${process.arch}`;
-  const name = Object.keys(optionalDependencies).find((name) => name.endsWith(`-${platform}`));
+  const name = Object.keys(manifest.optionalDependencies ?? {}).find((name) => name.endsWith(`-${platform}`));
   if (!name) {
-    throw new Error(`Ottla has no binary for ${platform}. Name one in OTTLA_BINARY.`);
+    throw new Error(`This package of Ottla has no binary for ${platform}. Build Ottla, and name it in OTTLA_BINARY.`);
   }
   try {
     return require.resolve(`${name}/ottla`);

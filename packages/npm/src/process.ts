@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { packagedBinary } from "./binary";
+import { findBinary } from "./binary";
 
 const START_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 30_000;
@@ -24,7 +24,7 @@ export interface BrokerProcess {
 }
 
 export async function run(args: string[]): Promise<BrokerProcess> {
-  const binary = process.env.OTTLA_BINARY || packagedBinary();
+  const binary = findBinary();
   // A file, because a pipe would block the broker while the test blocks the event loop. Without a name, it goes even if the test is killed.
   const directory = mkdtempSync(join(tmpdir(), "ottla-"));
   const stderr = openSync(join(directory, "stderr"), "w+");
