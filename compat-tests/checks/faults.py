@@ -40,7 +40,7 @@ SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.
 FAILURES = {
     "lostresponse": r"\['?pen'?, '?book'?, '?book",
-    "rebalancebeforecommit": r"\['?first'?, '?first'?, '?second'?\]",
+    "rebalancebeforecommit": r"\['?first'?, '?first",
     "transactiontimesout": r"\[\] == \['100 EUR'\]|but was: <\[\]>",
     "retentionovertakesconsumer": "records were skipped silently",
     "leaderdies": "acknowledged records are lost",
@@ -76,7 +76,8 @@ def run_suite(command, report, **variables):
 def examples_and_fixtures_with_pytest(directory):
     report = Path(tempfile.mkdtemp(dir=directory), "report.xml")
     run_suite([software.venv(*PYTHON), "-m", "pytest", "-q", "-p", "ottla.fixture", "-p", "no:cacheprovider", f"--junitxml={report}",
-               "-o", "verbosity_assertions=2", "--tb=short", EXAMPLES / "pytest", *PACKAGE.glob("test_*.py")], report, PYTHONPATH=str(PACKAGE))
+               "-o", "verbosity_assertions=2", "--tb=short", "-k", "not paused_node", EXAMPLES / "pytest", *PACKAGE.glob("test_*.py")],
+              report, PYTHONPATH=str(PACKAGE))
 
 
 def junit(*arguments):

@@ -26,7 +26,7 @@ type Broker struct {
 	scheme      string // of its HTTP listeners, with "://"
 	credentials atomic.Pointer[Credentials]
 	window      atomic.Pointer[window] // of the next test
-	attached    sync.Map               // the *window of each test by its name, because a testing.TB may be no valid key
+	attached    sync.Map               // the *attachment of each test by its name, because a testing.TB may be no valid key
 }
 
 // Cluster is a set of nodes, whose ids begin with 1. Each node has all rules.
@@ -83,7 +83,10 @@ func NewCluster(nodes int, options ...Option) (*Cluster, error) {
 }
 
 // Close stops all nodes, and removes their data. Further calls do nothing.
-func (b *Broker) Close() { b.terminate() } // The logs stay open, because a deferred Close comes before the test's report.
+func (b *Broker) Close() {
+	b.keepReports()
+	b.terminate() // The logs stay open for the reports of later tests.
+}
 
 func start(t testing.TB, subcommand []string, options []Option) *Broker {
 	t.Helper()

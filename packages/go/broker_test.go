@@ -34,7 +34,7 @@ func (r *fatalRecorder) Fatalf(format string, arguments ...any) {
 	runtime.Goexit()
 }
 
-func failsWith(t *testing.T, text string, call func(testing.TB)) {
+func failsWith(t testing.TB, text string, call func(testing.TB)) {
 	t.Helper()
 	recorder := &fatalRecorder{TB: t}
 	done := make(chan struct{})

@@ -35,6 +35,21 @@ func (b *Broker) call(method, path string, body fields, result any) (status int,
 	return b.request(method, b.URL()+"/faults/"+path, callTimeout, body, result)
 }
 
+// base is the address of the HTTP listener that responds for all nodes.
+func (b *Broker) base() string {
+	if b.addresses.Control != "" {
+		return b.addresses.Control
+	}
+	return b.addresses.Nodes[0].HTTP
+}
+
+func (b *Broker) get(address, path string, timeout time.Duration, result any) (status int, err error) {
+	if address == "" {
+		return 0, errors.New("the broker has no HTTP listener")
+	}
+	return b.request(http.MethodGet, b.scheme+address+path, timeout, nil, result)
+}
+
 func (b *Broker) request(method, url string, timeout time.Duration, body fields, result any) (status int, err error) {
 	if b.isStopped.Load() {
 		return 0, errors.New("the broker is closed")
@@ -67,7 +82,7 @@ func (b *Broker) request(method, url string, timeout time.Duration, body fields,
 		text, _ := io.ReadAll(response.Body)
 		refusal := struct{ Error string }{string(text)}
 		_ = json.Unmarshal(text, &refusal) // Text that is not JSON stays as it is.
-		return response.StatusCode, fmt.Errorf("%s: %s", response.Status, refusal.Error)
+		return response.StatusCode, fmt.Errorf("%s: %w", response.Status, errors.New(refusal.Error))
 	}
 	return response.StatusCode, json.NewDecoder(response.Body).Decode(&result)
 }

@@ -6,27 +6,20 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"os"
-	"regexp"
 	"runtime/debug"
 	"slices"
 	"sort"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
 
 const (
-	maxReportLines = 50
-	lastLines      = 5
-	hintsTimeout   = 2 * time.Second
-)
-
-var (
-	warnings     = regexp.MustCompile(`(?m)^\[.{23}\] (WARN|ERROR) .*|^thread .* panicked at .*(\n[^[\n].*)*`)
-	explanations = regexp.MustCompile(`(?m)^\[.{23}\] INFO .* \((hints|refusals)\)$`)
-	endedNodes   = regexp.MustCompile(`(?m)^node \d+ has ended \([^;]*\)`)
+	lastLines     = 15
+	hintsTimeout  = 2 * time.Second
+	reportTimeout = 5 * time.Second
 )
 
 // Hint is a likely mistake that the broker has noticed. Tests can rely on Kind; Text is for people.
@@ -42,21 +35,27 @@ type window struct {
 	offsets map[*os.File]int64
 }
 
-// Attach logs what the broker saw if t fails: hints, refusals and warnings since the previous attached test ended.
+// attachment is what the broker keeps for a running test.
+type attachment struct {
+	since       *window
+	finalReport atomic.Pointer[string] // from just before Close
+	isReported  atomic.Bool            // by the timeout of a wait
+}
+
+// Attach logs what the broker saw if t fails, since the previous attached test ended.
 // Call it first in each test that uses a broker from [New]. [Start] does it for its own test.
 func (b *Broker) Attach(t testing.TB) {
 	t.Helper()
-	since := b.window.Load()
-	if _, isAttached := b.attached.LoadOrStore(t.Name(), since); isAttached {
+	test := &attachment{since: b.window.Load()}
+	if _, isAttached := b.attached.LoadOrStore(t.Name(), test); isAttached {
 		return
 	}
 	t.Cleanup(func() {
 		t.Helper()
 		// A test that panics is marked as failed only after its cleanups.
-		if t.Failed() || bytes.Contains(debug.Stack(), []byte("\npanic(")) {
-			if report := b.report(since); report != "" {
-				t.Log("Ottla at " + b.BootstrapServers() + ":\n" + report)
-			}
+		hasFailed := t.Failed() || bytes.Contains(debug.Stack(), []byte("\npanic("))
+		if hasFailed && !test.isReported.Load() {
+			t.Log("Ottla at " + b.BootstrapServers() + ":\n" + b.Report(t))
 		}
 		next := &window{time.Now().UnixMilli(), map[*os.File]int64{}}
 		for _, log := range b.logs {
@@ -69,106 +68,85 @@ func (b *Broker) Attach(t testing.TB) {
 	})
 }
 
+// attachmentOf gives a test that is not attached the window of the next test.
+func (b *Broker) attachmentOf(t testing.TB) *attachment {
+	if test, isAttached := b.attached.Load(t.Name()); isAttached {
+		return test.(*attachment)
+	}
+	return &attachment{since: b.window.Load()}
+}
+
 // Hints returns the hints that the report of t would have, oldest first.
 func (b *Broker) Hints(t testing.TB) []Hint {
 	t.Helper()
-	since := b.window.Load()
-	if own, isAttached := b.attached.Load(t.Name()); isAttached {
-		since = own.(*window)
-	}
-	seen := b.ask(since)
-	if len(seen.responded) == 0 {
-		t.Fatalf("ottla: no node gives hints: %v", seen.err)
-	}
-	return seen.hints
-}
-
-// observations are the responses of all nodes, with each text once.
-type observations struct {
-	hints     []Hint
-	refusals  []string
-	counts    map[string]int // by refusal
-	responded map[int]bool   // by node
-	err       error          // why the other nodes did not
-}
-
-func (b *Broker) ask(since *window) observations {
-	seen := observations{counts: map[string]int{}, responded: map[int]bool{}}
+	path := fmt.Sprint("/hints?since=", b.attachmentOf(t).since.sinceMs)
+	var hints []Hint
+	var failures []error
 	for _, node := range b.addresses.Nodes {
 		var response struct {
-			Enabled  bool
-			Hints    []Hint
-			Refusals []struct {
-				Text  string
-				Count int
-			}
+			Enabled bool
+			Hints   []Hint
 		}
-		_, err := b.request(http.MethodGet, fmt.Sprint(b.scheme, node.HTTP, "/hints?since=", since.sinceMs), hintsTimeout, nil, &response)
-		if err == nil && !response.Enabled {
-			err = errors.New("hints are off in this broker")
+		if _, err := b.get(node.HTTP, path, hintsTimeout, &response); err != nil {
+			failures = append(failures, err)
+		} else if !response.Enabled {
+			failures = append(failures, errors.New("hints are off in this broker"))
 		}
-		if err != nil {
-			seen.err = err
-			continue
-		}
-		seen.responded[node.ID] = true
 		for _, hint := range response.Hints {
-			if !slices.ContainsFunc(seen.hints, func(known Hint) bool { return known.Text == hint.Text }) {
-				seen.hints = append(seen.hints, hint)
+			if !slices.ContainsFunc(hints, func(known Hint) bool { return known.Text == hint.Text }) {
+				hints = append(hints, hint)
 			}
 		}
-		for _, refusal := range response.Refusals {
-			seen.refusals = append(seen.refusals, refusal.Text)
-			seen.counts[refusal.Text] += refusal.Count
-		}
 	}
-	sort.SliceStable(seen.hints, func(i, j int) bool { return seen.hints[i].TimeMs < seen.hints[j].TimeMs })
-	return seen
+	if len(failures) == len(b.addresses.Nodes) {
+		t.Fatalf("ottla: no node gives hints: %v", errors.Join(failures...))
+	}
+	sort.SliceStable(hints, func(i, j int) bool { return hints[i].TimeMs < hints[j].TimeMs })
+	return hints
 }
 
-func (b *Broker) report(since *window) string {
-	seen, stderr := b.ask(since), b.logs[0]
-	hasDied := seen.err != nil && b.hasDied()
-	lines := endedNodes.FindAllString(read(stderr, since.offsets[stderr]), -1)
-	if hasDied {
-		all := strings.Split(strings.TrimSpace(read(stderr, 0)), "\n")
-		lines = append(lines, fmt.Sprintf("The broker has died (%v). Its last lines:", b.cmd.ProcessState))
-		lines = append(lines, all[max(len(all)-lastLines, 0):]...)
+// Report returns what t would log if it failed now, for people: hints, refusals, clients, topics, groups, open transactions and warnings.
+func (b *Broker) Report(t testing.TB) string {
+	test := b.attachmentOf(t)
+	if final := test.finalReport.Load(); final != nil {
+		return *final
 	}
-	for _, hint := range seen.hints {
-		lines = append(lines, "Hint: "+hint.Text)
-	}
-	for _, text := range seen.refusals {
-		if count := seen.counts[text]; count > 1 {
-			text += fmt.Sprintf(" (%d times)", count)
-		}
-		lines = append(lines, "Refused: "+text)
-	}
-	for _, pattern := range []*regexp.Regexp{explanations, warnings} {
-		for index, node := range b.addresses.Nodes {
-			log, prefix := stderr, ""
-			if node.Log != "" {
-				log, prefix = b.logs[index+1], fmt.Sprintf("node %d: ", node.ID)
-			}
-			if pattern == warnings || !seen.responded[node.ID] {
-				for _, found := range pattern.FindAllString(read(log, since.offsets[log]), -1) {
-					lines = append(lines, strings.Split(prefix+found, "\n")...)
-				}
-			}
-		}
-	}
-	return shorten(lines)
+	return b.report(test.since)
 }
 
-func shorten(lines []string) string {
-	known := map[string]bool{}
-	lines = slices.DeleteFunc(lines, func(line string) bool {
-		isRepeated := known[line]
-		known[line] = true
-		return isRepeated || strings.Contains(line, "] WARN Failures on demand are on") // Each broker of a test warns of that.
+// keepReports is for tests that fail after the broker has stopped, as with a deferred Close.
+func (b *Broker) keepReports() {
+	b.attached.Range(func(_, value any) bool {
+		test := value.(*attachment)
+		report := b.report(test.since)
+		test.finalReport.CompareAndSwap(nil, &report)
+		return true
 	})
-	if len(lines) > maxReportLines {
-		lines = append(lines[:maxReportLines], fmt.Sprintf("... and %d more lines", len(lines)-maxReportLines))
+}
+
+// report shows the end of the logs if the broker cannot tell what it saw.
+func (b *Broker) report(since *window) string {
+	var response struct{ Text string }
+	status, err := b.get(b.base(), fmt.Sprint("/report?since=", since.sinceMs), reportTimeout, &response)
+	if err == nil {
+		return response.Text
+	}
+	reason, _, _ := strings.Cut(err.Error(), "\n")
+	heading := fmt.Sprintf("The broker gave no report (%s). Its last lines:", reason)
+	if status == 0 && b.hasDied() {
+		heading = fmt.Sprintf("The broker has died (%v). Its last lines:", b.cmd.ProcessState)
+		since = &window{} // It may have died in an earlier test.
+	}
+	lines := []string{heading}
+	for index, log := range b.logs {
+		prefix := ""
+		if index > 0 {
+			prefix = fmt.Sprintf("node %d: ", b.addresses.Nodes[index-1].ID)
+		}
+		all := strings.FieldsFunc(read(log, since.offsets[log]), func(letter rune) bool { return letter == '\n' })
+		for _, line := range all[max(len(all)-lastLines, 0):] {
+			lines = append(lines, prefix+line)
+		}
 	}
 	return strings.Join(lines, "\n")
 }

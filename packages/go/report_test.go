@@ -65,7 +65,7 @@ func TestTestsOfASharedBrokerReportTheirOwnTime(t *testing.T) {
 		broker.Attach(silent{t})
 		refuse(broker)
 	})
-	equal(t, reportOf(t, broker.Attach), "")
+	equal(t, strings.Contains(reportOf(t, broker.Attach), "Refused"), false)
 	report := reportOf(t, func(outer testing.TB) {
 		broker.Attach(outer)
 		broker.Attach(outer)
@@ -76,7 +76,8 @@ func TestTestsOfASharedBrokerReportTheirOwnTime(t *testing.T) {
 		t.Run("ends meanwhile", func(t *testing.T) { broker.Attach(t) })
 		equal(outer, len(broker.Hints(outer)), 1)
 	})
-	matches(t, `^Ottla at .*\nHint: .*auto.offset.reset.*$`, report)
+	matches(t, `^Ottla at .*\nHint: .*auto.offset.reset`, report)
+	equal(t, strings.Count(report, "Ottla at"), 1)
 	equal(t, len(broker.Hints(t)), 0)
 	broker.Close()
 	equal(t, exists(broker.addresses.Directory), false)
@@ -118,7 +119,8 @@ func TestAllNodesReport(t *testing.T) {
 	cluster.KillNode(t, 1)
 	report := reportOf(t, cluster.Attach)
 	matches(t, refusal, report)
-	matches(t, `(?m)^node 1: .*keyed.* \(refusals\)$`, report)
+	matches(t, `(?m)^Node 1 `, report)
+	matches(t, loggedRefusal, report)
 	equal(t, strings.Count(report, "(refusals)"), 1)
 }
 
@@ -132,15 +134,20 @@ func TestATestThatPanicsReports(t *testing.T) {
 	matches(t, `report_test.go:\d+: Ottla at .*\n +Refused: .*keyed`, string(output))
 }
 
-func TestALongReportIsCutAndHasPanics(t *testing.T) {
+func TestAClosedBrokerStillReports(t *testing.T) {
 	report := reportOf(t, func(t testing.TB) {
-		stderr := Start(t).logs[0]
-		fmt.Fprint(stderr, "thread 'io' (7) panicked at log.rs:1:1:\nthe reason\n")
-		for number := 0; number < 60; number++ {
-			fmt.Fprintf(stderr, "[2026-01-01 00:00:00,000] WARN %d (node)\n", number)
-		}
+		broker := Start(t, topics)
+		refuse(broker)
+		broker.Close()
+		broker.Close()
 	})
-	matches(t, `^Ottla at .*\nthread .*\nthe reason\n(.* WARN .*\n){48}... and 12 more lines$`, report)
+	matches(t, refusal, report)
+}
+
+func TestWithoutAReportTheLastLinesAreShown(t *testing.T) {
+	broker := Start(t, secured)
+	fmt.Fprint(broker.logs[0], strings.Repeat("any words\n", 60))
+	matches(t, `^The broker gave no report \(401.*(\n.+){15}$`, broker.Report(t))
 }
 
 const plainLogin = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret"`
@@ -160,6 +167,7 @@ func TestASecuredBrokerNeedsALogin(t *testing.T) {
 	refuse(broker, "--command-property=security.protocol=SASL_PLAINTEXT", "--command-property=sasl.mechanism=PLAIN", "--command-property=sasl.jaas.config="+plainLogin+";")
 	failsWith(t, "401", func(t testing.TB) { broker.Disconnect(t, "Fetch") })
 	failsWith(t, "401", func(t testing.TB) { broker.Hints(t) })
+	failsWith(t, "401", func(t testing.TB) { broker.WaitForRecords(t, "orders", 1) })
 	matches(t, loggedRefusal, broker.report(&window{}))
 	encode := base64.RawURLEncoding.EncodeToString
 	token := encode([]byte(`{"alg":"none"}`)) + "." + encode([]byte(`{"sub":"admin","iat":1,"exp":9999999999}`)) + "."

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import ottla
 import pytest
@@ -63,6 +64,11 @@ def test_after_block():
         is_stored = produce(address, "keyed")
     assert is_stored
 
+def test_after_a_caught_timeout(ottla, ottla_faults):
+    with pytest.raises(TimeoutError):
+        ottla_faults.wait_for_records("keyed", 1, timeout=0)
+    assert produce(ottla, "keyed")
+
 def test_death(ottla_faults):
     with ottla_faults.disconnect("Fetch"):
         ottla_faults._journal._process.kill()
@@ -108,13 +114,15 @@ def without_pytest(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
     shown = failures(tmp_path, SUITE, "-p", "ottla.fixture", "-o", "ottla_topics=" + "\n".join(TOPICS))
-    assert "Ottla at" not in shown.pop("test_nothing_happens")
-    expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": LOGGED_REFUSAL,
+    assert "Refused" not in shown.pop("test_nothing_happens")
+    expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": REFUSAL,
+                "test_after_a_caught_timeout": REFUSAL,
                 "test_hint": r"\nHint: .*auto.offset.reset", "test_death": r"its own failure[\s\S]*-\nThe broker has died \(signal 9\).*\n\["}
     assert shown.keys() == expected.keys()
     for name, pattern in expected.items():
-        assert re.search(pattern, shown[name]) and shown[name].count("Ottla at") == 1, shown[name]
-    assert "keyed" not in shown["test_hint"] and "(refusals)" not in shown["test_refusal"] and "Connection" not in shown["test_death"]
+        brokers = 2 if name.endswith("_block") else 1
+        assert re.search(pattern, shown[name]) and shown[name].count("Ottla at") == brokers, shown[name]
+    assert "Refused" not in shown["test_hint"] and "(refusals)" not in shown["test_refusal"] and "Connection" not in shown["test_death"]
 
 
 def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:
@@ -131,7 +139,8 @@ def test_an_exception_gets_a_note_from_all_nodes(caplog: pytest.LogCaptureFixtur
         cluster.kill_node(1)
         raise KeyError
     assert re.search(REFUSAL, note(error, caplog))
-    assert re.findall(r"(?m)^node (\d): .*keyed.* \(refusals\)$", note(error, caplog)) == ["1"]
+    assert "\nNode 1 " in note(error, caplog)
+    assert len(re.findall(LOGGED_REFUSAL, note(error, caplog))) == 1
 
 
 def test_a_token_with_a_line_break_is_refused_but_not_shown() -> None:
@@ -154,11 +163,18 @@ def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, 
 
 
 @pytest.mark.usefixtures("without_pytest")
-def test_a_long_report_is_cut_and_has_panics(caplog: pytest.LogCaptureFixture) -> None:
-    panic = ["thread 'io' (7) panicked at log.rs:1:1:", "the reason"]
-    warnings = [f"[2026-01-01 00:00:00,000] WARN {number} (node)" for number in range(60)]
-    with pytest.raises(KeyError) as error, ottla.broker_with_faults() as broker:
-        broker._journal._stderr.write("\n".join([*panic, *warnings, ""]).encode())
-        broker._journal._stderr.flush()
-        raise KeyError
-    assert note(error, caplog).splitlines()[1:] == [*panic, *warnings[:48], "... and 12 more lines"]
+def test_a_timeout_gets_no_second_report(caplog: pytest.LogCaptureFixture) -> None:
+    with pytest.raises(TimeoutError, match="No client has connected") as error, ottla.broker_with_faults() as broker:
+        broker.wait_for_commit("billing", timeout=0)
+    assert not note(error, caplog)
+
+
+def test_with_mocked_http_the_last_lines_are_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("http.client.HTTPConnection", Mock(side_effect=AssertionError("no network\nin tests")))
+    with ottla.broker_with_faults() as broker:
+        os.write(broker._journal._stderr.fileno(), b"any words\n" * 60)
+        lines = broker.report().splitlines()
+        assert lines[0] == "The broker gave no report (no network). Its last lines:"
+        assert len(lines) == 16 and "any words" in lines
+        broker._journal.advance()
+        assert "any words" not in broker.report()

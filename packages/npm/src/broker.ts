@@ -1,5 +1,5 @@
 import { type Call, type Credentials, ignoreDeath, send } from "./control";
-import { type Hint, Journal } from "./journal";
+import { type Hint, Journal, type WaitOptions } from "./journal";
 import type { BrokerProcess } from "./process";
 import { Rule, type Scope } from "./rule";
 import { watchBroker } from "./watch";
@@ -83,6 +83,29 @@ export class Broker {
   /** The hints of all nodes that respond, oldest first: since the previous test if tests report, and else since the start. */
   hints(): Promise<Hint[]> {
     return this.#journal.hints();
+  }
+
+  /** What a failing test would show now, for people. It covers the same time as `hints`. */
+  async report(): Promise<string> {
+    return this.#stopped ? "The broker has stopped." : this.#journal.report(this.#journal.window);
+  }
+
+  /**
+   * Waits until the group has so many `members` (by default 1) and its partitions, or all of `topic`.
+   * A record that is sent afterwards arrives also at a consumer that begins at the end.
+   */
+  waitForAssignment(group: string, options?: WaitOptions & { members?: number; topic?: string }): Promise<void> {
+    return this.#journal.wait("assigned", { group }, options);
+  }
+
+  /** Waits until the group has committed all records of its topics, or of `topic`. */
+  waitForCommit(group: string, options?: WaitOptions & { topic?: string }): Promise<void> {
+    return this.#journal.wait("committed", { group }, options);
+  }
+
+  /** Waits until the topic has at least so many records that a consumer with read_committed would get. */
+  waitForRecords(topic: string, count: number, options?: WaitOptions): Promise<void> {
+    return this.#journal.wait("records", { topic, count }, options);
   }
 
   /** Responds with an error instead of carrying out the request. */

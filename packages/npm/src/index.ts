@@ -4,6 +4,6 @@ export { startBroker, startCluster } from "./start";
 export type { BrokerOptions, ClusterOptions } from "./start";
 export type { Broker, Cluster, ClusterNode, RecentRequest } from "./broker";
 export type { Rule, Scope } from "./rule";
-export type { Hint } from "./journal";
+export type { Hint, WaitOptions } from "./journal";
 export type { Credentials } from "./control";
 export { FaultError } from "./control";

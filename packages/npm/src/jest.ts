@@ -10,7 +10,7 @@ export default class OttlaEnvironment extends TestEnvironment {
     if (test && name === "test_started") {
       this.#ends.set(test, watchTest(this.global));
     } else if (test && name === "test_done") {
-      const report = await this.#ends.get(test)?.(test.errors.length > 0);
+      const report = await this.#ends.get(test)?.(test.errors.length > 0, test.errors.flat());
       if (report) {
         test.errors.push({ message: report, stack: report });
       }

@@ -1,18 +1,17 @@
-// What a broker saw during a test: its hints, its refusals, the warnings in its log, and its death.
+// Asks a broker what it saw during a test, and shows the end of its logs if it cannot tell.
 
 import { fstatSync } from "node:fs";
 import { performance } from "node:perf_hooks";
-import { type Credentials, send } from "./control";
+import { type Credentials, FaultError, send } from "./control";
 import { type BrokerProcess, read } from "./process";
 
-const MAX_LINES = 50;
-const LAST_LINES = 5;
-const TIMEOUT_MS = 2000;
-
-// Each broker of a test warns that failures on demand are on.
-const WARNINGS = /^\[.{23}\] (?:WARN|ERROR) (?!Failures on demand are on).*|^thread .* panicked at .*(?:\n[^[\n].*)*/gm;
-const EXPLANATIONS = /^\[.{23}\] INFO .* \((?:hints|refusals)\)$/gm;
-const ENDED_NODES = /^node \d+ has ended \(.*\)(?=;)/gm;
+const LAST_LINES = 15;
+const HINTS_TIMEOUT_MS = 2000;
+const REPORT_TIMEOUT_MS = 5000;
+const DEFAULT_WAIT_MS = 30_000;
+// After a wait has timed out, the broker still has to write its report.
+const WAIT_MARGIN_MS = 10_000;
+const GATEWAY_TIMEOUT = 504;
 
 /** A likely mistake that the broker has noticed. Tests can rely on `kind`; `text` is for people. */
 export interface Hint {
@@ -21,10 +20,9 @@ export interface Hint {
   text: string;
 }
 
-interface Observations {
-  enabled: boolean;
-  hints: Hint[];
-  refusals: { count: number; text: string }[];
+export interface WaitOptions {
+  /** By default 30,000. Then the wait rejects, with the report as its message. */
+  timeoutMs?: number;
 }
 
 /** Where a report begins: the time, and the offset in each log by its descriptor. */
@@ -38,10 +36,13 @@ const WHOLE_LIFE: Window = { sinceMs: 0, offsets: new Map() };
 export class Journal {
   /** That of the next test. */
   window = WHOLE_LIFE;
+  readonly title: string;
   readonly #process: BrokerProcess;
   readonly #credentials: Credentials;
+  #timeoutMessage?: string;
 
   constructor(process: BrokerProcess, credentials: Credentials) {
+    this.title = `Ottla at ${process.addresses.bootstrap_servers}`;
     this.#process = process;
     this.#credentials = credentials;
   }
@@ -54,50 +55,82 @@ export class Journal {
   }
 
   async hints(): Promise<Hint[]> {
-    const responses = await this.#ask(this.window, TIMEOUT_MS);
+    const responses = await Promise.allSettled(this.#process.nodes.map((node) => this.#hintsOf(node.http)));
     if (responses.every((response) => response.status === "rejected")) {
       throw responses[0].reason;
     }
-    const hints = responses.flatMap((response) => (response.status === "fulfilled" ? response.value.hints : []));
+    const hints = responses.flatMap((response) => (response.status === "fulfilled" ? response.value : []));
     return [...new Map(hints.map((hint) => [hint.text, hint])).values()].sort((a, b) => a.timeMs - b.timeMs);
   }
 
-  /** Empty if there is nothing to say. It never rejects, which would hide the test's own failure. */
-  async report(window = WHOLE_LIFE, timeoutMs = TIMEOUT_MS): Promise<string> {
-    const lines = [...new Set(await this.#lines(window, timeoutMs).catch((error) => [`No report: ${error}`]))];
-    const rest = lines.length > MAX_LINES ? [`... and ${lines.length - MAX_LINES} more lines`] : [];
-    return lines.length === 0 ? "" : [`Ottla at ${this.#process.addresses.bootstrap_servers}:`, ...lines.slice(0, MAX_LINES), ...rest].join("\n");
-  }
-
-  async #lines(window: Window, timeoutMs: number): Promise<string[]> {
-    const { stderr, nodes } = this.#process;
-    const responses = await this.#ask(window, timeoutMs);
-    const seen = responses.flatMap((response) => (response.status === "fulfilled" ? [response.value] : []));
-    const find = (pattern: RegExp, log: number) => read(log, window.offsets.get(log)).match(pattern)?.flatMap((found) => found.split("\n")) ?? [];
-    const inLog = (pattern: RegExp, { id, log }: (typeof nodes)[0]) => find(pattern, log).map((line) => (log === stderr ? line : `node ${id}: ${line}`));
-    const isUnreachable = responses.every((response) => response.status === "rejected" && "syscall" in response.reason);
-    const death = await this.#process.death(isUnreachable);
-    const counts = new Map<string, number>();
-    for (const { text, count } of seen.flatMap((each) => each.refusals)) {
-      counts.set(text, (counts.get(text) ?? 0) + count);
+  /** The broker refuses an option that the condition does not have. */
+  async wait(condition: string, subject: object, options: WaitOptions = {}): Promise<void> {
+    if (typeof options !== "object") {
+      throw new TypeError("Expected options such as { timeoutMs: 5000 }");
     }
-    return [
-      ...find(ENDED_NODES, stderr),
-      ...(death ? [`The broker has died (${death}). Its last lines:`, ...(read(stderr).match(/.+/g) ?? []).slice(-LAST_LINES)] : []),
-      ...seen.flatMap((each) => each.hints).map((hint) => `Hint: ${hint.text}`),
-      ...[...counts].map(([text, count]) => `Refused: ${text}${count > 1 ? ` (${count} times)` : ""}`),
-      ...nodes.filter((_, index) => responses[index].status === "rejected").flatMap((node) => inLog(EXPLANATIONS, node)),
-      ...nodes.flatMap((node) => inLog(WARNINGS, node)),
-    ];
+    const { timeoutMs = DEFAULT_WAIT_MS, ...others } = options;
+    const wholeMs = Math.round(timeoutMs);
+    const query = new URLSearchParams({ timeout_ms: String(wholeMs), since: String(this.window.sinceMs) });
+    for (const [name, value] of [...Object.entries(subject), ...Object.entries(others)]) {
+      if (value !== undefined) {
+        query.append(name, String(value));
+      }
+    }
+    try {
+      await this.#get(this.#base, `/wait/${condition}?${query}`, wholeMs + WAIT_MARGIN_MS);
+    } catch (error) {
+      if (error instanceof FaultError && error.status === GATEWAY_TIMEOUT) {
+        this.#timeoutMessage = error.message;
+      }
+      throw error;
+    }
   }
 
-  #ask({ sinceMs }: Window, timeoutMs: number): Promise<PromiseSettledResult<Observations>[]> {
-    return Promise.allSettled(this.#process.nodes.map(async ({ http }) => {
-      const response = http === null ? null : await send<Observations>("GET", `${http}/hints?since=${sinceMs}`, this.#credentials, undefined, timeoutMs);
-      if (!response?.enabled) {
-        throw new Error("Hints are off in this broker, or it has no HTTP listener");
-      }
-      return response;
-    }));
+  /** Whether the error is the timeout of a wait, whose message has the report already. Frameworks copy errors, so only the message tells. */
+  isReportedBy(error: unknown): boolean {
+    return this.#timeoutMessage !== undefined && (error as Error | undefined)?.message === this.#timeoutMessage;
+  }
+
+  /** It never rejects, which would hide the test's own failure. */
+  async report(window = WHOLE_LIFE): Promise<string> {
+    try {
+      return (await this.#get<{ text: string }>(this.#base, `/report?since=${window.sinceMs}`, REPORT_TIMEOUT_MS)).text;
+    } catch (error) {
+      return this.#lastLines(window, error as Error).catch((logError) => `No report: ${logError}`);
+    }
+  }
+
+  async #lastLines(window: Window, error: Error): Promise<string> {
+    const { stderr, nodes } = this.#process;
+    const death = await this.#process.death("code" in error && String(error.code).startsWith("ECONN"));
+    // It may have died in an earlier test.
+    const { offsets } = death ? WHOLE_LIFE : window;
+    const tail = (log: number): string[] => (read(log, offsets.get(log)).match(/.+/g) ?? []).slice(-LAST_LINES);
+    const reason = error.name === "AbortError" ? "timed out" : error.message.split("\n")[0];
+    return [
+      death ? `The broker has died (${death}). Its last lines:` : `The broker gave no report (${reason}). Its last lines:`,
+      ...tail(stderr),
+      ...nodes.filter((node) => node.log !== stderr).flatMap((node) => tail(node.log).map((line) => `node ${node.id}: ${line}`)),
+    ].join("\n");
+  }
+
+  async #hintsOf(node: string | null): Promise<Hint[]> {
+    const response = await this.#get<{ enabled: boolean; hints: Hint[] }>(node, `/hints?since=${this.window.sinceMs}`, HINTS_TIMEOUT_MS);
+    if (!response.enabled) {
+      throw new Error("Hints are off in this broker");
+    }
+    return response.hints;
+  }
+
+  /** The listener that responds for all nodes. */
+  get #base(): string | null {
+    return this.#process.addresses.control ?? this.#process.nodes[0].http;
+  }
+
+  async #get<T>(listener: string | null, path: string, timeoutMs: number): Promise<T> {
+    if (listener === null) {
+      throw new Error("The broker has no HTTP listener");
+    }
+    return send<T>("GET", listener + path, this.#credentials, undefined, timeoutMs);
   }
 }

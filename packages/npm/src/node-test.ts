@@ -4,7 +4,7 @@ import { beforeEach, type TestContext } from "node:test";
 import { watchTest } from "./watch";
 
 beforeEach((context) => {
-  const t = context as TestContext & { passed?: boolean };
+  const t = context as TestContext & { passed?: boolean; error?: unknown };
   const end = watchTest();
-  t.after(async () => (await end(t.passed === false)).match(/.+/g)?.forEach((line) => t.diagnostic(line)));
+  t.after(async () => (await end(t.passed === false, [t.error])).match(/.+/g)?.forEach((line) => t.diagnostic(line)));
 });

@@ -6,7 +6,7 @@ import { watchTest } from "./watch.js";
 beforeEach(({ task, onTestFinished }) => {
   const end = watchTest();
   onTestFinished(async () => {
-    const report = await end(task.result?.state === "fail");
+    const report = await end(task.result?.state === "fail", task.result?.errors);
     const error = task.result?.errors?.at(-1);
     if (report && error) {
       error.message += `\n\n${report}\n`;

@@ -2,9 +2,6 @@
 
 import type { Journal, Window } from "./journal";
 
-// A broker that stops cannot know yet whether its test fails. A passing test must not wait long for a paused node.
-const STOP_TIMEOUT_MS = 200;
-
 interface Test {
   windows: Map<Journal, Window>;
   reportsOfStopped: Map<Journal, string>;
@@ -26,20 +23,27 @@ export function watchBroker(journal: Journal): () => Promise<void> {
   journals.add(journal);
   return async () => {
     journals.delete(journal);
-    await Promise.all([...tests].map(async (test) => test.reportsOfStopped.set(journal, await journal.report(test.windows.get(journal), STOP_TIMEOUT_MS))));
+    // A broker that stops cannot know yet whether its test fails.
+    await Promise.all([...tests].map(async (test) => test.reportsOfStopped.set(journal, await journal.report(test.windows.get(journal)))));
   };
 }
 
-/** Call the result at the test's end. It resolves to the report, which is empty unless the test has failed. */
-export function watchTest(scope?: object): (hasFailed: boolean) => Promise<string> {
+/** Call the result at the test's end. It resolves to the report, which is empty unless the test has failed, or if its errors have it already. */
+export function watchTest(scope?: object): (hasFailed: boolean, errors?: unknown[]) => Promise<string> {
   const { journals, tests } = registry(scope);
   const test: Test = { windows: new Map([...journals].map((journal) => [journal, journal.window])), reportsOfStopped: new Map() };
   tests.add(test);
-  return async (hasFailed) => {
+  return async (hasFailed, errors = []) => {
     const reports = await Promise.all([...(hasFailed ? journals : [])].map(async (each) => [each, await each.report(test.windows.get(each))] as const));
     tests.delete(test);
     journals.forEach((journal) => journal.advance());
+    if (!hasFailed) {
+      return "";
+    }
     // A concurrent test may have stopped a broker meanwhile, and closed its logs.
-    return hasFailed ? [...new Map([...reports, ...test.reportsOfStopped]).values()].filter(Boolean).join("\n") : "";
+    return [...new Map([...reports, ...test.reportsOfStopped])]
+      .filter(([journal]) => !errors.some((error) => journal.isReportedBy(error)))
+      .map(([journal, report]) => `${journal.title}:\n${report}`)
+      .join("\n");
   };
 }

@@ -42,6 +42,8 @@ module.exports = (test, beforeAll, afterEach) => {
     assert.fail("failure 4");
   });
 
+  test("waiting", () => shared.waitForRecords("orders", 2, { timeoutMs: 0 }));
+
   test("killed", () => {
     process.kill(shared.pid, "SIGKILL");
     assert.fail("failure 5");

@@ -110,3 +110,15 @@ test("a schema registry is served on request", async () => {
   await using plain = await startBroker();
   assert.throws(() => plain.schemaRegistryUrl, /schemaRegistry: true/);
 });
+
+test("waits and reports need no failures on demand", async () => {
+  await using broker = await startBroker({ topics: ["orders"], settings: { "ottla.faults.enable": false } });
+  await assert.rejects(broker.waitForAssignment("a b&c+ü", { members: 2, timeoutMs: 0 }), { message: /^Timed out .*a b&c\+ü.*No client has connected/s });
+  await assert.rejects(broker.waitForCommit("billing", { timeout: 1, timeoutMs: 0 }), { status: 400, message: /timeout/ });
+  await assert.rejects(broker.waitForCommit("billing", "orders"), TypeError);
+  produce(broker);
+  await broker.waitForRecords("orders", 1);
+  assert.match(await broker.report(), /Topic "orders": 1 record written/);
+  await broker.stop();
+  assert.equal(await broker.report(), "The broker has stopped.");
+});

@@ -66,10 +66,11 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
     const output = stdout + stderr;
     const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
-    const expected = [/^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /Refused.*own/, /^The broker has died \(SIGKILL\)/];
+    // The test with its own broker shows two reports, and the one that waits has its report in its error.
+    const expected = [/client/i, /^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /client/i, /Refused.*own/, /^The broker has died \(SIGKILL\)/];
     assert.equal(reports.length, expected.length, output);
     expected.forEach((pattern, index) => assert.match(reports[index], pattern, output));
-    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*failure 5/s);
+    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*Timed out after.*failure 5/s);
     assert.doesNotMatch(output, /Refused: .*unseen|ECONN/);
   });
 }
@@ -85,7 +86,8 @@ test("all nodes report, also to a test during which another has ended", async ()
   await cluster.killNode(1);
   const report = await end(true);
   assert.match(report, REFUSAL);
-  assert.deepEqual(report.match(/^node \d(?=: .*keyed.* \(refusals\)$)/gm), ["node 1"]);
+  assert.match(report, /^Node 1 /m);
+  assert.equal(report.match(/keyed.* \(refusals\)$/gm)?.length, 1, report);
 });
 
 const token = [{ alg: "none" }, { sub: "admin", iat: 1, exp: 9999999999 }].map((part) => `${Buffer.from(JSON.stringify(part)).toString("base64url")}.`).join("");
@@ -101,6 +103,7 @@ for (const credentials of [{}, { login: { username: "admin", password: "secret" 
       assert.equal(await (await broker.disconnect("Fetch")).hits(), 0);
     } else {
       await assert.rejects(broker.disconnect("Fetch"), { status: 401 });
+      await assert.rejects(broker.waitForRecords("keyed", 1), { status: 401 });
       await assert.rejects(broker.hints(), { status: 401 });
     }
   });

@@ -53,9 +53,11 @@ def cluster(nodes: int = 3, *, topics: Sequence[str] = (), schema_registry: bool
 def _start(kind: type[_Started], subcommand: list[str], overrides: dict[str, object], schema_registry: bool = False, **access: Any) -> Iterator[_Started]:
     scheme = "https" if str(overrides.get("ottla.http.ssl.enable")).strip().lower() == "true" else "http"
     with _process.run(subcommand, overrides, schema_registry) as (process, stderr, started):
-        routes = {node["id"]: Faults(f"{scheme}://{node['http']}", **access) for node in started["nodes"] if node["http"]}
-        url = f"{scheme}://{started['control'] or started['nodes'][0]['http']}"
-        with (journal := Journal(process, stderr, started, routes)):
+        routes = [Faults(f"{scheme}://{node['http']}", **access) for node in started["nodes"] if node["http"]]
+        address = started["control"] or started["nodes"][0]["http"]
+        url = f"{scheme}://{address}"
+        control = Faults(url, **access) if address else None
+        with (journal := Journal(process, stderr, started, control, routes)):
             yield kind(url, started["bootstrap_servers"], started.get("schema_registry"), _journal=journal, **access)
 
 

@@ -15,12 +15,13 @@ def pytest_configure() -> None:
 
 # The outermost wrapper, so that an expected failure is no failure any more.
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # type: ignore[untyped-decorator, unused-ignore]
-def pytest_runtest_makereport() -> Generator[None, Any, None]:
+def pytest_runtest_makereport(call: Any) -> Generator[None, Any, None]:
     report = (yield).get_result()
     if _journal.watched and (report.failed or report.when == "teardown"):
+        error = call.excinfo.value if call.excinfo else None
         for journal in list(_journal.watched):
-            if report.failed and (text := journal.report()):
-                report.sections.append((journal.title, text))
+            if report.failed and not journal.is_reported_by(error):
+                report.sections.append((journal.title, journal.report()))
             if journal.final_report is None:
                 journal.advance()
             else:

@@ -11,7 +11,7 @@ import ssl
 import time
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 # Longer than the broker waits for an action, so that its error arrives first.
 _TIMEOUT_SECONDS = 90
+_REPORT_TIMEOUT_SECONDS = 5
+# After a wait has timed out, the broker still has to write its report.
+_WAIT_MARGIN_SECONDS = 10
 
 _Record = TypeVar("_Record", "Request", "Node", "Hint")
 
@@ -221,6 +224,42 @@ class Faults:
         """Deletes all records, groups, rules and recent requests. Only the topics at start remain."""
         self._act("reset")
 
+    def wait_for_assignment(self, group: str, members: int = 1, topic: str | None = None, timeout: float = 30) -> None:
+        """Waits until the group has so many members and its partitions, or all of `topic`. Its consumers must be polling, as in another thread.
+
+        A record that is sent afterwards arrives also with auto.offset.reset=latest.
+        Each wait raises `TimeoutError` after `timeout` seconds, with the report as its message."""
+        __tracebackhide__ = True
+        self._wait("assigned", timeout, group=group, members=members, topic=topic)
+
+    def wait_for_commit(self, group: str, topic: str | None = None, timeout: float = 30) -> None:
+        """Waits until the group has committed all records of its topics, or of `topic`. Flush the producer first."""
+        __tracebackhide__ = True
+        self._wait("committed", timeout, group=group, topic=topic)
+
+    def wait_for_records(self, topic: str, count: int, timeout: float = 30) -> None:
+        """Waits until the topic has at least so many records that a consumer with read_committed would get."""
+        __tracebackhide__ = True
+        self._wait("records", timeout, topic=topic, count=count)
+
+    def report(self) -> str:
+        """What the broker saw, for people: hints, refusals, clients, topics, groups, open transactions and warnings."""
+        return self._report(since_ms=0)
+
+    def _report(self, since_ms: int) -> str:
+        return str(self._request("GET", f"/report?since={since_ms}", timeout=_REPORT_TIMEOUT_SECONDS)["text"])
+
+    def _wait(self, condition: str, timeout: float, **fields: object) -> None:
+        __tracebackhide__ = True  # pytest then shows the test's own line above the report.
+        query = {name: value for name, value in fields.items() if value is not None}
+        query["timeout_ms"] = round(timeout * 1000)
+        try:
+            self._request("GET", f"/wait/{condition}?{urlencode(query)}", timeout=timeout + _WAIT_MARGIN_SECONDS)
+        except FaultError as error:
+            if error.status == http.HTTPStatus.GATEWAY_TIMEOUT:
+                raise TimeoutError(str(error)) from None
+            raise
+
     def _add(self, **fields: object) -> Rule:
         return Rule(self, self._call("POST", "rules", fields))
 
@@ -267,6 +306,17 @@ class Broker(Faults):
         if self._journal is None:
             raise FaultError("Only a broker that this library has started gives hints")
         return self._journal.hints()
+
+    def report(self) -> str:
+        """What a failing test would show now. It covers the same time as `hints`."""
+        return super().report() if self._journal is None else self._journal.report()
+
+    def _wait(self, condition: str, timeout: float, **fields: object) -> None:
+        __tracebackhide__ = True
+        if self._journal is None:
+            super()._wait(condition, timeout, **fields)
+        else:
+            self._journal.wait(condition, timeout, fields)
 
 
 class Cluster(Broker):

@@ -1,0 +1,76 @@
+package ottlatest
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"testing"
+	"time"
+)
+
+const (
+	defaultWaitTimeout = 30 * time.Second
+	// After a wait has timed out, the broker still has to write its report.
+	waitMargin = 10 * time.Second
+)
+
+// WaitOption changes what a wait waits for, or how long. One that does not apply to the wait fails the test.
+type WaitOption func(*waitRequest)
+
+type waitRequest struct {
+	query   url.Values
+	timeout time.Duration
+}
+
+// WaitTimeout replaces the default of 30 s, after which a wait fails the test with the report.
+func WaitTimeout(timeout time.Duration) WaitOption {
+	return func(request *waitRequest) { request.timeout = timeout }
+}
+
+// WaitMembers makes [Broker.WaitForAssignment] wait for at least so many members instead of one.
+func WaitMembers(count int) WaitOption {
+	return func(request *waitRequest) { request.query.Add("members", fmt.Sprint(count)) }
+}
+
+// WaitTopic makes [Broker.WaitForAssignment] or [Broker.WaitForCommit] wait for all partitions of this topic.
+func WaitTopic(name string) WaitOption {
+	return func(request *waitRequest) { request.query.Add("topic", name) }
+}
+
+// WaitForAssignment waits until the group has its partitions. A record that is sent afterwards arrives also at a consumer that begins at the end.
+func (b *Broker) WaitForAssignment(t testing.TB, group string, options ...WaitOption) {
+	t.Helper()
+	b.waitFor(t, "assigned", url.Values{"group": {group}}, options)
+}
+
+// WaitForCommit waits until the group has committed all records of its topics.
+func (b *Broker) WaitForCommit(t testing.TB, group string, options ...WaitOption) {
+	t.Helper()
+	b.waitFor(t, "committed", url.Values{"group": {group}}, options)
+}
+
+// WaitForRecords waits until the topic has at least so many records that a consumer with read_committed would get.
+func (b *Broker) WaitForRecords(t testing.TB, topic string, count int, options ...WaitOption) {
+	t.Helper()
+	b.waitFor(t, "records", url.Values{"topic": {topic}, "count": {fmt.Sprint(count)}}, options)
+}
+
+func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, options []WaitOption) {
+	t.Helper()
+	test := b.attachmentOf(t)
+	request := waitRequest{query: query, timeout: defaultWaitTimeout}
+	for _, option := range options {
+		option(&request)
+	}
+	request.query.Set("timeout_ms", fmt.Sprint(request.timeout.Milliseconds()))
+	request.query.Set("since", fmt.Sprint(test.since.sinceMs))
+	status, err := b.get(b.base(), "/wait/"+condition+"?"+request.query.Encode(), request.timeout+waitMargin, nil)
+	if status == http.StatusGatewayTimeout {
+		test.isReported.Store(true)
+		err = errors.Unwrap(err) // The status would suggest that the broker is at fault.
+	}
+	if err != nil {
+		t.Fatalf("ottla: %v", err)
+	}
+}

@@ -1,0 +1,147 @@
+"""Tests the waits and their commands with librdkafka. Only the check `packages` runs the cases with a paused node."""
+
+import os
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from queue import Queue
+from threading import Event
+from typing import Any
+
+import ottla
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from test_reports import SASL, SECURED, produce
+
+PARTITIONS = 3
+TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "transfers", "orders")]
+
+
+@pytest.fixture(scope="module", params=["one_node", "paused_node"])
+def broker(request: pytest.FixtureRequest) -> Iterator[ottla.Broker]:
+    settings = {"topics": TOPICS, "group_consumer_heartbeat_interval_ms": 100, "group_consumer_min_heartbeat_interval_ms": 100}
+    if request.param == "one_node":
+        with ottla.broker_with_faults(**settings) as single:
+            yield single
+    else:
+        with ottla.cluster(**settings) as cluster:
+            cluster.pause_node(1)
+            # A client that began with the paused node would only wait for its own timeout.
+            cluster.bootstrap_servers = cluster.nodes()[1].address
+            yield cluster
+
+
+@contextmanager
+def consuming(settings: dict[str, Any], topic: str, values: Queue) -> Iterator[None]:
+    """An application's consumer, which commits each record."""
+    stop = Event()
+
+    def run() -> None:
+        with closing(Consumer({"enable.auto.commit": False, **settings})) as consumer:
+            consumer.subscribe([topic])
+            while not stop.is_set():
+                record = consumer.poll(0.05)
+                if record is not None and not record.error():
+                    values.put(record.value())
+                    consumer.commit(record, asynchronous=False)
+
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(run)
+        try:
+            yield
+        finally:
+            stop.set()
+        running.result()
+
+
+def send_to_each_partition(producer: Producer, topic: str, value: bytes) -> None:
+    for partition in range(PARTITIONS):
+        producer.produce(topic, value, partition=partition)
+    assert producer.flush(90) == 0
+
+
+def command(*arguments: str, **variables: str) -> subprocess.CompletedProcess:
+    return subprocess.run([ottla._binary.find(), *arguments], env={**os.environ, **variables}, capture_output=True, text=True, timeout=90, check=False)
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_record_right_after_the_assignment_arrives(broker: ottla.Broker, protocol: str) -> None:
+    topic = protocol
+    group = f"{protocol} &+ü"
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "linger.ms": 0})
+    send_to_each_partition(producer, topic, b"before")
+    settings = {"bootstrap.servers": broker.bootstrap_servers, "group.id": group, "group.protocol": protocol, "auto.offset.reset": "latest"}
+    if protocol == "classic":
+        settings["heartbeat.interval.ms"] = 100
+    values: Queue = Queue()
+    # The delay widens the gap in which a consumer has its partitions, but has not looked up their end.
+    with broker.delay("OffsetFetch", 300), consuming(settings, topic, values), consuming(settings, topic, values):
+        broker.wait_for_assignment(group, members=2, topic=topic, timeout=90)
+        send_to_each_partition(producer, topic, b"after")
+        broker.wait_for_commit(group)
+        assert list(values.queue) == [b"after"] * PARTITIONS
+        with pytest.raises(TimeoutError):
+            broker.wait_for_assignment(group, members=3, timeout=0)
+        with pytest.raises(TimeoutError):
+            broker.wait_for_assignment(group, topic="orders", timeout=0)
+    with pytest.raises(TimeoutError):
+        broker.wait_for_assignment(group, timeout=0)
+
+
+def test_markers_and_aborted_records_do_not_count(broker: ottla.Broker) -> None:
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "bank"})
+    producer.init_transactions(90)
+    # Each partition gets a record at 0, 2 and 4, each with a marker behind it.
+    for end in producer.abort_transaction, producer.commit_transaction, producer.abort_transaction:
+        producer.begin_transaction()
+        send_to_each_partition(producer, "transfers", b"10 EUR")
+        end(90)
+    broker.wait_for_records("transfers", PARTITIONS)
+    with pytest.raises(TimeoutError):
+        broker.wait_for_records("transfers", PARTITIONS + 1, timeout=0.2)
+    with closing(Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "audit"})) as consumer:
+        consumer.commit(offsets=[TopicPartition("transfers", partition, 2) for partition in range(PARTITIONS)], asynchronous=False)
+        with pytest.raises(TimeoutError):
+            broker.wait_for_commit("audit", timeout=0.2)
+        consumer.commit(offsets=[TopicPartition("transfers", partition, 3) for partition in range(PARTITIONS)], asynchronous=False)
+        broker.wait_for_commit("audit")
+
+
+def test_the_commands_wait_and_report(broker: ottla.Broker) -> None:
+    url = f"--url={broker.url}"
+    with consuming({"bootstrap.servers": broker.bootstrap_servers, "group.id": "billing"}, "orders", Queue()):
+        assert command("wait", "assigned", "billing", url).returncode == 0
+        assert produce(broker.bootstrap_servers, "orders")
+        assert command("wait", "records", "orders", "1", url).returncode == 0
+        assert command("wait", "committed", "billing", url).returncode == 0
+    late = command("wait", "records", "orders", "2", "--timeout-ms=0", url)
+    assert late.returncode == 1 and "Timed out" in late.stderr
+    for report in late.stderr, command("report", url).stdout, ottla.Faults(broker.url).report(), broker.report():
+        assert 'Topic "orders": 1 record written' in report
+        assert ("Node 1 is paused" in report) == isinstance(broker, ottla.Cluster)
+
+
+def test_an_invalid_wait_is_refused(broker: ottla.Broker) -> None:
+    for count, timeout in (-1, 1), (1, -1), (1, 301):
+        with pytest.raises(ottla.FaultError) as refusal:
+            broker.wait_for_records("orders", count, timeout)
+        assert refusal.value.status == 400
+
+
+@pytest.mark.parametrize("start", [ottla.broker_with_faults, ottla.cluster])
+def test_a_secured_broker_tells_a_stranger_nothing(start: Any) -> None:
+    jaas = "listener.name.plaintext.plain.sasl.jaas.config"
+    settings = {**SECURED, jaas: SECURED[jaas].replace(";", ' user_stranger="other";'),
+                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "super.users": "User:admin;User:ANONYMOUS"}  # The controller's listener has no login.
+    with start(topics=["salaries"], login=("admin", "secret"), **settings) as secured:
+        assert produce(secured.bootstrap_servers, "salaries", **SASL)
+        secured.wait_for_records("salaries", 1)
+        assert "salaries" in command("report", f"--url={secured.url}", "--user=admin", OTTLA_FAULTS_PASSWORD="secret").stdout
+        calls = {"report": [], "wait_for_records": ["salaries", 1], "wait_for_commit": ["payroll"], "wait_for_assignment": ["payroll"]}
+        for login, status in (None, 401), (("admin", "wrong"), 401), (("stranger", "other"), 403):
+            for method, arguments in calls.items():
+                with pytest.raises(ottla.FaultError) as refusal:
+                    getattr(ottla.Faults(secured.url, login=login), method)(*arguments)
+                assert refusal.value.status == status
