@@ -146,6 +146,7 @@ def npm(directory, profile):
     project = new_project("vitest", directory)
     sh(["npm", "install", "--no-audit", "--no-fund", "--save-dev", file], cwd=project)
     serves(project / "node_modules/.bin/ottla", directory)
+    shutil.copy(software.CLIENTS / "node/waits.test.mjs", project)
     # Not `npm test`, which would put the package's binary on the path.
     passes([project / "node_modules/.bin/vitest", "run"], project)
     (project / "required.cts").write_text('import ottla = require("ottla");\nottla.startCluster().then((cluster) => cluster.killNode(1));\n')
@@ -179,6 +180,7 @@ def go(directory, profile):
     for package in "archive", "go":
         sh(["tar", "-xzf", build(package, "*.tar.gz", profile)], cwd=directory)
     project = new_project("go", directory)
+    shutil.copy(software.CLIENTS / "waits_test.go", project)
     libraries.go("mod", "edit", "-replace", f"ottla/ottlatest={directory}/ottlatest", cwd=project)
     libraries.go("vet", cwd=project)
     expect("--- PASS", passes([libraries.go_test_binary(project, directory / "shop.test"), "-test.v"], project, OTTLA_BINARY=directory / "ottla"))

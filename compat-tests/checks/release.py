@@ -238,7 +238,7 @@ def pip_installs(it):
 def npm_installs(it):
     project = new_project("vitest", it.directory)
     (project / ".npmrc").write_text(f"@rehearsal:registry=http://{it.npm}\n")
-    expect("1 passed", it.as_user(project, f"{it.instruction('npm install')}; npm ci; node_modules/.bin/vitest run", NO_COLOR="1"))
+    expect("2 passed", it.as_user(project, f"{it.instruction('npm install')}; npm ci; node_modules/.bin/vitest run", NO_COLOR="1"))
     [binary] = (project / "node_modules/@rehearsal").iterdir()
     expect("Tokio Contributors", (binary / "THIRD-PARTY-LICENSES").read_text())
     # The wheel's command `node` is a wrapper, which passes no signal on.

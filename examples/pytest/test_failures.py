@@ -5,6 +5,7 @@ With the variable NAIVE=1, each test also runs with a naive application, and fai
 import os
 
 import pytest
+from billing import writing_invoices
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 pytestmark = pytest.mark.parametrize("naive", [False, True] if os.environ.get("NAIVE") else [False])
@@ -21,22 +22,20 @@ def test_lost_response(ottla, ottla_faults, naive):
 
 
 def test_rebalance_before_commit(ottla, ottla_faults, naive):
-    processed, assignments = [], []
-
     def commit(consumer, _partitions):
-        if not naive and processed:
+        if not naive:
             consumer.commit(asynchronous=False)
 
     consumer = new_consumer(ottla, "billing")
     send(ottla, "payments", "first")
-    consumer.subscribe(["payments"], on_assign=lambda *_: assignments.append(1), on_revoke=commit)
-    poll_until(consumer, processed, lambda: "first" in processed)
-    ottla_faults.rebalance("billing")
-    poll_until(consumer, processed, lambda: len(assignments) == 2)
-    send(ottla, "payments", "second")
-    poll_until(consumer, processed, lambda: "second" in processed)
-    consumer.close()
-    assert processed == ["first", "second"]
+    consumer.subscribe(["payments"], on_revoke=commit)
+    with writing_invoices(ottla, consumer):
+        ottla_faults.wait_for_records("invoices", 1)
+        ottla_faults.rebalance("billing")
+        ottla_faults.wait_for_assignment("billing")
+        send(ottla, "payments", "second")
+        ottla_faults.wait_for_records("invoices", 2)
+    assert read(ottla, "invoices") == ["first", "second"]
 
 
 def test_transaction_times_out(ottla, ottla_faults, naive):
@@ -104,19 +103,16 @@ def send(servers, topic, value, **options):
     producer.flush()
 
 
-def poll_until(consumer, values, is_done):
-    for _ in range(1200):
-        values += [message.value().decode() for message in consumer.consume(500, 0.05) if not message.error()]
-        if is_done():
-            return
-    raise TimeoutError(f"only {len(values)} records have arrived")
-
-
 def read(servers, topic):
     """The committed values of a topic with one partition. A last record shows where they end."""
     send(servers, topic, "end")
-    consumer, values = new_consumer(servers, "reader"), []
+    consumer = new_consumer(servers, "reader")
     consumer.assign([TopicPartition(topic, 0, offset=0)])
-    poll_until(consumer, values, lambda: "end" in values)
+    values = []
+    while "end" not in values:
+        record = consumer.poll(60)
+        assert record is not None, f"only {len(values)} records have arrived"
+        if not record.error():
+            values.append(record.value().decode())
     consumer.close()
-    return values[:values.index("end")]
+    return values[:-1]

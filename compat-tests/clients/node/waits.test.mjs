@@ -1,0 +1,39 @@
+// The waits with KafkaJS. The check `packages` adds this file to a copy of examples/vitest.
+
+import { Kafka, logLevel } from "kafkajs";
+import { startBroker, startCluster } from "ottla";
+import { expect, test } from "vitest";
+
+const topics = ["orders:3"];
+
+test("waits on one node", { timeout: 180_000 }, async () => {
+  await using broker = await startBroker({ topics });
+  await recordsAfterTheAssignmentArrive(broker, broker.brokers);
+});
+
+test("waits with a paused node", { timeout: 180_000 }, async () => {
+  await using cluster = await startCluster({ topics });
+  await cluster.pauseNode(1);
+  await recordsAfterTheAssignmentArrive(cluster, cluster.brokers.slice(1));
+});
+
+async function recordsAfterTheAssignmentArrive(ottla, brokers) {
+  const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, retry: { retries: 60, maxRetryTime: 1000 } });
+  const producer = kafka.producer();
+  const sendToEachPartition = (value) => producer.send({ topic: "orders", messages: [0, 1, 2].map((partition) => ({ partition, value })) });
+  await producer.connect();
+  await sendToEachPartition("before");
+
+  // The delay widens the gap in which a consumer has its partitions, but has not looked up their end.
+  await ottla.delay("OffsetFetch", 300);
+  const values = [];
+  const consumer = kafka.consumer({ groupId: "billing", maxWaitTimeInMs: 100 });
+  await consumer.subscribe({ topic: "orders" });
+  await consumer.run({ eachMessage: async ({ message }) => values.push(String(message.value)) });
+  await ottla.waitForAssignment("billing", { topic: "orders", timeoutMs: 90_000 });
+  await sendToEachPartition("after");
+  await ottla.waitForCommit("billing");
+  expect(values).toEqual(["after", "after", "after"]);
+  await ottla.waitForRecords("orders", 6);
+  await Promise.all([producer.disconnect(), consumer.disconnect()]);
+}

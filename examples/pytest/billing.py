@@ -1,0 +1,38 @@
+"""A small application to test: it writes an invoice for each sale."""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from threading import Event
+
+from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found, unused-ignore]
+
+
+@contextmanager
+def running_billing(servers: str) -> Iterator[None]:
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing", "allow.auto.create.topics": True, "auto.commit.interval.ms": 100})
+    consumer.subscribe(["sales"])
+    with writing_invoices(servers, consumer):
+        yield
+
+
+@contextmanager
+def writing_invoices(servers: str, consumer: Consumer) -> Iterator[None]:
+    """Runs the consumer in a thread, and closes it at the end."""
+    producer = Producer({"bootstrap.servers": servers})
+    stop = Event()
+
+    def run() -> None:
+        while not stop.is_set():
+            sale = consumer.poll(0.05)
+            if sale is not None and not sale.error():
+                producer.produce("invoices", sale.value())
+                producer.flush(30)
+
+    with closing(consumer), ThreadPoolExecutor() as pool:
+        running = pool.submit(run)
+        try:
+            yield
+        finally:
+            stop.set()
+        running.result()
