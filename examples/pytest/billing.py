@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found,
 
 @contextmanager
 def running_billing(servers: str) -> Iterator[None]:
-    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing", "allow.auto.create.topics": True, "auto.commit.interval.ms": 100})
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing", "auto.commit.interval.ms": 100})
     consumer.subscribe(["sales"])
     with writing_invoices(servers, consumer):
         yield

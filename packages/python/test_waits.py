@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from test_reports import SASL, SECURED, produce
 
 PARTITIONS = 3
-TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "transfers", "orders")]
+TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "shared", "transfers", "orders")]
 
 
 @pytest.fixture(scope="module", params=["one_node", "paused_node"])
@@ -89,6 +89,19 @@ def test_a_record_right_after_the_assignment_arrives(broker: ottla.Broker, proto
         broker.wait_for_assignment(group, timeout=0)
 
 
+def test_another_group_with_the_same_client_id_does_not_count(broker: ottla.Broker) -> None:
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "linger.ms": 0})
+    producer.list_topics("shared", timeout=90)
+    settings = {"bootstrap.servers": broker.bootstrap_servers, "fetch.wait.max.ms": 10}
+    values: Queue = Queue()
+    with broker.delay("OffsetFetch", 1500, group="slow"), consuming({**settings, "group.id": "slow"}, "shared", values), \
+            consuming({**settings, "group.id": "quick"}, "shared", Queue()):
+        broker.wait_for_assignment("slow", timeout=90)
+        send_to_each_partition(producer, "shared", b"after")
+        broker.wait_for_commit("slow")
+        assert values.qsize() == PARTITIONS
+
+
 def test_markers_and_aborted_records_do_not_count(broker: ottla.Broker) -> None:
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "bank"})
     producer.init_transactions(90)
@@ -115,7 +128,7 @@ def test_the_commands_wait_and_report(broker: ottla.Broker) -> None:
         assert produce(broker.bootstrap_servers, "orders")
         assert command("wait", "records", "orders", "1", url).returncode == 0
         assert command("wait", "committed", "billing", url).returncode == 0
-    late = command("wait", "records", "orders", "2", "--timeout-ms=0", url)
+    late = command("wait", "records", "orders", "2", "--timeout=1", url)
     assert late.returncode == 1 and "Timed out" in late.stderr
     for report in late.stderr, command("report", url).stdout, ottla.Faults(broker.url).report(), broker.report():
         assert 'Topic "orders": 1 record written' in report

@@ -106,7 +106,8 @@ export class Journal {
     // It may have died in an earlier test.
     const { offsets } = death ? WHOLE_LIFE : window;
     const tail = (log: number): string[] => (read(log, offsets.get(log)).match(/.+/g) ?? []).slice(-LAST_LINES);
-    const reason = error.name === "AbortError" ? "timed out" : error.message.split("\n")[0];
+    const status = error instanceof FaultError ? `status ${error.status}: ` : "";
+    const reason = error.name === "AbortError" ? "timed out" : status + error.message.split("\n")[0];
     return [
       death ? `The broker has died (${death}). Its last lines:` : `The broker gave no report (${reason}). Its last lines:`,
       ...tail(stderr),

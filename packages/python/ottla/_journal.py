@@ -115,6 +115,8 @@ class Journal:
         offsets = self._offsets
         if (code := self._process.returncode) is None:
             reason = str(error).partition("\n")[0] or type(error).__name__
+            if isinstance(error, FaultError) and error.status:
+                reason = f"status {error.status}: {reason}"
             lines = [f"The broker gave no report ({reason}). Its last lines:"]
         else:
             status = f"signal {-code}" if code < 0 else f"exit status {code}"
