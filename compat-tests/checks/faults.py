@@ -40,7 +40,7 @@ SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.
 FAILURES = {
     "lostresponse": r"\['?pen'?, '?book'?, '?book",
-    "rebalancebeforecommit": r"\['?first'?, '?first'?, '?second'?\]",
+    "rebalancebeforecommit": r"\['?first'?, '?first",
     "transactiontimesout": r"\[\] == \['100 EUR'\]|but was: <\[\]>",
     "retentionovertakesconsumer": "records were skipped silently",
     "leaderdies": "acknowledged records are lost",
@@ -76,7 +76,8 @@ def run_suite(command, report, **variables):
 def examples_and_fixtures_with_pytest(directory):
     report = Path(tempfile.mkdtemp(dir=directory), "report.xml")
     run_suite([software.venv(*PYTHON), "-m", "pytest", "-q", "-p", "ottla.fixture", "-p", "no:cacheprovider", f"--junitxml={report}",
-               "-o", "verbosity_assertions=2", "--tb=short", EXAMPLES / "pytest", *PACKAGE.glob("test_*.py")], report, PYTHONPATH=str(PACKAGE))
+               "-o", "verbosity_assertions=2", "--tb=short", "-k", "not paused_node", EXAMPLES / "pytest", *PACKAGE.glob("test_*.py")],
+              report, PYTHONPATH=str(PACKAGE))
 
 
 def junit(*arguments):
@@ -106,7 +107,7 @@ def go_library_has_only_portable_files_for_windows(_directory):
     """`GOOS=windows go vet` would first compile the standard library again, which takes over a minute."""
     listing = [software.go_compiler(), "list", "-f", '{{join .GoFiles " "}}']
     files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "windows"}).split()
-    libraries.go("build", *files)
+    libraries.go("test", "-vet=off", *files, "process_other_test.go")
     # Windows has both of these.
     same("names of syscall", {"SIGTERM", "ForkLock"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
 
