@@ -120,7 +120,7 @@ def apache():
 
 
 def confluent():
-    checks = ["nc -z localhost 9092", "nc -vz -w 2 localhost 9092 && ! nc -z localhost 1", "echo > /dev/tcp/localhost/9092",
+    checks = ["nc -z localhost 9092", "timeout 5 nc -z localhost 9092", "nc -vz -w 2 localhost 9092 && ! nc -z localhost 1", "echo > /dev/tcp/localhost/9092",
               "a=(1 2); [[ ${a[1]} == 2 ]]", "/bin/kafka-topics --bootstrap-server localhost:9092 --list",
               f"cub kafka-ready -b {INSIDE} 1 20 && ! cub kafka-ready -b {INSIDE} 2 1",
               f"kafka-run-class kafka.tools.GetOffsetShell --bootstrap-server {INSIDE} --topic numbers | grep -x numbers:0:3",
