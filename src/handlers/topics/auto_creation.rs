@@ -64,7 +64,10 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
                 }
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {
-                        warn!("Auto topic creation failed for {name} with error '{error}'.");
+                        // The clients of one application often ask at the same time.
+                        if error.code != ErrorCode::TopicAlreadyExists {
+                            warn!("Auto topic creation failed for {name} with error '{error}'.");
+                        }
                         failures.insert(name.clone(), error.code);
                     }
                 }
