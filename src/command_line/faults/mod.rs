@@ -97,7 +97,7 @@ enum Command {
     RunRetention(AnyTopic),
     /// Compact now.
     RunCompaction(AnyTopic),
-    /// Delete all records, groups, rules and recent requests. Only the topics at start remain.
+    /// Delete all records, groups, rules and recent requests. Only the topics at start and schemas remain.
     Reset,
     /// Give a partition another leader, and print its id.
     MoveLeader {
