@@ -91,6 +91,9 @@ impl Attempt<'_, '_> {
         if !self.with_log(|log| log.confirm(rewrite, &refuted))? {
             return Ok(());
         }
+        // Without a leader, no replica may have all that a whole copy needs. The log would then end at
+        // a torn hole, and the records after it matter more than a tombstone in it.
+        rewrite.has_short_lived_tombstones &= self.leader() != Leader::Absent;
         let mut holes = Vec::new();
         for damage in rewrite.damage.clone() {
             let facts = self.gather(&damage, rewrite).await?;

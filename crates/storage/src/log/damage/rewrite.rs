@@ -25,6 +25,8 @@ use crate::types::{Offset, Timestamp};
 
 /// A rewrite may take one of so many parts of the free space on its disk.
 const SHARE_OF_SPACE: u64 = 2;
+/// Far longer than an operating system keeps written pages only in memory.
+const MAX_UNSYNCED_MS: i64 = 10 * 60 * 1000;
 
 /// A copy of segments in which damage is replaced.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub struct Rewrite {
     /// Of the last of the segments that it replaces.
     pub(super) check: SegmentCheck,
     pub(super) is_compacted: bool,
+    /// Other replicas can remove a tombstone before this one has synced it.
+    pub has_short_lived_tombstones: bool,
     /// The holes that follow its last one without a batch in between.
     pub(super) next_holes: Range<Offset>,
     folder: Arc<Folder>,
@@ -244,6 +248,7 @@ impl Log {
             size: originals().map(Segment::size).sum(),
             check,
             is_compacted: self.may_be_compacted(),
+            has_short_lived_tombstones: self.config.delete_retention_ms < MAX_UNSYNCED_MS,
             next_holes: end..self.segments().flat_map(Segment::holes).fold(end, extend),
             folder: Arc::clone(&self.folder),
             _writer: self.folder.add_writer(),

@@ -5,7 +5,8 @@
 //! damaged bytes identifies each of them, or if neither replica has removed anything there.
 //!
 //! A torn hole is different: this replica has compacted nothing from there on. It takes what a replica with
-//! the same history has left, as it would by fetching if the crash had taken the rest of the log too.
+//! the same history has left, as it would by fetching if the crash had taken the rest of the log too. That
+//! does not hold where the hole can have had a tombstone that the others have already removed.
 
 use std::io;
 
@@ -72,7 +73,8 @@ impl<'a> Search<'a> {
 
     /// True if it takes batches however their source has compacted them.
     fn takes_compacted(&self) -> bool {
-        self.rewrite.is_whole || self.rewrite.is_compacted && self.damage.kind == DamageKind::Torn
+        let is_torn = self.rewrite.is_compacted && self.damage.kind == DamageKind::Torn;
+        self.rewrite.is_whole || is_torn && !self.rewrite.has_short_lived_tombstones
     }
 
     /// If it takes compacted batches: the epoch of the last offset that they replace.
@@ -178,6 +180,8 @@ impl<'a> Search<'a> {
         let Damage { kind, bytes, offsets, .. } = self.damage;
         let is_prefix = self.bytes > 0 && !self.has_gaps && !self.rewrite.is_compacted;
         let was_whole = self.bytes == bytes.end - bytes.start
+            // What a crash has taken was not compacted here.
+            || *kind == DamageKind::Torn
             || *kind == DamageKind::Gap && self.rewrite.check.around.cleaned_to <= offsets.start;
         let is_same = self.is_identified() || was_whole && !self.has_gaps;
         Ok(match failure {

@@ -81,7 +81,7 @@ fn batches_of_a_compacted_log_are_not_taken_because_their_length_fits() {
 
 /// A whole copy would leave a `-stray` folder after a plain power failure.
 #[test]
-fn a_torn_hole_takes_batches_that_their_source_has_compacted() {
+fn a_torn_hole_takes_batches_that_their_source_has_compacted_unless_tombstones_expire_soon() {
     for keys in [["a", "b"], ["b", "a"], ["a", "a"]] {
         let replica = || {
             let bench = bench();
@@ -103,6 +103,10 @@ fn a_torn_hole_takes_batches_that_their_source_has_compacted() {
         let mut log = open();
         *bench.checkpoint.marks.lock() = Some(log.marks().clone());
         let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+        assert_eq!(search_for(&mut rewrite, &source), search::Found::Different, "{keys:?}");
+        drop(rewrite);
+        let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+        rewrite.has_short_lived_tombstones = false;
         assert_eq!(search_for(&mut rewrite, &source), search::Found::All);
         rewrite.finish().unwrap();
         assert!(log.finish_rewrite(&mut rewrite).unwrap());
