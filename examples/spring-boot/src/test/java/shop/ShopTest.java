@@ -2,9 +2,8 @@ package shop;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.TimeUnit;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
@@ -24,16 +23,18 @@ class ShopTest {
     @Test
     void anOrderArrivesAfterAnError() throws Exception {
         var rule = ottla.on("Produce").times(1).fail("NOT_ENOUGH_REPLICAS");
-        template.send("orders", "book");
-        assertEquals("book", shop.orders.poll(60, TimeUnit.SECONDS));
+        ottla.awaitAssignment("shop");
+        template.send("orders", "book").get();
+        ottla.awaitCommit("shop");
+        assertEquals(List.of("book"), shop.orders);
         assertEquals(1, rule.hits());
     }
 
     @SpringBootApplication
     static class Shop {
-        final BlockingQueue<String> orders = new LinkedBlockingQueue<>();
+        final List<String> orders = new CopyOnWriteArrayList<>();
 
-        @KafkaListener(topics = "orders", groupId = "shop", properties = "auto.offset.reset=earliest")
+        @KafkaListener(topics = "orders", groupId = "shop")
         void receive(String order) {
             orders.add(order);
         }

@@ -21,8 +21,8 @@ final class LogFile {
         return file.length();
     }
 
-    synchronized List<String> lastLines(int count) throws IOException {
-        List<String> lines = linesFrom(0);
+    synchronized List<String> lastLines(long position, int count) throws IOException {
+        List<String> lines = linesFrom(position);
         return lines.subList(Math.max(0, lines.size() - count), lines.size());
     }
 

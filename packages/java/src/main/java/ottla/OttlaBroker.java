@@ -2,6 +2,7 @@ package ottla;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -13,7 +14,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /** A running broker or cluster, on free ports and with temporary data. It ends when it is closed, or with the JVM. */
-public final class OttlaBroker implements Faults, AutoCloseable {
+public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     private static final Duration START_TIMEOUT = Duration.ofSeconds(60);
     /** How JUnit 5, JUnit 4 and TestNG abort a test. By name, because a project has only some of them. */
     private static final Set<String> ABORTS =
@@ -23,7 +24,8 @@ public final class OttlaBroker implements Faults, AutoCloseable {
     private final boolean isCluster;
     private final String authorization;
     private final TestWindow window;
-    private volatile boolean isClosed;
+    /** Null until the broker is closed. */
+    private volatile String finalReport;
 
     private OttlaBroker(BrokerProcess process, boolean isCluster, String authorization) {
         this.process = process;
@@ -68,6 +70,26 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         return window.hints();
     }
 
+    /** What the broker has seen in that time, as a failed test shows it. The text is for people, and can change. */
+    public String report() {
+        return isClosed() ? finalReport : window.report();
+    }
+
+    @Override
+    public void awaitAssignment(String group, int members, String topic, Duration timeout) throws InterruptedException {
+        window.await("assigned?group=" + encode(group) + "&members=" + members + topicParameter(topic), timeout);
+    }
+
+    @Override
+    public void awaitCommit(String group, String topic, Duration timeout) throws InterruptedException {
+        window.await("committed?group=" + encode(group) + topicParameter(topic), timeout);
+    }
+
+    @Override
+    public void awaitRecords(String topic, long count, Duration timeout) throws InterruptedException {
+        window.await("records?topic=" + encode(topic) + "&count=" + count, timeout);
+    }
+
     /** For test frameworks: lets paused and killed nodes run again, and forgets the recent requests. */
     public void beforeTest() {
         window.hold();
@@ -97,7 +119,7 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             explain(failure);
         }
         try {
-            if (hasFaults()) {
+            if (hasFaults() && !isClosed()) {
                 clearRules();
             }
         } catch (RuntimeException error) {
@@ -114,26 +136,38 @@ public final class OttlaBroker implements Faults, AutoCloseable {
     /** Stops all nodes, and removes their data. */
     @Override
     public void close() {
-        isClosed = true;
-        process.stop();
+        try {
+            // A test can still fail after it has closed its broker.
+            finalReport = report();
+        } finally {
+            process.stop();
+        }
+    }
+
+    private boolean isClosed() {
+        return finalReport != null;
     }
 
     private void explain(Throwable failure) {
-        try {
-            List<String> lines = isClosed ? List.of() : window.report();
-            if (!lines.isEmpty()) {
-                failure.addSuppressed(new BrokerReport("What Ottla at " + bootstrapServers() + " saw during this test:\n" + String.join("\n", lines)));
-            }
-        } catch (IOException | RuntimeException error) {
-            failure.addSuppressed(new BrokerReport("Ottla's report is missing: " + error));
+        if (!WaitTimeoutError.hasCaused(failure, window)) {
+            failure.addSuppressed(new BrokerReport("What Ottla at " + bootstrapServers() + " saw during this test:\n" + report()));
         }
+    }
+
+    private static String topicParameter(String topic) {
+        return topic == null ? "" : "&topic=" + encode(topic);
+    }
+
+    private static String encode(String value) {
+        return URLEncoder.encode(value, StandardCharsets.UTF_8);
     }
 
     private void beginWindow() {
         try {
             window.begin();
         } catch (IOException closed) {
-            // A broker that is closed has no next test.
+            // A later test must not get the report of this one.
+            finalReport = "The broker was closed in an earlier test.";
         }
     }
 
@@ -211,10 +245,7 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             try {
                 List<String> command = new ArrayList<>(List.of(Binary.find()));
                 command.addAll(subcommand);
-                // Beside the test's own listeners, the broker would warn of a flag that the test has not given.
-                if (!settings.containsKey("listeners") || !subcommand.isEmpty() || schemaRegistry) {
-                    command.add("--port=" + port);
-                }
+                command.add("--port=" + port);
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
                 command.addAll(List.of("--temporary", "--json", "--stop-with-stdin"));
                 if (schemaRegistry) {

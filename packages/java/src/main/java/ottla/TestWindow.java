@@ -2,28 +2,32 @@ package ottla;
 
 import com.grack.nanojson.JsonObject;
 import java.io.IOException;
+import java.net.HttpURLConnection;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
-import java.util.Comparator;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 
 /** What the broker has seen since its previous test ended, or since its start. That includes the set-up of the current test. */
 final class TestWindow {
     private static final int TIMEOUT_MS = 2000;
-    private static final int MAX_REPORT_LINES = 50;
+    /** Longer than the broker waits for a frozen node. */
+    private static final int REPORT_TIMEOUT_MS = 5000;
+    /** Added to the timeout of a wait, so that the broker's error arrives first. */
+    private static final int WAIT_MARGIN_MS = 10_000;
+    private static final int MAX_LOG_LINES = 48;
     private static final int LAST_LINES = 10;
     /** A process closes its sockets a moment before the JVM learns of its end. */
     private static final int EXIT_WAIT_MS = 100;
-    private static final Pattern ENTRY = Pattern.compile("\\[[-\\d :,]+\\] ([A-Z]+) .*");
-    private static final Pattern NODE_ENDED = Pattern.compile("node (\\d+) has ended \\((.*?)\\);.*");
 
     private final BrokerProcess process;
     private final String authorization;
@@ -61,33 +65,52 @@ final class TestWindow {
         return hints(responses.values());
     }
 
-    /** The most useful lines come first. Empty if there is nothing to say. */
-    List<String> report() throws IOException {
-        Map<Integer, JsonObject> responses = askNodes();
-        List<String> lines = deaths(responses.isEmpty());
-        hints(responses.values()).forEach(hint -> lines.add("Hint: " + hint.text()));
-        Map<String, Long> refusals = new LinkedHashMap<>();
-        objects(responses.values(), "refusals").forEach(each -> refusals.merge(each.getString("text"), each.getLong("count", 1), Long::sum));
-        refusals.forEach((text, count) -> lines.add("Refused: " + text + (count > 1 ? " (" + count + " times)" : "")));
-        List<String> logged = select(process.errors(), responses.isEmpty());
-        for (var node : process.nodeLogs().entrySet()) {
-            select(node.getValue(), !responses.containsKey(node.getKey())).forEach(line -> logged.add("Node " + node.getKey() + ": " + line));
+    /** The broker's report, or else why there is none, and the end of the logs. */
+    String report() {
+        try {
+            return client().send("GET", "/report?since=" + start().timeMs(), null, REPORT_TIMEOUT_MS).getString("text");
+        } catch (RuntimeException unavailable) {
+            return withoutReport(unavailable);
         }
-        logged.sort(Comparator.comparing(line -> !isExplanation(line)));
-        lines.addAll(logged);
-        if (lines.size() > MAX_REPORT_LINES) {
-            String rest = "(" + (lines.size() - MAX_REPORT_LINES) + " more lines are left out)";
-            return Stream.concat(lines.stream().limit(MAX_REPORT_LINES), Stream.of(rest)).toList();
+    }
+
+    /** Lets the broker wait. {@code condition} is a path below /wait/ with its query. */
+    void await(String condition, Duration timeout) throws InterruptedException {
+        // The broker refuses a timeout that is out of range, and names the range.
+        long timeoutMs = TimeUnit.MILLISECONDS.convert(timeout);
+        int httpTimeoutMs = (int) Math.max(0, Math.min(timeoutMs, Integer.MAX_VALUE - WAIT_MARGIN_MS)) + WAIT_MARGIN_MS;
+        String path = "/wait/" + condition + "&timeout_ms=" + timeoutMs + "&since=" + start().timeMs();
+        ControlClient client = client();
+        // On a thread, because a read from a socket ignores the interrupt that ends a test after its own timeout.
+        var response = new FutureTask<>(() -> client.send("GET", path, null, httpTimeoutMs));
+        Thread caller = new Thread(response, "ottla-wait");
+        caller.setDaemon(true);
+        caller.start();
+        try {
+            response.get();
+        } catch (ExecutionException failed) {
+            // New exceptions, so that the stack trace has the line of the test.
+            if (!(failed.getCause() instanceof FaultException refusal)) {
+                throw new IllegalStateException("The broker has not responded to the wait: " + failed.getCause().getMessage(), failed.getCause());
+            }
+            if (refusal.status() == HttpURLConnection.HTTP_GATEWAY_TIMEOUT) {
+                throw new WaitTimeoutError(refusal.getMessage(), this);
+            }
+            throw new FaultException(refusal.getMessage(), refusal.status());
         }
-        return lines;
+    }
+
+    /** Either address covers the whole cluster, but only {@code control} also responds while the first node is down. */
+    private ControlClient client() {
+        String address = process.addresses().getString("control", process.nodes().get(0).getString("http"));
+        if (address == null) {
+            throw new IllegalStateException("The broker has no HTTP listener: set ottla.http.listener.");
+        }
+        return new ControlClient("http://" + address, authorization);
     }
 
     private Start start() {
         return running.getOrDefault(Thread.currentThread(), next);
-    }
-
-    private List<String> lines(LogFile log) throws IOException {
-        return log.linesFrom(start().positions().getOrDefault(log, 0L));
     }
 
     /** The responses by the id of the node. A node is missing if it is dead or paused, needs a login, or has no hints. */
@@ -108,38 +131,29 @@ final class TestWindow {
         }
     }
 
-    private List<String> deaths(boolean isSilent) throws IOException {
+    private String withoutReport(RuntimeException cause) {
         List<String> lines = new ArrayList<>();
-        if (process.hasEnded(isSilent ? EXIT_WAIT_MS : 0)) {
-            lines.add("The broker has died with exit status " + process.process().exitValue() + ". Its last lines:");
-            process.errors().lastLines(LAST_LINES).forEach(line -> lines.add("  " + line));
-        }
-        // `ottla cluster` prints this line, but not for a node that a test has killed.
-        for (Matcher ended : lines(process.errors()).stream().map(NODE_ENDED::matcher).filter(Matcher::matches).toList()) {
-            lines.add("Node " + ended.group(1) + " has died (" + ended.group(2) + "). Its last lines:");
-            process.nodeLogs().get(Integer.valueOf(ended.group(1))).lastLines(LAST_LINES).forEach(line -> lines.add("  " + line));
-        }
-        return lines;
-    }
-
-    /** The warnings, errors and panics of a log. Its hints and refusals are needed only if the node has not sent them. */
-    private List<String> select(LogFile log, boolean withExplanations) throws IOException {
-        List<String> lines = new ArrayList<>();
-        boolean isProblem = false;
-        for (String line : lines(log)) {
-            Matcher entry = ENTRY.matcher(line);
-            // A line without a time continues the one before it, or begins a panic. The library itself turns failures on.
-            isProblem = entry.matches() ? entry.group(1).matches("WARN|ERROR") && !line.contains("WARN Failures on demand are on")
-                    : isProblem || line.contains("panicked at");
-            if (isProblem && !line.isBlank() || withExplanations && isExplanation(line)) {
-                lines.add(line);
+        int linesPerLog = Math.max(1, MAX_LOG_LINES / (1 + process.nodeLogs().size()));
+        try {
+            if (process.hasEnded(EXIT_WAIT_MS)) {
+                lines.add("The broker has died with exit status " + process.process().exitValue() + ". Its last lines:");
+                // It may have died before this test.
+                process.errors().lastLines(0, LAST_LINES).forEach(line -> lines.add("  " + line));
+            } else {
+                lines.add("The broker has sent no report: " + String.valueOf(cause.getMessage()).strip());
+                lastLines(process.errors(), linesPerLog).forEach(line -> lines.add("  " + line));
             }
+            for (var node : process.nodeLogs().entrySet()) {
+                lastLines(node.getValue(), linesPerLog).forEach(line -> lines.add("  Node " + node.getKey() + ": " + line));
+            }
+        } catch (IOException error) {
+            lines.add("Its log cannot be read: " + error);
         }
-        return lines;
+        return String.join("\n", lines);
     }
 
-    private static boolean isExplanation(String line) {
-        return line.endsWith(" (hints)") || line.endsWith(" (refusals)");
+    private List<String> lastLines(LogFile log, int count) throws IOException {
+        return log.lastLines(start().positions().getOrDefault(log, 0L), count);
     }
 
     private static List<Hint> hints(Collection<JsonObject> responses) {

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
@@ -41,6 +42,16 @@ class LoginTest {
     void aSuperUserAddsRulesAndReadsHints() {
         assertEquals(0, OTTLA.on("Produce").disconnect().hits());
         assertEquals(List.of(), OTTLA.hints());
+    }
+
+    @Test
+    void reportsAndWaitsUseTheLogin() {
+        assertTrue(OTTLA.report().contains("No client has connected"), OTTLA::report);
+        assertThrows(WaitTimeoutError.class, () -> OTTLA.awaitRecords("orders", 1, Duration.ZERO));
+        try (var without = secured().start()) {
+            assertTrue(without.report().startsWith("The broker has sent no report: The broker is secured"), without::report);
+            assertEquals(401, assertThrows(FaultException.class, () -> without.awaitRecords("orders", 1)).status());
+        }
     }
 
     @Test

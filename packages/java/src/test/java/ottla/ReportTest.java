@@ -34,7 +34,7 @@ class ReportTest {
         static final OttlaExtension OTTLA = new OttlaExtension().withTopics("prices:1:1:compact");
 
         @Test
-        void aNothingToReport() {
+        void aNoClient() {
             fail("own");
         }
 
@@ -60,9 +60,9 @@ class ReportTest {
     @Test
     void aFailureHasWhatHappenedInItsOwnWindow() {
         var failures = Failures.of(WithExtension.class, Map.of());
-        assertEquals(List.of("org.opentest4j.AssertionFailedError: own"), failures.get("aNothingToReport"));
+        assertReport(failures.get("aNoClient"), "own", "(?s).*\nNo client has connected.*");
         assertReport(failures.get("bRefused"), "InvalidRecordException", "(?s).*\nRefused: [^\n]*prices.*");
-        assertEquals(1, failures.get("cLater").size(), failures::toString);
+        assertReport(failures.get("cLater"), "own", "(?s)(?!.*Refused).*");
         assertReport(failures.get("dDies"), "own", "(?s)[^\n]*\nThe broker has died with exit status 137. Its last lines:\n  \\[.*");
     }
 
@@ -96,7 +96,7 @@ class ReportTest {
 
     @Test
     void aFailedSetUpHasTheWarningsOfTheStart() {
-        assertReport(Failures.of(BrokenSetUp.class, Map.of()).get("ReportTest$BrokenSetUp"), "own", "[^\n]*\n.* WARN .*num.partitons.*");
+        assertReport(Failures.of(BrokenSetUp.class, Map.of()).get("ReportTest$BrokenSetUp"), "own", "(?s).*WARN [^\n]*num.partitons.*");
     }
 
     @SpringJUnitConfig
@@ -131,7 +131,7 @@ class ReportTest {
             var failure = new AssertionError();
             cluster.afterTest(failure);
             String report = failure.getSuppressed()[0].getMessage();
-            assertTrue(report.matches("(?s).*\nNode 2: [^\n]* WARN [^\n]*num.partitons.*"), report);
+            assertTrue(report.matches("(?s).*WARN [^\n]*num.partitons.*"), report);
             assertFalse(report.contains("died"), report);
         }
     }
@@ -145,16 +145,14 @@ class ReportTest {
             var failure = new AssertionError();
             broker.afterTest(failure);
             String report = List.of(failure.getSuppressed()).toString();
-            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.* WARN .*num.partitons.*"), report);
+            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.*WARN .*num.partitons.*"), report);
         }
     }
 
     @Test
     void ownListenersGiveNoWarning() {
         try (var broker = OttlaBroker.builder().with("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0").start()) {
-            var failure = new AssertionError();
-            broker.afterTest(failure);
-            assertEquals(List.of(), List.of(failure.getSuppressed()));
+            assertEquals("No client has connected to " + broker.bootstrapServers() + ".", broker.report());
         }
     }
 

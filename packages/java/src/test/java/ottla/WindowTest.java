@@ -20,7 +20,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** The rules of a report, with three imitated nodes: two that respond alike, and one that does not respond. */
+/** Three imitated nodes that have no reports: two that send the same hints, and one that does not respond. */
 class WindowTest {
     private static final String TIME = "[2026-12-29 14:50:56,831] ";
     private static final String RESPONSE = """
@@ -32,34 +32,41 @@ class WindowTest {
     private BrokerProcess process;
 
     @Test
-    void hasEachTextOnceAndTheHintsOfSilentNodes() throws IOException {
+    void hasEachHintOnce() throws IOException {
         TestWindow window = start(RESPONSE, "");
-        log(1, TIME + "ERROR earlier (a)");
         long before = System.currentTimeMillis();
         window.begin();
-        log(1, TIME + "INFO hint (hints)", TIME + "WARN w (a)", TIME + "INFO about a WARN (a)", "thread 'x' panicked at a.rs:1:1:", "boom");
-        log(3, TIME + "INFO other (refusals)", TIME + "INFO i (a)");
-        assertEquals(List.of("Hint: hint", "Refused: no (4 times)", "Node 3: " + TIME + "INFO other (refusals)", "Node 1: " + TIME + "WARN w (a)",
-                "Node 1: thread 'x' panicked at a.rs:1:1:", "Node 1: boom"), window.report());
         assertEquals(List.of(new Hint("k", Instant.ofEpochMilli(7), "hint")), window.hints());
         assertTrue(Long.parseLong(calls.get(0).replace("Bearer t /hints?since=", "")) >= before, calls::toString);
     }
 
     @Test
-    void beginsWithADeadNodeAndIsLimited() throws IOException {
-        TestWindow window = start(RESPONSE, "node 3 has ended (signal: 9 (SIGKILL)); it can be started again");
-        log(3, TIME + "INFO last (a)");
-        log(1, (TIME + "WARN w (a)\n").repeat(60));
-        List<String> report = window.report();
-        assertEquals(List.of("Node 3 has died (signal: 9 (SIGKILL)). Its last lines:", "  " + TIME + "INFO last (a)", "Hint: hint"), report.subList(0, 3));
-        assertEquals(List.of("(14 more lines are left out)"), report.subList(50, report.size()));
+    void withoutAReportShowsTheLogsSinceItsStart() throws IOException {
+        TestWindow window = start(RESPONSE, "earlier");
+        log(1, TIME + "ERROR earlier (a)");
+        window.begin();
+        log(1, TIME + "INFO i (a)");
+        log(3, "any words");
+        List<String> report = window.report().lines().toList();
+        assertTrue(report.get(0).matches("The broker has sent no report: .*404.*"), report::toString);
+        assertEquals(List.of("  Node 1: " + TIME + "INFO i (a)", "  Node 3: any words"), report.subList(1, report.size()));
+    }
+
+    @Test
+    void showsOnlyTheEndOfLongLogs() throws IOException {
+        String lines = "line\n".repeat(60) + "last";
+        TestWindow window = start(RESPONSE, lines);
+        for (int node = 1; node <= 3; node++) {
+            log(node, lines);
+        }
+        String report = window.report();
+        assertTrue(report.lines().count() <= 50, report);
+        assertEquals(4, report.lines().filter(line -> line.endsWith("last")).count(), report);
     }
 
     @Test
     void hintsThatAreOffAreNotMistakenForNone() throws IOException {
-        TestWindow window = start("{\"enabled\":false}", TIME + "INFO logged (hints)");
-        assertThrows(IllegalStateException.class, window::hints);
-        assertEquals(List.of(TIME + "INFO logged (hints)"), window.report());
+        assertThrows(IllegalStateException.class, start("{\"enabled\":false}", "")::hints);
     }
 
     @AfterEach

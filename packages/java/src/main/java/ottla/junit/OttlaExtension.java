@@ -1,5 +1,6 @@
 package ottla.junit;
 
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
@@ -9,6 +10,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 import ottla.Faults;
 import ottla.Hint;
 import ottla.OttlaBroker;
+import ottla.Waits;
 
 /**
  * Runs a broker for the tests of a class, and makes it fail on demand. Register it in a static field with {@code @RegisterExtension}.
@@ -16,7 +18,7 @@ import ottla.OttlaBroker;
  * <p>Each test begins without recent requests and with all nodes running, and its rules end with it. If it fails, its exception gets
  * what the broker saw. Classes can run in parallel; the tests of one class share their broker, so those that make it fail cannot.
  */
-public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
+public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     private final OttlaBroker.Builder builder = OttlaBroker.builder();
     /** The class, and those that are nested in it and run now. */
     private int classes;
@@ -70,6 +72,26 @@ public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEa
     /** See {@link OttlaBroker#hints}. */
     public List<Hint> hints() {
         return broker().hints();
+    }
+
+    /** See {@link OttlaBroker#report}. */
+    public String report() {
+        return broker().report();
+    }
+
+    @Override
+    public void awaitAssignment(String group, int members, String topic, Duration timeout) throws InterruptedException {
+        broker().awaitAssignment(group, members, topic, timeout);
+    }
+
+    @Override
+    public void awaitCommit(String group, String topic, Duration timeout) throws InterruptedException {
+        broker().awaitCommit(group, topic, timeout);
+    }
+
+    @Override
+    public void awaitRecords(String topic, long count, Duration timeout) throws InterruptedException {
+        broker().awaitRecords(topic, count, timeout);
     }
 
     /** See {@link OttlaBroker#schemaRegistryUrl}. */
