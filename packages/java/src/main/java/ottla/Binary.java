@@ -12,17 +12,42 @@ import java.nio.file.attribute.PosixFileAttributes;
 import java.nio.file.attribute.PosixFilePermission;
 import java.nio.file.attribute.PosixFilePermissions;
 import java.util.Locale;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
 
 /** The program in a platform's jar, which has to be copied to a file before it can run. */
 record Binary(URL content, String sha256, long size) {
     private static final Set<PosixFilePermission> OWNER_ONLY = PosixFilePermissions.fromString("rwx------");
+    private static final Set<String> PACKAGED_PLATFORMS = Set.of("linux-x86_64", "linux-aarch64", "darwin-x86_64", "darwin-aarch64");
     private static Path extracted;
+
+    /** Why this computer has no binary; empty if it has one. */
+    static Optional<String> whyMissing() {
+        return whyMissing(platform(), !named().isEmpty());
+    }
+
+    static Optional<String> whyMissing(String platform, boolean isNamed) {
+        // Also with OTTLA_BINARY, which a build file can set for the whole team.
+        if (platform.startsWith("windows")) {
+            return Optional.of("Ottla does not run on Windows, except in WSL or a container.");
+        }
+        if (isNamed || Binary.class.getResource(resource(platform) + ".properties") != null) {
+            return Optional.empty();
+        }
+        if (PACKAGED_PLATFORMS.contains(platform)) {
+            return Optional.of("The class path has no ottla-binary-" + platform + ". Add it, or set OTTLA_BINARY.");
+        }
+        return Optional.of("Ottla has no binary for " + platform + ". If you have built one, set OTTLA_BINARY.");
+    }
 
     /** {@code OTTLA_BINARY}, or else the binary on the class path. */
     static synchronized String find() throws IOException {
-        String named = System.getenv().getOrDefault("OTTLA_BINARY", "");
+        Optional<String> missing = whyMissing();
+        if (missing.isPresent()) {
+            throw new IOException(missing.get());
+        }
+        String named = named();
         if (!named.isEmpty()) {
             return named;
         }
@@ -43,14 +68,22 @@ record Binary(URL content, String sha256, long size) {
         }
     }
 
-    private static Binary onClassPath() throws IOException {
+    private static String named() {
+        return System.getenv().getOrDefault("OTTLA_BINARY", "");
+    }
+
+    private static String platform() {
         String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "darwin");
-        String platform = system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
-        String resource = "/META-INF/ottla/" + platform + "/ottla";
+        return system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
+    }
+
+    private static String resource(String platform) {
+        return "/META-INF/ottla/" + platform + "/ottla";
+    }
+
+    private static Binary onClassPath() throws IOException {
+        String resource = resource(platform());
         try (InputStream in = Binary.class.getResourceAsStream(resource + ".properties")) {
-            if (in == null) {
-                throw new IOException("The class path has no ottla-binary-" + platform + ". Add it, or set OTTLA_BINARY.");
-            }
             Properties about = new Properties();
             about.load(in);
             return new Binary(Binary.class.getResource(resource), about.getProperty("sha256"), Long.parseLong(about.getProperty("size")));

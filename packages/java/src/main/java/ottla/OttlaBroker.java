@@ -10,6 +10,7 @@ import java.util.Base64;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
@@ -36,6 +37,11 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
 
     public static Builder builder() {
         return new Builder();
+    }
+
+    /** Why this computer has no binary to start, as on Windows. Empty if it has one. */
+    public static Optional<String> whyUnavailable() {
+        return Binary.whyMissing();
     }
 
     /** The value for {@code bootstrap.servers}. */

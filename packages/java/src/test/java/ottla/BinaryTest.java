@@ -29,6 +29,14 @@ class BinaryTest {
     }
 
     @Test
+    void onlyAnArtifactThatExistsIsRecommended() {
+        assertTrue(Binary.whyMissing("darwin-aarch64", false).orElseThrow().contains("ottla-binary-darwin-aarch64"));
+        assertTrue(Binary.whyMissing("linux-s390x", false).orElseThrow().startsWith("Ottla has no binary for linux-s390x."));
+        assertTrue(Binary.whyMissing("linux-s390x", true).isEmpty());
+        assertTrue(Binary.whyMissing("windows 11-x86_64", true).orElseThrow().contains("WSL"));
+    }
+
+    @Test
     void isExtractedOnce() throws IOException {
         Path file = binary.extract(cache);
         assertTrue(Files.isExecutable(file));

@@ -27,6 +27,9 @@ public final class JUnitHook implements LauncherDiscoveryListener {
         if (problem != null) {
             throw problem;
         }
+        if (StandIns.isKafkaChosen()) {
+            return;
+        }
         ClassLoader loader = getClass().getClassLoader();
         boolean isUnset = request.getConfigurationParameters().get(AUTODETECTION + "enabled").isEmpty();
         if (isUnset && (loader.getResource(SIGN_OF_FILTER) != null || loader.resources(EXTENSIONS).count() == 1)) {

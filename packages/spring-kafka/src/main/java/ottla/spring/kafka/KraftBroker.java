@@ -14,6 +14,7 @@ public class KraftBroker extends OttlaKafkaBroker implements BeanNameAware {
     @Override
     public synchronized void afterPropertiesSet() {
         if (ottla() == null) {
+            StandIns.requireOttla();
             super.afterPropertiesSet();
             System.getLogger("ottla").log(System.Logger.Level.INFO, "Ottla runs in place of the embedded Kafka, at " + getBrokersAsString());
             if (!isBean) {

@@ -29,20 +29,44 @@ final class StandIns {
 
     private static final String PACKAGE = "org/springframework/kafka/test/";
     private static final ClassLoader LOADER = StandIns.class.getClassLoader();
-    private static boolean areDefined;
+    private static boolean hasChosen;
+    /** Null if Ottla is to run. */
+    private static String reasonForKafka;
 
     private StandIns() {}
 
     static synchronized void define() {
         // A parent project can give this dependency to modules without Kafka.
-        if (!areDefined && LOADER.getResource(PACKAGE + "EmbeddedKafkaBroker.class") != null) {
+        if (hasChosen || !hasClass(PACKAGE + "EmbeddedKafkaBroker")) {
+            return;
+        }
+        reasonForKafka = BrokerChoice.reasonForKafka().orElse(null);
+        if (reasonForKafka != null && hasClass("kafka/server/BrokerServer")) {
+            System.getLogger("ottla").log(System.Logger.Level.WARNING, "The embedded Kafka is not replaced: " + reasonForKafka);
+        } else {
+            // Also if neither broker can run: then only the tests that need one fail, and with the reason in place of a missing class.
             if (!EmbeddedKafkaBroker.class.isInterface()) {
                 throw new IllegalStateException("ottla-spring-kafka needs spring-kafka-test 3.1 or newer, as in Spring Boot 3.2.");
             }
             define("EmbeddedKafkaKraftBroker", KraftBroker.class);
             define("EmbeddedKafkaZKBroker", ZooKeeperBroker.class);
-            areDefined = true;
         }
+        hasChosen = true;
+    }
+
+    static synchronized boolean isKafkaChosen() {
+        return reasonForKafka != null;
+    }
+
+    static synchronized void requireOttla() {
+        if (isKafkaChosen()) {
+            throw new IllegalStateException(reasonForKafka
+                    + " The embedded Kafka cannot run, because its server is not on the class path: remove the exclusions from spring-kafka-test.");
+        }
+    }
+
+    static boolean hasClass(String internalName) {
+        return LOADER.getResource(internalName + ".class") != null;
     }
 
     private static void define(String name, Class<?> parent) {
@@ -127,7 +151,7 @@ final class StandIns {
 
         /** Looks for the file, because to load a class of Spring's would be to load it too early. */
         private static boolean isPresent(Type type) {
-            return type.getSort() != Type.OBJECT || LOADER.getResource(type.getInternalName() + ".class") != null;
+            return type.getSort() != Type.OBJECT || hasClass(type.getInternalName());
         }
     }
 }
