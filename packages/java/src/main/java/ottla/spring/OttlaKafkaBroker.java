@@ -53,6 +53,16 @@ public class OttlaKafkaBroker implements EmbeddedKafkaBroker {
         this.adminTimeout = Duration.ofSeconds(adminTimeout);
     }
 
+    /** The broker behind {@code @EmbeddedKafka}, for its waits and its report. Fails where Kafka runs. */
+    public static OttlaBroker ottlaOf(EmbeddedKafkaBroker embedded) {
+        if (!(embedded instanceof OttlaKafkaBroker replaced)) {
+            throw new IllegalStateException("This test needs Ottla, but the embedded Kafka runs. "
+                    + OttlaBroker.whyUnavailable().orElse("ottla-spring-kafka is missing or switched off."));
+        }
+        Assert.state(replaced.broker != null, BROKER_NEEDED);
+        return replaced.broker;
+    }
+
     /** Null before the start. */
     public OttlaBroker ottla() {
         return broker;
@@ -63,21 +73,26 @@ public class OttlaKafkaBroker implements EmbeddedKafkaBroker {
         if (broker != null) {
             return;
         }
-        // The defaults of Kafka, where those of a local cluster differ.
-        Map<String, Object> settings = new HashMap<>(Map.of("ottla.faults.enable", false, "num.partitions", partitions,
-                "default.replication.factor", 1, "min.insync.replicas", 1, "offsets.topic.replication.factor", count));
-        if (count == 1 && !brokerProperties.containsKey("broker.id")) {
-            settings.put("node.id", 0);
-        }
-        settings.putAll(brokerProperties);
-        String[] atStart = topics.stream().map(topic -> topic + ":" + partitions + ":" + count).toArray(String[]::new);
-        broker = KafkaSettings.builder(count, kafkaPorts, settings).withTopics(atStart).start();
+        broker = startOttla(kafkaPorts, brokerProperties);
         addresses = broker.bootstrapServers().replace(LOOPBACK, host());
         System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, addresses);
         String property = brokerListProperty != null ? brokerListProperty : System.getProperty(BROKER_LIST_PROPERTY);
         if (property != null) {
             System.setProperty(property, addresses);
         }
+    }
+
+    /** Starts it with the ports and properties of the test. Protected only for ottla-spring-kafka. */
+    protected OttlaBroker startOttla(int[] ports, Map<String, Object> properties) {
+        // The defaults of Kafka, where those of a local cluster differ.
+        Map<String, Object> settings = new HashMap<>(Map.of("ottla.faults.enable", false, "num.partitions", partitions,
+                "default.replication.factor", 1, "min.insync.replicas", 1, "offsets.topic.replication.factor", count));
+        if (count == 1 && !properties.containsKey("broker.id")) {
+            settings.put("node.id", 0);
+        }
+        settings.putAll(properties);
+        String[] atStart = topics.stream().map(topic -> topic + ":" + partitions + ":" + count).toArray(String[]::new);
+        return KafkaSettings.builder(count, ports, settings).withTopics(atStart).start();
     }
 
     /** How the addresses name this computer. */

@@ -1,5 +1,8 @@
 package ottla.spring.kafka;
 
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -11,11 +14,16 @@ public final class ReportExtension implements BeforeEachCallback, AfterEachCallb
 
     @Override
     public void beforeEach(ExtensionContext context) {
+        StandIns.CLOSED_IN_TEST.set(new ArrayList<>());
         StandIns.WITHOUT_CONTEXT.forEach(OttlaBroker::beforeTest);
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        StandIns.WITHOUT_CONTEXT.forEach(broker -> broker.afterTest(context.getExecutionException().orElse(null)));
+        List<OttlaBroker> brokers = new ArrayList<>(StandIns.WITHOUT_CONTEXT);
+        // JUnit also calls this without beforeEach, if an earlier extension has failed.
+        brokers.addAll(Objects.requireNonNullElse(StandIns.CLOSED_IN_TEST.get(), List.of()));
+        StandIns.CLOSED_IN_TEST.remove();
+        brokers.forEach(broker -> broker.afterTest(context.getExecutionException().orElse(null)));
     }
 }

@@ -5,6 +5,7 @@ import java.io.InputStream;
 import java.lang.invoke.MethodHandles;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
 import org.springframework.asm.ClassReader;
@@ -26,6 +27,8 @@ import ottla.OttlaBroker;
 final class StandIns {
     /** The brokers that run and are no beans. Here, because this class loads without JUnit and without spring-kafka-test. */
     static final Set<OttlaBroker> WITHOUT_CONTEXT = new CopyOnWriteArraySet<>();
+    /** Those that the test on this thread has closed, as in {@code finally} or {@code @AfterEach}. Null outside a test. */
+    static final ThreadLocal<List<OttlaBroker>> CLOSED_IN_TEST = new ThreadLocal<>();
 
     private static final String PACKAGE = "org/springframework/kafka/test/";
     private static final ClassLoader LOADER = StandIns.class.getClassLoader();

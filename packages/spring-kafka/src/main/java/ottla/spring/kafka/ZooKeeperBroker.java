@@ -1,13 +1,12 @@
 package ottla.spring.kafka;
 
 import java.util.Arrays;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.core.BrokerAddress;
 
 /** What runs in place of {@code EmbeddedKafkaZKBroker}, the default of Spring Boot 3. Public only for that stand-in. */
 public class ZooKeeperBroker extends KraftBroker {
-    private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
+    private static final int DEFAULT_TIMEOUT_MS = 18_000;
 
     protected ZooKeeperBroker(int count) {
         this(count, false);
@@ -22,10 +21,12 @@ public class ZooKeeperBroker extends KraftBroker {
         super(count, partitions, topics);
         brokerProperty("controlled.shutdown.enable", controlledShutdown);
         brokerProperty("default.replication.factor", count);
-        if (!HAS_WARNED.getAndSet(true)) {
-            System.getLogger("ottla").log(System.Logger.Level.WARNING,
-                    "Ottla has no ZooKeeper: kraft = false, zookeeperPort, zkConnectionTimeout and zkSessionTimeout have no effect.");
-        }
+    }
+
+    /** Spring's broker with ZooKeeper obeys ports, listeners and directories, and fails if they are in use. */
+    @Override
+    boolean replacesTestKit() {
+        return false;
     }
 
     @Override
@@ -51,14 +52,22 @@ public class ZooKeeperBroker extends KraftBroker {
     }
 
     public EmbeddedKafkaBroker zkPort(int port) {
-        return this;
+        return warnIfSet("zookeeperPort", port, 0);
     }
 
     public EmbeddedKafkaBroker zkConnectionTimeout(int timeoutMs) {
-        return this;
+        return warnIfSet("zkConnectionTimeout", timeoutMs, DEFAULT_TIMEOUT_MS);
     }
 
     public EmbeddedKafkaBroker zkSessionTimeout(int timeoutMs) {
+        return warnIfSet("zkSessionTimeout", timeoutMs, DEFAULT_TIMEOUT_MS);
+    }
+
+    /** Spring also passes the defaults of its annotation. */
+    private EmbeddedKafkaBroker warnIfSet(String attribute, int value, int defaultValue) {
+        if (value != defaultValue) {
+            warn(attribute + " has no effect, because Ottla has no ZooKeeper.");
+        }
         return this;
     }
 }

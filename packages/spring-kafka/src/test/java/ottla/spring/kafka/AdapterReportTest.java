@@ -10,8 +10,10 @@ import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 import org.springframework.test.annotation.DirtiesContext;
@@ -40,6 +42,20 @@ class AdapterReportTest {
     @EmbeddedKafka
     static class WithContext extends Refused {}
 
+    static class ClosedByTheTest extends Refused {
+        private final EmbeddedKafkaBroker broker = new EmbeddedKafkaKraftBroker(1, 1);
+
+        @BeforeEach
+        void start() {
+            broker.afterPropertiesSet();
+        }
+
+        @AfterEach
+        void stop() {
+            broker.destroy();
+        }
+    }
+
     static class Quick {
         @Test
         void passes() {}
@@ -61,6 +77,11 @@ class AdapterReportTest {
     @Test
     void withoutAContext() {
         assertReported(WithoutContext.class, Map.of());
+    }
+
+    @Test
+    void afterTheTestHasClosedIt() {
+        assertReported(ClosedByTheTest.class, Map.of());
     }
 
     @Test

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.net.ServerSocket;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.admin.Admin;
@@ -13,11 +14,13 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 import org.springframework.util.ClassUtils;
+import ottla.OttlaBroker;
 import ottla.spring.OttlaKafkaBroker;
 
 /** Without a Spring context. With Spring Boot 3, the annotation asks for ZooKeeper. */
@@ -78,9 +81,55 @@ class EmbeddedKafkaTest {
     }
 
     @Test
+    void waitsAndReports(EmbeddedKafkaBroker broker) throws Exception {
+        OttlaBroker ottla = OttlaKafkaBroker.ottlaOf(broker);
+        try (var producer = new KafkaProducer<Integer, String>(KafkaTestUtils.producerProps(broker))) {
+            producer.send(new ProducerRecord<>("orders", 0, 1, "book"));
+            producer.send(new ProducerRecord<>("orders", 1, 2, "pen"));
+            ottla.awaitRecords("orders", 2);
+        }
+        assertThat(ottla.report()).contains("Topic \"orders\": 2 records");
+    }
+
+    @Test
+    void keepsItsDataInLogDirs(@TempDir Path directory) {
+        for (boolean isRestart : List.of(false, true)) {
+            var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("log.dirs", directory.toString());
+            try {
+                broker.afterPropertiesSet();
+                assertThat(broker.addTopicsWithResults("kept").get("kept") != null).isEqualTo(isRestart);
+            } finally {
+                broker.destroy();
+            }
+        }
+    }
+
+    @Test
+    void aTestCanAskForKafka4() {
+        var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("ottla.kafka3.enable", "false");
+        try {
+            broker.afterPropertiesSet();
+            var topic = new NewTopic("small", 1, (short) 1).configs(Map.of("segment.bytes", "10000"));
+            assertThat(broker.addTopicsWithResults(topic).get("small")).hasMessageContaining("segment.bytes");
+        } finally {
+            broker.destroy();
+        }
+    }
+
+    @Test
+    void doesNotAdvertiseThePortOfAnotherProgram() throws Exception {
+        try (var taken = new ServerSocket(0)) {
+            var broker = new EmbeddedKafkaKraftBroker(1, 1).kafkaPorts(taken.getLocalPort())
+                    .brokerProperty("advertised.listeners", "PLAINTEXT://localhost:" + taken.getLocalPort());
+            assertThatThrownBy(broker::afterPropertiesSet).hasMessageContaining("in use");
+        }
+    }
+
+    @Test
     void whatCannotWorkSaysSo() {
-        assertThatThrownBy(new EmbeddedKafkaKraftBroker(2, 1).kafkaPorts(19092, 29092)::afterPropertiesSet).hasMessageContaining("consecutive");
-        assertThatThrownBy(new EmbeddedKafkaKraftBroker(2, 1).brokerProperty("log.dirs", "data")::afterPropertiesSet).hasMessageContaining("log.dirs");
+        assertThatThrownBy(new EmbeddedKafkaKraftBroker(2, 1).brokerProperty("broker.id", "7")::afterPropertiesSet).hasMessageContaining("broker.id");
+        assertThatThrownBy(new EmbeddedKafkaKraftBroker(1, 1).brokerProperties(Map.of("node.id", "7", "num.partitions", "many"))::afterPropertiesSet)
+                .hasMessageContaining("num.partitions");
         if (Boolean.getBoolean("with.server")) {
             assertThatThrownBy(() -> EmbeddedKafkaKraftBroker.class.getMethod("getCluster").invoke(new EmbeddedKafkaKraftBroker(1, 1)))
                     .cause().isInstanceOf(UnsupportedOperationException.class).hasMessageContaining("getCluster() does not work on Ottla");
