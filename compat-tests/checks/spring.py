@@ -52,6 +52,7 @@ def passes(directory, repository, binary, pom, with_server, boot_version=None):
     if warning := re.search(r"WARN .* ottla +: .*", output.partition(" in shop.ShopTest")[0]):
         raise RuntimeError(f"a healthy application got {warning[0]}")
     expect("Ottla has chosen its own ports, .* in use", output)
+    # By then, Spring Boot 4 has paused the context of ShopTest, and removed its log handler.
     expect("log.dirs has the data of an earlier broker", output)
     if with_server:
         output = maven_test(project, repository, "-Dtest=SameAsKafkaTest", "-Dottla.adapter.enabled=false", OTTLA_BINARY=binary)

@@ -14,6 +14,8 @@ import org.springframework.test.context.TestContextAnnotationUtils;
 final class OttlaContextCustomizerFactory implements ContextCustomizerFactory {
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> testClass, List<ContextConfigurationAttributes> attributes) {
+        // For each context, because one without a broker can also silence the warnings of later tests.
+        FallbackLogHandler.install();
         EmbeddedOttla annotation = TestContextAnnotationUtils.findMergedAnnotation(testClass, EmbeddedOttla.class);
         return annotation == null ? null : new Customizer(annotation);
     }
