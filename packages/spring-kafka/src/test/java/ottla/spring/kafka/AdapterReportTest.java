@@ -42,7 +42,7 @@ class AdapterReportTest {
     @EmbeddedKafka
     static class WithContext extends Refused {}
 
-    static class ClosedByTheTest extends Refused {
+    static class ClosedEarly extends Refused {
         private final EmbeddedKafkaBroker broker = new EmbeddedKafkaKraftBroker(1, 1);
 
         @BeforeEach
@@ -81,7 +81,7 @@ class AdapterReportTest {
 
     @Test
     void afterTheTestHasClosedIt() {
-        assertReported(ClosedByTheTest.class, Map.of());
+        assertReported(ClosedEarly.class, Map.of());
     }
 
     @Test
