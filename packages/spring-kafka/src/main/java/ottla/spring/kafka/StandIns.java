@@ -5,6 +5,7 @@ import java.io.InputStream;
 import java.lang.invoke.MethodHandles;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
 import org.springframework.asm.ClassReader;
@@ -26,23 +27,49 @@ import ottla.OttlaBroker;
 final class StandIns {
     /** The brokers that run and are no beans. Here, because this class loads without JUnit and without spring-kafka-test. */
     static final Set<OttlaBroker> WITHOUT_CONTEXT = new CopyOnWriteArraySet<>();
+    /** Those that the test on this thread has closed, as in {@code finally} or {@code @AfterEach}. Null outside a test. */
+    static final ThreadLocal<List<OttlaBroker>> CLOSED_IN_TEST = new ThreadLocal<>();
 
     private static final String PACKAGE = "org/springframework/kafka/test/";
     private static final ClassLoader LOADER = StandIns.class.getClassLoader();
-    private static boolean areDefined;
+    private static boolean hasChosen;
+    /** Null if Ottla is to run. */
+    private static String reasonForKafka;
 
     private StandIns() {}
 
     static synchronized void define() {
         // A parent project can give this dependency to modules without Kafka.
-        if (!areDefined && LOADER.getResource(PACKAGE + "EmbeddedKafkaBroker.class") != null) {
+        if (hasChosen || !hasClass(PACKAGE + "EmbeddedKafkaBroker")) {
+            return;
+        }
+        reasonForKafka = BrokerChoice.reasonForKafka().orElse(null);
+        if (reasonForKafka != null && hasClass("kafka/server/BrokerServer")) {
+            System.getLogger("ottla").log(System.Logger.Level.WARNING, "The embedded Kafka is not replaced: " + reasonForKafka);
+        } else {
+            // Also if neither broker can run: then only the tests that need one fail, and with the reason in place of a missing class.
             if (!EmbeddedKafkaBroker.class.isInterface()) {
                 throw new IllegalStateException("ottla-spring-kafka needs spring-kafka-test 3.1 or newer, as in Spring Boot 3.2.");
             }
             define("EmbeddedKafkaKraftBroker", KraftBroker.class);
             define("EmbeddedKafkaZKBroker", ZooKeeperBroker.class);
-            areDefined = true;
         }
+        hasChosen = true;
+    }
+
+    static synchronized boolean isKafkaChosen() {
+        return reasonForKafka != null;
+    }
+
+    static synchronized void requireOttla() {
+        if (isKafkaChosen()) {
+            throw new IllegalStateException(reasonForKafka
+                    + " The embedded Kafka cannot run, because its server is not on the class path: remove the exclusions from spring-kafka-test.");
+        }
+    }
+
+    static boolean hasClass(String internalName) {
+        return LOADER.getResource(internalName + ".class") != null;
     }
 
     private static void define(String name, Class<?> parent) {
@@ -127,7 +154,7 @@ final class StandIns {
 
         /** Looks for the file, because to load a class of Spring's would be to load it too early. */
         private static boolean isPresent(Type type) {
-            return type.getSort() != Type.OBJECT || LOADER.getResource(type.getInternalName() + ".class") != null;
+            return type.getSort() != Type.OBJECT || hasClass(type.getInternalName());
         }
     }
 }
