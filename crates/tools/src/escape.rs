@@ -2,9 +2,9 @@
 
 use std::io::Write as _;
 
-/// Controls, and the characters that reverse the direction of the text after them.
-fn is_unsafe(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// Controls, separators of lines and paragraphs, and changes of direction.
+pub fn is_unsafe(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Appends bytes as text, with escapes such as `\n` and `\x1b` for all that is not printable.

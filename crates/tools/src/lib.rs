@@ -7,6 +7,7 @@
 
 mod client_config;
 mod cluster;
+mod console;
 mod dates;
 mod escape;
 mod groups;
@@ -46,6 +47,8 @@ use ottla_system::{properties, sys};
 use ottla_types as types;
 
 use self::client_config::ClientConfig;
+use self::console::{Console, Spelling};
+pub use self::escape::is_unsafe;
 pub use self::records::internal_records::Decoder as InternalDecoder;
 pub use self::records::json_lines::JsonRecord;
 pub use self::security::scram::scram_upsertion;
@@ -103,23 +106,26 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     let tool = |name: &str| TOOLS.iter().find(|tool| tool.name == name);
     if let Some(tool) = name.strip_prefix("kafka-").and_then(tool) {
         // Under Kafka's names, tools require their servers as the originals do.
-        return Some(run(tool, program, with_defaults(tool, arguments.get(1..)?, false), out, err));
+        let arguments = with_defaults(tool, arguments.get(1..)?, false);
+        return Some(run(tool, program, arguments, Spelling::Kafka, out, err));
     }
     let name = arguments.get(1)?.to_str()?;
     let called = format!("{program} {name}");
     let arguments = arguments.get(2..)?;
     if let Some(tool) = NATIVE_TOOLS.iter().find(|tool| tool.name == name) {
-        return Some(run(tool, &called, arguments.to_vec(), out, err));
+        return Some(run(tool, &called, arguments.to_vec(), Spelling::Ottla, out, err));
     }
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command =
         arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
     // Kafka's `groups` only lists.
-    let acts_on_group = arguments.first().is_some_and(|it| it == "describe" || it == "delete");
+    let is_action = |it: &OsString| it != "list" && spelling::ACTIONS.iter().any(|word| it == word);
+    let acts_on_group = arguments.first().is_some_and(is_action);
     let name = if name == "groups" && acts_on_group { "consumer-groups" } else { name };
     let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
-    let arguments = &spelling::of_words(name, &(tool.command)(), arguments.to_vec());
-    Some(run(tool, &called, with_defaults(tool, arguments, !arguments.is_empty()), out, err))
+    let options = spelling::of_words(name, &(tool.command)(), arguments.to_vec());
+    let spelling = if options == arguments { Spelling::Kafka } else { Spelling::Ottla };
+    Some(run(tool, &called, with_defaults(tool, &options, !options.is_empty()), spelling, out, err))
 }
 
 /// Adds the options for which variables or the default servers stand in.
@@ -154,12 +160,6 @@ trait Tool: Parser {
     const SYNTAX: Syntax = Syntax::Options("");
 
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure>;
-}
-
-/// The output of a tool.
-struct Console<'c> {
-    out: &'c mut dyn Write,
-    err: &'c mut dyn Write,
 }
 
 /// Why a tool exits with code 1.

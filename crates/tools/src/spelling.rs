@@ -16,8 +16,16 @@ const OLD_NAMES: [(&str, &str); 2] =
     [("broker-list", "bootstrap-server"), ("whitelist", "include")];
 
 /// Options that can be written as words, in the tools for topics and groups.
-const ACTIONS: [&str; 7] =
+pub const ACTIONS: [&str; 7] =
     ["list", "describe", "create", "alter", "delete", "reset-offsets", "delete-offsets"];
+
+/// Short options beside these words, in the tools that have the long one.
+const SHORT_NAMES: [(&str, &str); 4] = [
+    ("-b", "bootstrap-server"),
+    ("-p", "partitions"),
+    ("-r", "replication-factor"),
+    ("-c", "config"),
+];
 
 /// Arguments for clap.
 #[derive(Debug, Default)]
@@ -92,10 +100,22 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
     rewritten
 }
 
+/// Rewrites `-p`, `-p3` and `-p=3`. Letters after the first are a long name with one dash.
+fn of_short_name(command: &Command, argument: &OsString) -> Option<OsString> {
+    let (short, rest) = argument.to_str()?.split_at_checked(2)?;
+    let (_, long) = SHORT_NAMES.iter().find(|it| it.0 == short)?;
+    option(command, long)?;
+    match rest.chars().next() {
+        None | Some('=') => Some(format!("--{long}{rest}").into()),
+        Some('0'..='9') => Some(format!("--{long}={rest}").into()),
+        Some(_) => None,
+    }
+}
+
 /// Rewrites `topics create orders` as `topics --create --topic orders`, and likewise for groups.
 /// Arguments that have an action as an option keep the meaning that they have in Kafka.
 pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
-    let long = |it: &OsString| if it == "-b" { "--bootstrap-server".into() } else { it.clone() };
+    let long = |it: &OsString| of_short_name(command, it).unwrap_or_else(|| it.clone());
     let Rewritten { arguments: options, ignored } =
         of_options(command, arguments.iter().map(long).collect());
     let Some((action, names)) = ignored.split_first() else { return arguments };
@@ -104,6 +124,9 @@ pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<
     if !has_words || has_action || !ACTIONS.contains(&action.as_str()) {
         return arguments;
     }
+    // The value of an unknown option looks like a name, and the error would be about that.
+    let are_known = options.iter().all(|it| named_in(command, &it.to_string_lossy()).is_some());
+    let names = if are_known { names } else { &[] };
     let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c));
     let names = names.iter().map(|name| match tool {
         // `--topic` is a pattern, with which `delete a.b` would also delete `a-b`.

@@ -5,15 +5,16 @@
 //! for the other rules.
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::client_config::unless_secret;
+use crate::console::Escaping;
 use crate::progress::Messages;
-use crate::{Console, Failure, KAFKA_VERSION, Tool, spelling};
+use crate::{Console, Failure, KAFKA_VERSION, Spelling, Tool, spelling};
 
 /// What the help of an option begins with if it is only there for Kafka's scripts.
 const WITHOUT_EFFECT: &str = "Accepted, without effect";
@@ -100,10 +101,15 @@ pub fn run(
     tool: &Entry,
     called: &str,
     arguments: Vec<OsString>,
+    spelling: Spelling,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
-    let err = &mut Messages(err);
+    // Tools that print records or schemas decide themselves what they escape.
+    let prints_data = matches!(tool.syntax, Syntax::Native) || tool.name.starts_with("console-");
+    let out = &mut Escaping { inner: out, is_on: !prints_data && io::stdout().is_terminal() };
+    let err = &mut Escaping { inner: &mut Messages(err), is_on: io::stderr().is_terminal() };
+    let console = &mut Console { out, err, spelling, has_failed: false };
     let command = (tool.command)()
         .bin_name(called)
         .no_binary_name(true)
@@ -112,29 +118,32 @@ pub fn run(
     let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let text = text.join(" ");
     let (help, done) = match tool.syntax {
-        Syntax::Native => (String::new(), run_native(tool, command, arguments, &text, out, err)),
-        Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, out, err),
+        Syntax::Native => (String::new(), run_native(tool, command, arguments, &text, console)),
+        Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, console),
         Syntax::Commands(name) | Syntax::TerseCommands(name) => {
-            run_commands(tool, command, name, arguments, &text, out, err)
+            run_commands(tool, command, name, arguments, &text, console)
         }
     };
     let _ = match done {
-        Ok(()) => return 0,
+        Ok(()) => return u8::from(console.has_failed && spelling == Spelling::Ottla),
         // The output was closed by its reader.
         Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
         Err(Failure::Usage(reason)) => match tool.syntax {
             Syntax::Native => {
-                let _ = writeln!(err, "error: {reason}");
+                let _ = writeln!(console.err, "error: {reason}");
                 return 2;
             }
-            Syntax::Options(_) => writeln!(err, "{reason}\n{help}"),
-            Syntax::Commands(name) => writeln!(err, "{help}{name}: error: {reason}"),
+            Syntax::Options(_) if spelling == Spelling::Ottla => {
+                writeln!(console.err, "{reason}\n`{called} -h` lists the options.")
+            }
+            Syntax::Options(_) => writeln!(console.err, "{reason}\n{help}"),
+            Syntax::Commands(name) => writeln!(console.err, "{help}{name}: error: {reason}"),
             Syntax::TerseCommands(_) => {
-                writeln!(err, "Command line error: {reason}. Type --help for help.")
+                writeln!(console.err, "Command line error: {reason}. Type --help for help.")
             }
         },
-        Err(Failure::Printed(line)) => writeln!(out, "{line}"),
-        Err(failure) => writeln!(err, "{failure}"),
+        Err(Failure::Printed(line)) => console.error(&line),
+        Err(failure) => writeln!(console.err, "{failure}"),
     };
     1
 }
@@ -144,15 +153,14 @@ fn run_native(
     command: Command,
     arguments: Vec<OsString>,
     text: &str,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
+    console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let done = command.try_get_matches_from(arguments).and_then(|matches| {
-        (tool.start)(&Given { matches: &matches, arguments: text }, &mut Console { out, err })
-    });
+    let done = command
+        .try_get_matches_from(arguments)
+        .and_then(|matches| (tool.start)(&Given { matches: &matches, arguments: text }, console));
     let mut error = match done {
         Ok(done) => return done,
-        Err(help) if !help.use_stderr() => return Ok(write!(out, "{}", help.render())?),
+        Err(help) if !help.use_stderr() => return Ok(write!(console.out, "{}", help.render())?),
         Err(error) => error,
     };
     if error.kind() == ErrorKind::UnknownArgument {
@@ -172,8 +180,7 @@ fn run_options(
     prefix: &str,
     arguments: Vec<OsString>,
     text: &str,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
+    console: &mut Console<'_>,
 ) -> Done {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     // An option without a value can be repeated.
@@ -188,23 +195,28 @@ fn run_options(
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
     let refused = |error: &clap::Error| Failure::Told(format!("{prefix}{}", invalid_option(error)));
     let spelling::Rewritten { arguments, ignored } = spelling::of_options(&command, arguments);
+    let has_words = console.spelling == Spelling::Ottla;
+    let topics = arguments.iter().filter(|it| it.to_string_lossy().starts_with("--topic="));
+    let has_several_topics = tool.name == "topics" && topics.count() > 1;
     let done = match command.try_get_matches_from_mut(&arguments) {
         // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
-        _ if arguments.iter().any(|argument| argument == "-h") => {
-            write!(out, "{about}\n\n{help}").map_err(Failure::from)
+        _ if arguments.iter().any(|it| it == "-h" || has_words && it == "--help") => {
+            write!(console.out, "{about}\n\n{help}").map_err(Failure::from)
         }
         Ok(matches) if matches.get_flag("version") => {
-            writeln!(out, "{KAFKA_VERSION}").map_err(Failure::from)
+            writeln!(console.out, "{KAFKA_VERSION}").map_err(Failure::from)
         }
         Ok(matches) if text.is_empty() || matches.get_flag("help") => Err(Failure::Usage(about)),
         Ok(matches) => {
             for argument in ignored {
-                let _ = writeln!(err, "Warning: the argument '{argument}' has no effect.");
+                let _ = writeln!(console.err, "Warning: the argument '{argument}' has no effect.");
             }
-            warn_of_options(&command, &matches, err);
+            warn_of_options(&command, &matches, console.err);
             let given = Given { matches: &matches, arguments: text };
-            (tool.start)(&given, &mut Console { out, err })
-                .unwrap_or_else(|error| Err(refused(&error)))
+            (tool.start)(&given, console).unwrap_or_else(|error| Err(refused(&error)))
+        }
+        Err(_) if has_words && has_several_topics => {
+            Err(Failure::Usage("This command takes the name of one topic.".into()))
         }
         Err(error) => Err(refused(&error)),
     };
@@ -217,8 +229,7 @@ fn run_commands(
     name: &'static str,
     arguments: Vec<OsString>,
     text: &str,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
+    console: &mut Console<'_>,
 ) -> Done {
     let mut command = command.name(name).disable_help_subcommand(true).args_override_self(true);
     command.build();
@@ -226,13 +237,13 @@ fn run_commands(
     let usage = command.render_usage().to_string().replacen("Usage", "usage", 1) + "\n";
     let done = match command.clone().try_get_matches_from(arguments) {
         Ok(matches) => {
-            warn_of_options(&command, &matches, err);
+            warn_of_options(&command, &matches, console.err);
             let given = Given { matches: &matches, arguments: text };
-            (tool.start)(&given, &mut Console { out, err })
+            (tool.start)(&given, console)
                 .unwrap_or_else(|error| Err(Failure::Usage(invalid_argument(&command, &error))))
         }
         Err(error) if !error.use_stderr() => {
-            write!(out, "{}", error.render()).map_err(Failure::from)
+            write!(console.out, "{}", error.render()).map_err(Failure::from)
         }
         Err(error) => Err(Failure::Usage(invalid_argument(&command, &error))),
     };

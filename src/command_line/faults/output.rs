@@ -1,5 +1,6 @@
 //! The tables of `ottla faults`. `[P]`
 
+use ottla_tools::is_unsafe;
 use serde_json::Value;
 
 use crate::logging::Date;
@@ -22,7 +23,7 @@ const CONDITIONS: [&str; 10] = [
 
 /// Text without control characters: a client's id must not move the cursor or begin a line.
 pub fn printable(text: &str) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
+    let escape = |c: char| if is_unsafe(c) { c.escape_default().to_string() } else { c.into() };
     text.chars().map(escape).collect()
 }
 
@@ -105,6 +106,7 @@ pub fn requests<'v>(requests: impl Iterator<Item = &'v Value>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_tools::is_unsafe;
     use serde_json::json;
 
     use super::*;

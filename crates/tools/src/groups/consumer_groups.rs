@@ -1,12 +1,13 @@
 //! `kafka-consumer-groups`: lists, describes and deletes groups, and moves their offsets.
 //!
 //! As in Kafka, a command that the broker refuses prints the error to standard output and exits
-//! with code 0. Only invalid options exit with 1.
+//! with code 0. Only invalid options exit with 1. [`Spelling::Ottla`] has the usual rules.
 
 use clap::Parser;
 
 use super::group_options::{
-    GroupOptions, chosen, exclude_each_other, print_deletions, print_error, require_one, usage,
+    GroupOptions, chosen, escape_names, exclude_each_other, print_deletions, print_error,
+    require_one, usage,
 };
 use super::groups_delete_offsets;
 use super::groups_describe;
@@ -16,7 +17,7 @@ use super::json_output;
 use crate::client::groups::{GroupType, commit, delete, describe};
 use crate::client::{Client, ClientError};
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::{Console, Failure, Given, Tool};
+use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// This tool helps to list, describe, delete and manage the offsets of consumer groups.
 #[derive(Debug, Parser)]
@@ -68,6 +69,9 @@ impl Tool for Options {
             return Ok(());
         }
         match self.work(console) {
+            Err(Failure::Client(error)) if console.spelling == Spelling::Ottla => {
+                print_error(console, &error.to_string())
+            }
             Err(Failure::Client(error)) if !self.groups.json => print_error(
                 console,
                 &format!("Executing consumer group command failed due to {error}"),
@@ -187,7 +191,7 @@ impl Options {
         let (state, kind) = (self.groups.state.as_deref(), self.kind.as_deref());
         if state.is_none() && kind.is_none() && !self.groups.json {
             for group in &groups {
-                writeln!(console.out, "{}", group.group_id)?;
+                writeln!(console.out, "{}", console.name(&group.group_id))?;
             }
             return Ok(());
         }
@@ -200,6 +204,7 @@ impl Options {
         if self.groups.json {
             return json_output::list(&groups, console);
         }
+        escape_names(&mut groups, console);
         let width = groups.iter().map(|group| group.group_id.len()).max().unwrap_or(0).max(15) + 10;
         let mut line = |group: &str, group_type: &str, group_state: &str| {
             write!(console.out, "{group:<width$}")?;

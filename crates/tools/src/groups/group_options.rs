@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::json_output;
-use crate::client::groups::GroupType;
+use crate::client::groups::{Group, GroupType};
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
@@ -61,7 +61,7 @@ pub struct GroupOptions {
 
 /// An error where Kafka's tools have it.
 pub fn print_error(console: &mut Console<'_>, text: &str) -> Result<(), Failure> {
-    Ok(writeln!(console.out, "\nError: {text}")?)
+    Ok(console.error(&format!("\nError: {text}"))?)
 }
 
 /// The error for options that do not fit.
@@ -118,6 +118,25 @@ pub fn groups_of(client: &mut Client, kind: GroupType) -> Result<Vec<ListedGroup
     let mut groups = client.groups(&[], &[])?;
     groups.retain(|group| GroupType::parse(&group.group_type) == Some(kind));
     Ok(groups)
+}
+
+/// Prepares a listing for a table.
+pub fn escape_names(groups: &mut [ListedGroup], console: &Console<'_>) {
+    for group in groups {
+        group.group_id = console.name(&group.group_id).into();
+        group.protocol_type = console.name(&group.protocol_type).into();
+    }
+}
+
+/// Prepares a description for a table.
+pub fn escape_members(group: &mut Group, console: &Console<'_>) {
+    group.assignor = console.name(&group.assignor);
+    for member in &mut group.members {
+        let names = [&mut member.id, &mut member.client_id].into_iter();
+        for name in names.chain(&mut member.instance_id).chain(&mut member.process) {
+            *name = console.name(name);
+        }
+    }
 }
 
 impl GroupOptions {
@@ -188,6 +207,7 @@ impl GroupOptions {
         if self.json {
             return json_output::list(&groups, console);
         }
+        escape_names(&mut groups, console);
         let lines = match self.state {
             None => groups.into_iter().map(|group| group.group_id.into()).collect(),
             Some(_) => {
@@ -241,7 +261,7 @@ pub fn print_deletions(
     print_error(console, &format!("Deletion of some {kind} groups failed:"))?;
     for (group, result) in results {
         if let Err(error) = result {
-            writeln!(console.out, "* Group '{group}' could not be deleted due to: {error}")?;
+            console.error(&format!("* Group '{group}' could not be deleted due to: {error}"))?;
         }
     }
     if !deleted.is_empty() {

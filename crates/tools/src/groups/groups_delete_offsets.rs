@@ -7,7 +7,7 @@ use crate::client::leaders::Results;
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::types::{SortedSet, TopicPartition};
-use crate::{Console, Failure};
+use crate::{Console, Failure, Spelling};
 
 /// Deletes the offsets of topics, each given as `TOPIC` or `TOPIC:0,1,2`.
 pub fn of_topics(
@@ -50,6 +50,8 @@ pub fn of_partitions(
     };
     match &failure {
         Some(text) => print_error(console, text)?,
+        // Kafka reports a success also if a topic does not exist.
+        None if !results.is_empty() && console.spelling == Spelling::Ottla => {}
         None => {
             writeln!(console.out, "Request succeeded for deleting offsets from group {group}.")?
         }
@@ -62,6 +64,7 @@ pub fn of_partitions(
             results.extend(partitions.into_iter().map(failed));
         }
     }
+    console.has_failed |= results.values().any(Result::is_err);
     let width = results.keys().map(|name| name.topic.len()).max().unwrap_or(0).max(15);
     write!(console.out, "\n{:<width$} {:<10} {:<15}", "TOPIC", "PARTITION", "STATUS")?;
     for (name, result) in &results {

@@ -1,19 +1,26 @@
 //! What `kafka-consumer-groups --describe` prints.
 
-use super::group_options::{MISSING, print_error};
+use super::group_options::{MISSING, escape_members, print_error};
 use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
-use crate::{Console, Failure};
+use crate::{Console, Failure, Spelling};
 
 /// The groups by name. The first error ends the command.
 fn described(
     client: &mut Client,
-    groups: &[String],
+    names: &[String],
+    console: &Console<'_>,
 ) -> Result<SortedMap<String, Group>, ClientError> {
-    groups.iter().map(|group| Ok((group.clone(), describe(client, group)?))).collect()
+    let mut groups = SortedMap::new();
+    for name in names {
+        let mut group = describe(client, name)?;
+        escape_members(&mut group, console);
+        groups.insert(name.clone(), group);
+    }
+    Ok(groups)
 }
 
 /// Prints a message about the group's state; returns false if there is nothing to show.
@@ -47,8 +54,9 @@ pub fn offsets(
     verbose: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for (name, group) in described(client, groups)? {
+    for (name, group) in described(client, groups, console)? {
         let rows = rows(client, &name, &group)?;
+        let name = console.name(&name);
         if !comment(&name, &group, rows.len(), console)? {
             continue;
         }
@@ -99,6 +107,17 @@ pub fn offsets(
             ])?;
         }
         writeln!(console.out)?;
+        explain_missing_lag(&rows, console)?;
+    }
+    Ok(())
+}
+
+/// A consumer that is stuck on its first record has only dashes, which look harmless.
+fn explain_missing_lag(rows: &[Row], console: &mut Console<'_>) -> Result<(), Failure> {
+    let is_unknown = rows.iter().any(|row| row.committed.is_none() && row.end > Some(0));
+    if is_unknown && console.spelling == Spelling::Ottla {
+        let text = "Where nothing is committed, the lag is unknown: all records may be waiting.";
+        writeln!(console.err, "\n{text}")?;
     }
     Ok(())
 }
@@ -141,7 +160,8 @@ pub fn members(
     verbose: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for (name, group) in described(client, groups)? {
+    for (name, group) in described(client, groups, console)? {
+        let name = console.name(&name);
         let all: &[GroupMember] = match comment(&name, &group, group.members.len(), console)? {
             true => &group.members,
             false => &[],
@@ -264,7 +284,8 @@ pub fn states(
     verbose: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for (name, group) in described(client, groups)? {
+    for (name, group) in described(client, groups, console)? {
+        let name = console.name(&name);
         if !comment(&name, &group, 1, console)? {
             continue;
         }

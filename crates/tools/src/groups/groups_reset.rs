@@ -15,7 +15,7 @@ use crate::protocol::ErrorCode;
 use crate::table::{self, Column};
 use crate::text_file::read_text;
 use crate::types::{Sort as _, SortedMap, TopicPartition};
-use crate::{Console, Failure};
+use crate::{Console, Failure, Spelling};
 
 /// Offsets of partitions.
 pub type Offsets = SortedMap<TopicPartition, i64>;
@@ -96,6 +96,10 @@ impl ResetOptions {
         kind: GroupType,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
+        let is_empty = plans.values().all(Offsets::is_empty);
+        if is_empty && console.has_failed && console.spelling == Spelling::Ottla {
+            return Ok(());
+        }
         let rows = plans.iter().flat_map(|(group, offsets)| {
             offsets.iter().map(|(name, offset)| {
                 let (topic, partition) = (name.topic.to_string(), name.partition.to_string());
@@ -212,6 +216,10 @@ impl Plan<'_> {
         names: &[TopicPartition],
         console: &mut Console<'_>,
     ) -> Result<Offsets, Failure> {
+        if names.is_empty() && console.spelling == Spelling::Ottla {
+            let group = console.name(self.group);
+            print_error(console, &format!("Group '{group}' has no offsets, so name a topic."))?;
+        }
         check_partitions(client, names)?;
         new_offsets(self, client, names, console)
     }

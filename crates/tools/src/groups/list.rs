@@ -2,12 +2,15 @@
 
 use clap::Parser;
 
+use super::group_options::escape_names;
 use super::json_output;
 use crate::client::groups::GroupType;
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// This tool helps to list groups of all types.
 #[derive(Debug, Parser)]
+#[command(after_help = "As words: ottla groups list | describe | delete | reset-offsets | \
+    delete-offsets [GROUP]\nAll but list have the options of `ottla consumer-groups`.")]
 pub struct Options {
     #[command(flatten)]
     connect: Connect,
@@ -76,6 +79,7 @@ impl Tool for Options {
         if self.json {
             return json_output::list(&groups, console);
         }
+        escape_names(&mut groups, console);
         let groups = groups.iter().map(|group| {
             [&*group.group_id, type_name(&group.group_type).unwrap_or(""), &*group.protocol_type]
         });

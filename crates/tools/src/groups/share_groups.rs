@@ -6,8 +6,8 @@
 use clap::Parser;
 
 use super::group_options::{
-    GroupOptions, cell, check_deletion, exclude_each_other, groups_of, print_deletions,
-    print_error, require_one, usage,
+    GroupOptions, cell, check_deletion, escape_members, exclude_each_other, groups_of,
+    print_deletions, print_error, require_one, usage,
 };
 use super::groups_describe;
 use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
@@ -129,7 +129,8 @@ impl Options {
     fn describe(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
         let (options, mut groups) = (&self.groups, SortedMap::new());
         for name in options.names(client, GroupType::Share)? {
-            let group = describe(client, &name)?;
+            let mut group = describe(client, &name)?;
+            escape_members(&mut group, console);
             groups.insert(name, group);
         }
         for (name, group) in &groups {
@@ -197,6 +198,7 @@ impl Options {
                 topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
             }
         };
+        console.has_failed |= results.iter().any(|(_, result)| result.is_err());
         let rows = results.into_iter().map(|(topic, result)| {
             [topic, result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into())]
         });

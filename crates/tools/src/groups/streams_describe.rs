@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::group_options::{GroupOptions, cell, print_error};
+use super::group_options::{GroupOptions, cell, escape_members, print_error};
 use super::groups_describe;
 use crate::client::groups::{Group, committed};
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
@@ -14,7 +14,7 @@ use crate::protocol::messages::streams_group_describe_response::{
 use crate::protocol::{ErrorCode, Str};
 use crate::table::{self, Column};
 use crate::types::SortedSet;
-use crate::{Console, Failure, joined};
+use crate::{Console, Failure, Spelling, joined};
 
 /// Types of the nodes of a topology; the others are processors.
 const SOURCE: i8 = 1;
@@ -29,7 +29,8 @@ pub fn print(
     options: &GroupOptions,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let described = describe(client, name, false)?;
+    let mut described = describe(client, name, false)?;
+    escape_members(&mut described.group, console);
     let (group, verbose) = (&described.group, options.verbose);
     let Some(topology_epoch) = described.topology_epoch else {
         let text = "Topology information is missing";
@@ -38,7 +39,11 @@ pub fn print(
     let lines = match () {
         () if options.state.is_some() => {
             if group.state == "Empty" {
-                print_error(console, &format!("Streams group '{name}' has no active members."))?;
+                let text = format!("Streams group '{name}' has no active members.");
+                match console.spelling {
+                    Spelling::Kafka => print_error(console, &text)?,
+                    Spelling::Ottla => writeln!(console.err, "{text}")?,
+                }
             }
             state(client, name, group, verbose)
         }

@@ -254,7 +254,7 @@ impl Options {
                 let mut result = Ok(());
                 for name in names {
                     if let Err(error) = topics::delete(client, vec![name.clone()]) {
-                        writeln!(console.out, "Failed to delete internal topic: {name}")?;
+                        console.error(&format!("Failed to delete internal topic: {name}"))?;
                         result = result.and(Err(error));
                     }
                 }

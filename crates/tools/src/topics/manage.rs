@@ -27,7 +27,11 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// This tool helps to create, delete, describe, or change a topic.
 #[derive(Debug, Parser)]
-#[command(after_help = "As words: ottla topics list | create | describe | alter | delete [TOPIC]")]
+#[command(
+    after_help = "As words: ottla topics list | create | describe | alter | delete [TOPIC]\n\
+    With these, -b, -p, -r and -c stand for --bootstrap-server, --partitions, --replication-factor \
+    and --config."
+)]
 pub struct Options {
     #[command(flatten)]
     connect: Connect,

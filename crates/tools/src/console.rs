@@ -1,0 +1,70 @@
+//! The output of a tool, and what differs there between Kafka's spelling and ours.
+
+use std::io::{self, IsTerminal as _, Write};
+
+use crate::escape::{append_visible, visible};
+
+/// How a command was written.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Spelling {
+    /// `topics --list`. Scripts rely on Kafka's output and exit codes.
+    Kafka,
+    /// `topics list`. Each error goes to the standard error, and gives the exit code 1.
+    Ottla,
+}
+
+pub struct Console<'c> {
+    pub out: &'c mut dyn Write,
+    pub err: &'c mut dyn Write,
+    pub spelling: Spelling,
+    /// A part of the work has failed, and the tool has said so and gone on.
+    pub has_failed: bool,
+}
+
+impl Console<'_> {
+    /// Prints an error that Kafka's tool has on the standard output.
+    pub fn error(&mut self, line: &str) -> io::Result<()> {
+        self.has_failed = true;
+        match self.spelling {
+            Spelling::Kafka => writeln!(self.out, "{line}"),
+            Spelling::Ottla => writeln!(self.err, "{}", line.trim_start()),
+        }
+    }
+
+    /// A name that a client has chosen, for a table. Unlike [`Escaping`], this also covers line
+    /// breaks, and comes before the width of a column is known.
+    pub fn name(&self, name: &str) -> String {
+        match self.spelling == Spelling::Ottla || io::stdout().is_terminal() {
+            true => visible(name),
+            false => name.to_owned(),
+        }
+    }
+}
+
+/// An output that passes no control characters except line breaks and tabs.
+pub struct Escaping<'w> {
+    pub inner: &'w mut dyn Write,
+    pub is_on: bool,
+}
+
+impl Write for Escaping<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !self.is_on {
+            return self.inner.write(bytes);
+        }
+        let is_layout = |byte: &u8| matches!(byte, b'\n' | b'\t');
+        let mut escaped = Vec::new();
+        for part in bytes.chunk_by(|a, b| is_layout(a) == is_layout(b)) {
+            match part.iter().all(is_layout) {
+                true => escaped.extend_from_slice(part),
+                false => append_visible(part, &mut escaped),
+            }
+        }
+        self.inner.write_all(&escaped)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
