@@ -15,7 +15,8 @@ const OFF: &str = "Hints are off. Start the broker with ottla.hints.enable=true,
                    KAFKA_OTTLA_HINTS_ENABLE=true.";
 
 #[derive(Debug, Args)]
-#[command(after_help = "Times are UTC. In a cluster, each node knows of its own clients.")]
+#[command(after_help = "Times are UTC. In a cluster, each node knows of its own clients, and the \
+    control address of all.")]
 pub struct Arguments {
     #[command(flatten)]
     connect: Connect,

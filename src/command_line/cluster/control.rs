@@ -25,7 +25,7 @@ use tokio::sync::{Mutex, Semaphore};
 use super::ledger::{Ledger, node_id};
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
-use super::report;
+use super::{pages, report};
 use crate::broker::report::MAX_TIMEOUT;
 use crate::http;
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
@@ -91,15 +91,7 @@ impl Control {
             let control = Arc::clone(&self);
             let service = service_fn(move |request: Request<Incoming>| {
                 let control = Arc::clone(&control);
-                async {
-                    let result = if http::report::owns(request.uri().path()) {
-                        control.report(request.into_parts().0).await
-                    } else {
-                        // In a task of its own, so that a client that disconnects leaves nothing half done.
-                        tokio::spawn(control.respond(request)).await.unwrap_or_else(failed)
-                    };
-                    Ok::<_, Infallible>(json_response(result))
-                }
+                async { Ok::<_, Infallible>(control.dispatch(request).await) }
             });
             tokio::spawn(async move {
                 let mut server = http1::Builder::new();
@@ -109,6 +101,20 @@ impl Control {
                 drop(slot);
             });
         }
+    }
+
+    async fn dispatch(self: Arc<Self>, request: Request<Incoming>) -> Response<Full<Bytes>> {
+        let result = match (request.method().as_str(), request.uri().path()) {
+            ("GET", "/") => match pages::web_ui(&self.processes) {
+                Ok(redirect) => return redirect,
+                Err(refusal) => Err(refusal),
+            },
+            ("GET", "/hints") => pages::hints(&self.processes, &request.into_parts().0).await,
+            (_, path) if http::report::owns(path) => self.report(request.into_parts().0).await,
+            // In a task of its own, so that a client that disconnects leaves nothing half done.
+            _ => tokio::spawn(self.respond(request)).await.unwrap_or_else(failed),
+        };
+        json_response(result)
     }
 
     async fn report(&self, request: request::Parts) -> Result<Value, Refusal> {
@@ -152,8 +158,8 @@ impl Control {
     ) -> Result<Value, Refusal> {
         let (processes, ledger) = (&*self.processes, || self.ledger.lock());
         let Some(path) = request.uri.path().strip_prefix("/faults/") else {
-            let reason =
-                "The control address has only /report and the routes below /faults/ and /wait/.";
+            let reason = "This is the control address of a cluster. Load / again for the web UI. \
+                          Its other routes are /hints, /report, and those below /faults/ and /wait/.";
             return Err(Refusal::new(StatusCode::NOT_FOUND, reason));
         };
         let segments: Vec<_> = path.split('/').collect();

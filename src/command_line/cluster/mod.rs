@@ -7,6 +7,7 @@
 mod control;
 mod layout;
 mod ledger;
+mod pages;
 mod peer;
 mod processes;
 mod report;

@@ -106,7 +106,7 @@ impl Caller<'_> {
 /// The error of a node that does not serve yet.
 const STARTING: &str = "The broker is starting.";
 
-fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
+pub fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
     let (host, port) = parse_address(layout.node(node).http.as_deref()?)?;
     let host = if matches!(host, "" | "0.0.0.0" | "::") { "localhost" } else { host };
     Some(HttpClient { host, port, tls: None, max_body_bytes: usize::MAX })
