@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
+use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
 use crate::sys::descriptors;
 use crate::sys::signals::Signals;
@@ -93,11 +94,7 @@ async fn serve(
     if let Some(line) = broker.overridden_addresses() {
         warn!("{line}");
     }
-    // Scripts and test containers wait for this line. From now on the broker serves requests.
-    kafka_lines::server_started(&broker.config());
-    for line in broker.banner() {
-        info!("{line}");
-    }
+    announce(&broker);
     on_ready(&broker);
     let result = loop {
         tokio::select! {
@@ -118,6 +115,29 @@ async fn serve(
     };
     broker.stop().await;
     result
+}
+
+fn announce(broker: &Broker) {
+    if let Some(log) = ShortLog::current() {
+        tokio::spawn(broker.log_topic_changes());
+        log.print_banner(&broker.short_banner(&program()));
+        return;
+    }
+    // Scripts and test containers wait for this line. From now on the broker serves requests.
+    kafka_lines::server_started(&broker.config());
+    for line in broker.banner() {
+        info!("{line}");
+    }
+}
+
+/// This program as a word of a shell. After `cargo run`, it is not on the path.
+fn program() -> String {
+    let called = std::env::args_os().next().and_then(|it| it.into_string().ok());
+    let called = called.unwrap_or_else(|| "ottla".to_owned());
+    match called.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        true => called,
+        false => format!("'{}'", called.replace('\'', r"'\''")),
+    }
 }
 
 /// True if another process has a port for Kafka's protocol, or a directory.

@@ -114,7 +114,7 @@ def command_facts(program, *words):
             yield f"{name} {flag}{value}{default}"
             for choices in re.findall(r"\[possible values: (.*?)\]", description):
                 yield from (f"{name} {flag} accepts {choice}" for choice in choices.split(", "))
-    for command in re.findall(r"(?m)^  (\w\S*)", text.partition("\nCommands:\n")[2].partition("\n\n")[0]):
+    for command in re.findall(r"(?m)^  (\w\S*)", "".join(re.findall(r"(?im)^[\w ]*commands:\n((?:.+\n)+)", text))):
         if command != "help":
             yield from command_facts(program, *words, command)
 

@@ -14,11 +14,10 @@ use crate::sys::thread::{self, Priority};
 
 #[derive(Debug, Args)]
 pub struct Fixture {
-    /// Print one line of JSON with the addresses when ready, and all else to the standard error.
+    /// Print the addresses as JSON, and the log to stderr.
     #[arg(long)]
     pub json: bool,
-    /// Stop when the standard input is closed, such as a pipe from a test that has ended. With --json,
-    /// also ignore KAFKA_... variables.
+    /// Stop when stdin closes. With --json, also ignore KAFKA_... variables.
     #[arg(long)]
     pub stop_with_stdin: bool,
 }

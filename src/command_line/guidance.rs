@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use ottla_config::nearest::nearest;
 
-use super::{Arguments, tools};
+use super::{Arguments, overview, tools};
 
 /// What other servers are started with.
 const START_WORDS: [&str; 7] = ["start", "run", "serve", "server", "up", "broker", "server-start"];
@@ -38,6 +38,9 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
     let names = arguments.get(2..).filter(|_| arguments.get(1).is_some_and(|it| it == "help"))?;
     let mut all = all_commands();
     all.build();
+    if names.is_empty() {
+        return Some(format!("{}{}", all.render_help(), overview::other_tools()));
+    }
     let mut command = &mut all;
     for name in names {
         command = command.find_subcommand_mut(name)?;

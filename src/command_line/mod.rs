@@ -13,6 +13,7 @@ mod fixture;
 mod guidance;
 mod healthcheck;
 mod hints;
+mod overview;
 mod registry;
 mod serve;
 mod wait;
@@ -29,13 +30,10 @@ use ottla_tools as tools;
 
 use crate::config::{Config, Sources};
 
-/// A broker that speaks the Kafka protocol.
-///
-/// Reads a Kafka properties file. Without one it runs a single node on port 9092, with its data in
-/// ./ottla-data.
+/// A Kafka-compatible broker. Without a command, it runs a single node.
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version = VERSION, args_conflicts_with_subcommands = true)]
-#[command(after_help = "Kafka's tools are commands, too. `ottla help` lists them all.")]
+#[command(help_template = overview::template())]
 struct Arguments {
     #[command(flatten)]
     serve: serve::Arguments,
@@ -50,16 +48,16 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (Kafka 4.4.0)");
 struct Settings {
     /// Properties file. KAFKA_... variables take precedence over it.
     file: Option<PathBuf>,
-    /// Port for clients instead of 9092. With 0, a free one on 127.0.0.1.
+    /// Port instead of 9092; 0 is a free one on 127.0.0.1.
     #[arg(long, conflicts_with = "file")]
     port: Option<u16>,
     /// Directory for the data instead of ./ottla-data.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Serve a schema registry on port 8081; with --port=0, on a free one.
+    /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
-    /// A setting that takes precedence over file and variables. Can be repeated.
+    /// Set this over file and variables. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
 }

@@ -18,9 +18,12 @@ use crate::{logging, server};
 pub struct Arguments {
     #[command(flatten)]
     settings: Settings,
-    /// Keep the data in a new temporary directory, and remove it at the end.
+    /// Use a temporary directory, and remove it at the end.
     #[arg(long, conflicts_with_all = ["file", "data_dir"])]
     temporary: bool,
+    /// Print the whole log on a terminal, too.
+    #[arg(short, long)]
+    verbose: bool,
     #[command(flatten)]
     fixture: Fixture,
 }
@@ -31,7 +34,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
-    let Arguments { settings, temporary, fixture } = arguments;
+    let Arguments { settings, temporary, verbose, fixture } = arguments;
     let directory = temporary.then(local::temporary_directory).transpose()?;
     let ignored = fixture.ignored_variables(&settings.overrides, err);
     let mut sources = settings.sources();
@@ -41,6 +44,9 @@ pub fn run(
     let is_of_library =
         fixture.json && fixture.stop_with_stdin && *temporary && flags.port == Some(0);
     let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;
+    // Scripts wait for Kafka's lines, also where `docker run -t` has given them a terminal.
+    let is_for_script = config.has_file() || config.container().is_some() || fixture.json;
+    logging::shorten_on_terminal(!is_for_script && !verbose);
     if !(*temporary || fixture.json || fixture.stop_with_stdin) {
         return Ok(Action::Serve(Box::new(config)));
     }

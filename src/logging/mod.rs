@@ -8,14 +8,19 @@
 //! `info,network=debug`, …) or `KAFKA_LOG4J_ROOT_LOGLEVEL` set the levels at the start, and
 //! `kafka-configs --entity-type broker-loggers` changes them while the broker runs. With
 //! `OTTLA_LOG_FORMAT=json`, each line is a JSON object. Times are in UTC.
+//!
+//! A person who starts `ottla` in a terminal gets the log of `short.rs` instead.
 
 mod line;
 pub mod loggers;
 mod output;
+mod short;
+mod style;
 mod warnings;
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -25,8 +30,18 @@ pub(crate) use self::line::is_for_report;
 use self::line::{JsonLine, KafkaLine};
 use self::loggers::{LevelFilter, loggers};
 use self::output::Output;
+pub(crate) use self::short::ShortLog;
+pub(crate) use self::style::Style;
 pub(crate) use self::warnings::RecentWarnings;
 pub use crate::types::Date;
+
+/// Global as the log is: the command line decides it, and [`init`] is public and has no arguments.
+static SHORTENS: AtomicBool = AtomicBool::new(false);
+
+/// Call it before the log starts. A variable that sets levels or a format still gives the whole log.
+pub(crate) fn shorten_on_terminal(is_wanted: bool) {
+    SHORTENS.store(is_wanted && io::stdout().is_terminal(), Ordering::Relaxed);
+}
 
 /// The log of this process. Dropping it writes the lines that are still in memory.
 #[derive(Debug)]
@@ -51,7 +66,9 @@ pub fn init() -> io::Result<Log> {
 pub(crate) fn start(ignored: &[String], uses_stderr: bool) -> io::Result<Log> {
     let variable =
         |name: &str| std::env::var(name).ok().filter(|_| ignored.iter().all(|it| it != name));
-    loggers().set_from(variable("RUST_LOG").or_else(|| variable("KAFKA_LOG4J_ROOT_LOGLEVEL")));
+    let levels = variable("RUST_LOG").or_else(|| variable("KAFKA_LOG4J_ROOT_LOGLEVEL"));
+    let is_short = SHORTENS.load(Ordering::Relaxed) && levels.is_none();
+    loggers().set_from(levels);
     let output =
         if uses_stderr { Output::start(io::stderr()) } else { Output::start(io::stdout()) }?;
     let layer = fmt::layer()
@@ -62,6 +79,8 @@ pub(crate) fn start(ignored: &[String], uses_stderr: bool) -> io::Result<Log> {
     let is_json = variable("OTTLA_LOG_FORMAT").is_some_and(|format| format == "json");
     let layer = if is_json {
         layer.event_format(JsonLine).boxed()
+    } else if is_short {
+        ShortLog::new(Arc::clone(&output)).boxed()
     } else {
         layer.event_format(KafkaLine).boxed()
     };

@@ -48,6 +48,17 @@ impl Output {
         Ok(output)
     }
 
+    /// Adds whole lines, in which the caller has [`escaped`] all text of clients.
+    pub(super) fn add(&self, lines: &[u8]) {
+        let mut pending = self.pending.lock();
+        if pending.lines.len() + lines.len() > LIMIT {
+            pending.lost += 1;
+        } else {
+            pending.lines.extend_from_slice(lines);
+            self.added.notify_one();
+        }
+    }
+
     /// Waits until all lines are written, for a limited time.
     pub fn flush(&self) {
         let mut pending = self.pending.lock();
@@ -107,14 +118,7 @@ pub(super) fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
 /// Each call writes one line.
 impl Write for &Output {
     fn write(&mut self, raw: &[u8]) -> io::Result<usize> {
-        let line = escaped(raw);
-        let mut pending = self.pending.lock();
-        if pending.lines.len() + line.len() > LIMIT {
-            pending.lost += 1;
-        } else {
-            pending.lines.extend_from_slice(&line);
-            self.added.notify_one();
-        }
+        self.add(&escaped(raw));
         Ok(raw.len())
     }
 

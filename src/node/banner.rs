@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Broker, local};
 use crate::broker::advertised;
-use crate::config::listeners::Endpoint;
+use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
 
 impl Broker {
@@ -43,32 +43,75 @@ impl Broker {
         let config = self.config();
         let node = config.node();
         let role = if node.is_broker { "Connect to" } else { "Controller at" };
-        let address = |endpoint: &Endpoint| {
-            let text = endpoint.to_string();
-            let (listener, address) = text.split_once("://").unwrap_or_default();
-            format!("  {role} {address}, listener {listener}")
-        };
+        let line = |it: &Endpoint| format!("  {role} {}, listener {}", address(it), it.listener);
         let mut lines = vec![format!("Ottla {} is ready", env!("CARGO_PKG_VERSION"))];
         let dynamic = advertised::dynamic(node, &self.core.parts.controller.image());
-        lines.extend(dynamic.as_ref().unwrap_or(&self.advertised).iter().map(address));
+        lines.extend(dynamic.as_ref().unwrap_or(&self.advertised).iter().map(line));
         if dynamic.is_some() {
             lines.push("  A dynamic advertised.listeners overrides the static one".to_owned());
         }
-        let metadata = Some(&node.metadata_log_dir).filter(|it| !node.log_dirs.contains(it));
-        for directory in
-            node.log_dirs.iter().filter(|_| node.is_broker || metadata.is_none()).chain(metadata)
-        {
-            let absolute = std::path::absolute(directory);
-            lines.push(format!("  Data in {}", absolute.as_ref().unwrap_or(directory).display()));
-        }
+        lines.extend(self.data_directories().iter().map(|path| format!("  Data in {path}")));
         lines.extend(self.schema_registry_url().map(|url| format!("  Schema registry at {url}")));
-        let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
-        let has_page = node.is_broker && config.get(keys::OTTLA_HTTP_VIEW_ENABLE);
-        lines.push(match self.http_address().map(local::reachable) {
-            Some(address) if has_page => format!("  Web UI at {scheme}://{address}"),
-            Some(address) => format!("  Metrics at {scheme}://{address}/metrics"),
+        lines.push(match self.http_page() {
+            Some((title, url)) => format!("  {title} at {url}"),
             None => "  No web UI or metrics; ottla.http.listener turns them on".to_owned(),
         });
         lines
     }
+
+    /// The same for a terminal, as labels and values. `program` is how the user calls Ottla.
+    pub(crate) fn short_banner(&self, program: &str) -> Vec<(&'static str, String)> {
+        let config = self.config();
+        let is_broker = config.node().is_broker;
+        let dynamic = advertised::dynamic(config.node(), &self.core.parts.controller.image());
+        let endpoints = dynamic.as_ref().unwrap_or(&self.advertised);
+        let is_plain = |it: &Endpoint| it.protocol == SecurityProtocol::Plaintext;
+        let mut rows = Vec::new();
+        for endpoint in endpoints {
+            let value = match endpoints.len() == 1 && is_plain(endpoint) {
+                true => address(endpoint),
+                false => format!("{} ({})", address(endpoint), endpoint.listener),
+            };
+            rows.push((if is_broker { "Kafka" } else { "Quorum" }, value));
+        }
+        rows.extend(self.http_page());
+        rows.extend(self.schema_registry_url().map(|url| ("Registry", url.to_owned())));
+        rows.extend(self.data_directories().into_iter().map(|path| ("Data", path)));
+        // With other listeners, the command would need settings that only the user knows.
+        if let Some(endpoint) = endpoints.iter().find(|it| is_broker && is_plain(it)) {
+            let server = match address(endpoint).as_str() {
+                "localhost:9092" => String::new(),
+                other => format!(" -b {other}"),
+            };
+            rows.push(("Try", format!("echo hello | {program} produce greetings{server}")));
+        }
+        rows
+    }
+
+    fn data_directories(&self) -> Vec<String> {
+        let config = self.config();
+        let node = config.node();
+        let metadata = Some(&node.metadata_log_dir).filter(|it| !node.log_dirs.contains(it));
+        let logs = node.log_dirs.iter().filter(|_| node.is_broker || metadata.is_none());
+        let paths = logs.chain(metadata).map(|directory| {
+            std::path::absolute(directory).as_ref().unwrap_or(directory).display().to_string()
+        });
+        paths.collect()
+    }
+
+    /// What the HTTP listener has for a browser, and its URL.
+    fn http_page(&self) -> Option<(&'static str, String)> {
+        let config = self.config();
+        let address = local::reachable(self.http_address()?);
+        let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
+        Some(match config.node().is_broker && config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
+            true => ("Web UI", format!("{scheme}://{address}")),
+            false => ("Metrics", format!("{scheme}://{address}/metrics")),
+        })
+    }
+}
+
+/// HOST:PORT
+fn address(endpoint: &Endpoint) -> String {
+    endpoint.to_string().split_once("://").unwrap_or_default().1.to_owned()
 }

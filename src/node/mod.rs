@@ -39,6 +39,7 @@ pub mod test_broker;
 #[cfg(test)]
 mod tests;
 mod tiering;
+mod topic_changes;
 mod topics_at_start;
 pub mod transports;
 mod unsupported;

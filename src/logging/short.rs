@@ -1,0 +1,101 @@
+//! The log for a person at a terminal: a banner, and then only what concerns an application.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::{Event, Level, Subscriber, dispatcher};
+use tracing_subscriber::Layer;
+use tracing_subscriber::fmt::FormatFields as _;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::layer::Context;
+
+use super::Style;
+use super::loggers::logger_of;
+use super::output::{Output, escaped};
+use crate::sys::clock::wall_now;
+use crate::types::Date;
+
+/// The beginning of a long warning, of which the banner has only this.
+const EXPOSED: &str = "Other hosts can connect without authentication";
+
+/// A layer of the log, in place of that with Kafka's format.
+#[derive(Clone, Debug)]
+pub struct ShortLog {
+    output: Arc<Output>,
+    is_exposed: Arc<AtomicBool>,
+}
+
+/// `[P]` Whether a line at the level INFO is shown. Other levels are trouble, or were asked for.
+fn is_shown(logger: &str, message: &str) -> bool {
+    match logger {
+        "server" | "node.topic_changes" | "hints" | "refusals" | "faults" => true,
+        // The result of a rebalance follows its first steps. A member that has timed out is news.
+        "coordinator.shards" => {
+            let has_left = message.starts_with("Removed from group") && message.contains("\" left");
+            let is_step = message.starts_with("Preparing to") || message.contains(" joins with ");
+            !(has_left || is_step || message.starts_with("Loaded "))
+        }
+        _ => false,
+    }
+}
+
+fn safe(text: &str) -> String {
+    String::from_utf8_lossy(&escaped(text.as_bytes())).trim_end().to_owned()
+}
+
+impl ShortLog {
+    pub(super) fn new(output: Arc<Output>) -> Self {
+        Self { output, is_exposed: Arc::default() }
+    }
+
+    /// `None` if this process has the whole log.
+    pub fn current() -> Option<Self> {
+        dispatcher::get_default(|log| log.downcast_ref::<Self>().cloned())
+    }
+
+    /// Each row has a label and a value.
+    pub fn print_banner(&self, rows: &[(&str, String)]) {
+        let name = Style::Heading.paint(concat!("Ottla ", env!("CARGO_PKG_VERSION")));
+        let mut text = format!("{name} is ready\n\n");
+        for (label, value) in rows {
+            let _ = writeln!(text, "  {label:10}{}", Style::Literal.paint(&safe(value)));
+        }
+        text.push('\n');
+        if self.is_exposed.load(Ordering::Relaxed) {
+            let label = Style::Warning.paint("Warning:");
+            let _ = writeln!(text, "{label} {EXPOSED}; --verbose has the fix.");
+        }
+        let note = "Ctrl-C stops it. --verbose prints the whole log. Times are in UTC.";
+        let _ = writeln!(text, "{}", Style::Dim.paint(note));
+        self.output.add(text.as_bytes());
+    }
+}
+
+impl<S: Subscriber> Layer<S> for ShortLog {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut message = String::new();
+        let _ = DefaultFields::new().format_fields(Writer::new(&mut message), event);
+        let logger = logger_of(event.metadata().target());
+        let message = safe(&message);
+        let line = match *event.metadata().level() {
+            Level::WARN if logger == "node" && message.starts_with(EXPOSED) => {
+                self.is_exposed.store(true, Ordering::Relaxed);
+                return;
+            }
+            Level::ERROR => format!("{} {message}", Style::Error.paint("Error:")),
+            Level::WARN => format!("{} {message}", Style::Warning.paint("Warning:")),
+            Level::INFO if !is_shown(&logger, &message) => return,
+            Level::INFO => match message.split_once(' ') {
+                Some((label @ ("Hint:" | "Refused:"), rest)) => {
+                    format!("{} {rest}", Style::Warning.paint(label))
+                }
+                _ => message,
+            },
+            level => format!("{level} {message} ({logger})"),
+        };
+        let Date { hour, minute, second, .. } = Date::of(wall_now());
+        let time = Style::Dim.paint(&format!("{hour:02}:{minute:02}:{second:02}"));
+        self.output.add(format!("{time} {line}\n").as_bytes());
+    }
+}
