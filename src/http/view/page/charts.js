@@ -22,11 +22,19 @@ function chart(measure, { series, step }) {
   const line = points.map((value, at) => value === null ? '' : `${points[at - 1] == null ? `M${width - at}` : `L${width - at - 0.5}`} ${y(value)}H${width - at - (points[at + 1] == null ? 1 : 0.5)}`);
   const fill = line.join('').replace(/M(\S+) ([^M]+)/g, 'M$1 40V$2V40');
   const seconds = points.length * step;
-  const summary = points.length ? `at most ${format(top)} in ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
+  const peak = points.some(value => value !== null) ? `at most ${format(top)}` : 'unknown';
+  const summary = points.length ? `${peak} in ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
   return element('figure', { class: 'card' },
     element('figcaption', {}, small(name), element('b', {}, format(points[0])), small(summary)),
     element('svg', { viewBox: `0 0 ${width} 40`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
       element('path', { class: 'fill', d: fill }), element('path', { d: line.join('') })));
+}
+
+// A sum that lacks some of its parts is a lower bound, and one of 0 says nothing.
+/** @type {(value: number, missing: number, format?: (value: number) => string) => string} */
+export function partialSum(value, missing, format = number) {
+  if (!missing || value == null) return format(value);
+  return value > 0 ? `≥ ${format(value)}` : 'unknown';
 }
 
 /** @type {(history: Minutes) => Content} */

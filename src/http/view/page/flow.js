@@ -1,37 +1,70 @@
 // Who talks to whom: clients, the topics that they write, and the groups that read them.
-import { link } from './address.js';
+import { encoded, link, setQuery } from './address.js';
 import { getHistory } from './api.js';
-import { hints, uncounted } from './charts.js';
-import { anchor, bar, element, empty, heading, small, visible } from './elements.js';
-import { search, table } from './tables.js';
+import { hints, partialSum, uncounted } from './charts.js';
+import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
+import { search, sorted, table } from './tables.js';
 import { count, number, rate, sum } from './values.js';
 
-const MAX_EDGES = 60; // the busiest are drawn
-const MAX_ROWS = 200;
-const BOX = { width: 250, height: 44, gap: 12, distance: 125, letters: 31, top: 28 };
+/** @typedef {'client' | 'topic' | 'group'} Kind */
+/** @typedef {{ kind: Kind, name: string }} Selection */
+/** @typedef {Selection & { edges: Edge[] }} Box */
+
+/** @type {Kind[]} */
+const KINDS = ['client', 'topic', 'group']; // from left to right
+const TITLES = { client: 'Clients', topic: 'Topics', group: 'Groups' };
+const BOX = { width: 292, height: 42, gap: 8, distance: 89, padding: 12, top: 24 };
+const NAME_FONT = '600 13px system-ui, sans-serif'; // as in view.css
+const NOTE_FONT = '12px system-ui, sans-serif';
+const AROUND_DIAGRAM = 170; // pixels of the page above and below the boxes
+const MIN_BOXES = 5;
+const FIRST_ROWS = 20;
+const MAX_ROWS = 500;
+
+const ruler = document.createElement('canvas').getContext('2d');
 
 /** @type {Page} */
-export async function flow(_, { filter = '' }) {
+export async function flow(_, query) {
   const history = await getHistory({ flows: true });
   if (!history) return [heading('Flow'), empty('This needs the right Describe on the cluster.')];
-  const edges = merged(history.flows).filter(one => `${one.name} ${one.topic}`.toLowerCase().includes(filter.toLowerCase()))
-    .sort((a, b) => b.rate - a.rate || b.lag - a.lag);
-  const total = edges.length + history.omitted_flows;
-  /** @type {(all: Edge[]) => Edge[]} */
-  const byName = all => all.toSorted((a, b) => a.id < b.id ? -1 : 1);
+  const { filter = '' } = query;
+  const selection = selectionOf(query);
+  const all = merged(history.flows);
+  const edges = (selection ? neighbours(all, selection) : all).filter(one => `${one.name} ${one.topic}`.toLowerCase().includes(filter.toLowerCase()));
   return [
-    heading('Flow'),
-    bar(search('Find clients, topics or groups', filter), small('Records a second, in the last 30 s.', total > MAX_EDGES && ` The busiest ${MAX_EDGES} of ${count(total, 'flow')} are drawn.`), uncounted(history)),
-    edges.length ? diagram(byName(edges.slice(0, MAX_EDGES)))
-      : empty(filter ? `Nothing matches “${filter}”.` : 'Nothing flows yet.', 'A client appears a few seconds after it has written a record, and a group after it has committed an offset.'),
+    heading('Flow', { actions: selection && [
+      selection.kind !== 'client' && anchor(link(`${selection.kind}s`, selection.name), `Open the ${selection.kind}`),
+      button('Show all', () => location.assign(link('flow'))),
+    ] }),
+    bar(search('Find clients, topics or groups', filter), small('Records a second, in the last 30 s. Click a box for its neighbours.',
+      history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
+    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'Nothing flows here yet.',
+      'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
     hints(history, Infinity),
+    ...flowTable(edges, query),
+  ];
+}
+
+// The address has it as node=KIND:NAME, since a client's name can be empty.
+/** @type {(query: Values) => Selection | undefined} */
+function selectionOf({ node = '' }) {
+  const kind = KINDS.find(one => node.startsWith(`${one}:`));
+  return kind && { kind, name: node.slice(kind.length + 1) };
+}
+
+/** @type {(edges: Edge[], query: Values) => Content[]} */
+function flowTable(edges, query) {
+  const ordered = sorted(edges.toSorted((a, b) => byActivity([a], [b])), query['sort-flows']);
+  const rows = ordered.slice(0, query.more ? MAX_ROWS : FIRST_ROWS);
+  return [
     table('flows', [
-      ['Client or group', 'name', '', one => one.reads ? anchor(link('groups', one.name), one.name) : one.name],
+      ['Client or group', 'name', 'short', one => one.reads ? anchor(link('groups', one.name), one.name) : one.name],
       ['Does', 'reads', '', one => one.reads ? 'reads' : 'writes'],
       ['Topic', 'topic', '', one => anchor(link('topics', one.topic), one.topic)],
-      ['Records / s', 'rate', 'number', one => rate(one.rate)],
+      ['Records / s', 'rate', 'number wide', one => rate(one.rate)],
       ['Lag', 'lag', 'number', one => one.reads && number(one.lag)],
-    ], byName(edges.slice(0, MAX_ROWS))),
+    ], rows),
+    rows.length < edges.length && bar(small(`${rows.length} of ${count(edges.length, 'flow')}`), !query.more && button('Show more', () => setQuery({ more: true }))),
   ];
 }
 
@@ -42,50 +75,122 @@ function merged(flows) {
   for (const { measure, topic, name, value } of flows) {
     const reads = measure !== 'writes';
     const id = `${topic} ${reads} ${name}`;
-    const edge = edges.get(id) ?? { id, topic, name, reads, rate: 0, lag: 0 };
+    const edge = edges.get(id) ?? { id, topic, name, reads, rate: 0, lag: null };
     edges.set(id, measure === 'lag' ? { ...edge, lag: value } : { ...edge, rate: edge.rate + value });
   }
-  return [...edges.values()];
+  return [...edges.values()].sort((a, b) => a.id < b.id ? -1 : 1);
 }
 
-// Idle topics come last. Clients and groups are ordered by the places of their topics, so that few lines cross.
-/** @type {(edges: Edge[]) => HTMLElement} */
-function diagram(edges) {
-  const busy = new Set(edges.filter(one => one.rate > 0 || one.lag > 0).map(one => one.topic));
-  const topics = Map.groupBy(edges.toSorted((a, b) => Number(busy.has(b.topic)) - Number(busy.has(a.topic))), one => one.topic);
-  const places = [...topics.keys()];
-  /** @type {(entry: [string, Edge[]]) => number} */
-  const middle = ([, all]) => sum(all, one => places.indexOf(one.topic)) / all.length;
-  /** @type {(reads: boolean) => Map<string, Edge[]>} */
-  const side = reads => new Map([...Map.groupBy(edges.filter(one => one.reads === reads), one => one.name)].sort((a, b) => middle(a) - middle(b)));
-  const columns = [side(false), topics, side(true)];
-  const height = Math.max(...columns.map(one => one.size)) * (BOX.height + BOX.gap);
+// The edges of each box in a column.
+/** @type {(edges: Edge[], kind: Kind) => Map<string, Edge[]>} */
+function byBox(edges, kind) {
+  if (kind === 'topic') return Map.groupBy(edges, one => one.topic);
+  return Map.groupBy(edges.filter(one => one.reads === (kind === 'group')), one => one.name);
+}
+
+// For a client also those who read what it writes, and for a group those who write what it reads.
+/** @type {(edges: Edge[], selection: Selection) => Edge[]} */
+function neighbours(edges, { kind, name }) {
+  const own = byBox(edges, kind).get(name) ?? [];
+  if (kind === 'topic') return own;
+  const topics = new Set(own.map(one => one.topic));
+  return [...own, ...edges.filter(one => topics.has(one.topic) && one.reads === (kind === 'client'))];
+}
+
+// By rate, and then by lag. Only powers of ten count, so that boxes stay in their places while the figures waver.
+/** @type {(a: Edge[], b: Edge[]) => number} */
+function byActivity(a, b) {
+  /** @type {(edges: Edge[], field: 'rate' | 'lag') => number} */
+  const magnitude = (edges, field) => Math.ceil(Math.log10(1 + sum(edges, one => one[field])));
+  return magnitude(b, 'rate') - magnitude(a, 'rate') || magnitude(b, 'lag') - magnitude(a, 'lag');
+}
+
+// The most active topics, and their most active clients and groups. These are ordered by the places of their topics, so that few lines cross.
+/** @type {(edges: Edge[], most: number) => Box[][]} */
+function chooseBoxes(edges, most) {
+  /** @type {(among: Edge[], kind: Kind) => Box[]} */
+  const mostActive = (among, kind) => [...byBox(among, kind)].map(([name, own]) => ({ kind, name, edges: own }))
+    .sort((a, b) => byActivity(a.edges, b.edges)).slice(0, most);
+  const topics = mostActive(edges, 'topic');
+  /** @type {(box: Box) => number} */
+  const middle = box => sum(box.edges, edge => topics.findIndex(one => one.name === edge.topic)) / box.edges.length;
+  /** @type {(kind: Kind) => Box[]} */
+  const side = kind => mostActive(topics.flatMap(one => one.edges), kind).sort((a, b) => middle(a) - middle(b));
+  return [side('client'), topics, side('group')];
+}
+
+// The middle gives way: long names tend to differ at one of their ends.
+/** @type {(text: string, font: string) => string} */
+function fitted(text, font) {
+  const room = BOX.width - 2 * BOX.padding;
+  const letters = [...visible(text)];
+  ruler.font = font;
+  let shown = letters.join('');
+  // No letter is narrower than 3 pixels.
+  let kept = Math.floor(Math.min(letters.length, room / 3) / 2);
+  while (kept > 0 && ruler.measureText(shown).width > room) {
+    shown = `${letters.slice(0, kept).join('')}…${letters.slice(-kept).join('')}`;
+    kept -= 1;
+  }
+  return shown;
+}
+
+/** @type {(kind: Kind, edges: Edge[]) => string} */
+function figures(kind, edges) {
+  const written = rate(sum(edges, one => !one.reads && one.rate));
+  // What a group reads without committing it is not known.
+  const committed = rate(sum(edges, one => one.reads && one.rate));
+  const lag = partialSum(sum(edges, one => one.lag), sum(edges, one => one.lag === null));
+  return { client: `writes ${written} / s`, topic: `in ${written} / s · committed ${committed} / s`, group: `commits ${committed} / s · lag ${lag}` }[kind];
+}
+
+// It has as many of `edges` as fit the window. The figures of a box are from `all`, so they do not depend on what is drawn.
+/** @type {(edges: Edge[], all: Edge[], selection?: Selection) => HTMLElement} */
+function diagram(edges, all, selection) {
+  const step = BOX.height + BOX.gap;
+  const room = innerHeight - document.getElementById('main').offsetTop - AROUND_DIAGRAM;
+  const columns = chooseBoxes(edges, Math.max(MIN_BOXES, Math.floor(room / step)));
+  const height = Math.max(...columns.map(one => one.length)) * step;
+  const totals = KINDS.map(kind => byBox(all, kind));
+  const busiest = edges.reduce((most, one) => Math.max(most, one.rate), 1);
   /** @type {(column: number) => number} */
   const x = column => column * (BOX.width + BOX.distance);
   /** @type {(column: number, name: string) => number} */
-  const y = (column, name) => BOX.top + ([...columns[column].keys()].indexOf(name) + 0.5) * height / columns[column].size;
-  const busiest = Math.max(...edges.map(one => one.rate), 1);
+  const y = (column, name) => BOX.top + (columns[column].findIndex(one => one.name === name) + 0.5) * height / columns[column].length;
+
   /** @type {(edge: Edge) => Element} */
-  const line = ({ topic, name, reads, rate: records }) => {
-    const [left, from, to] = reads ? [1, y(1, topic), y(2, name)] : [0, y(0, name), y(1, topic)];
+  function line({ topic, name, reads, rate: records }) {
+    const left = reads ? 1 : 0;
+    const from = y(left, reads ? topic : name);
+    const to = y(left + 1, reads ? name : topic);
     const bend = x(left + 1) - BOX.distance / 2;
-    return element('path', { class: !records && 'idle', 'stroke-width': 1.5 + 7 * Math.sqrt(records / busiest), d: `M${x(left) + BOX.width} ${from}C${bend} ${from} ${bend} ${to} ${x(left + 1)} ${to}` },
+    const d = `M${x(left) + BOX.width} ${from}C${bend} ${from} ${bend} ${to} ${x(left + 1)} ${to}`;
+    return element('path', { class: !records && 'idle', 'stroke-width': 1.5 + 7 * Math.sqrt(records / busiest), d },
       element('title', {}, `${name} ${reads ? 'reads' : 'writes'} ${topic}: ${rate(records)} / s`));
-  };
-  /** @type {(column: number, name: string, all: Edge[]) => Element} */
-  const box = (column, name, all) => {
-    /** @type {(reads: boolean) => string} */
-    const records = reads => rate(sum(all, one => one.reads === reads && one.rate));
-    const lag = all.some(one => one.lag === null) ? 'unknown' : number(sum(all, one => one.lag));
-    const note = [`writes ${records(false)} / s`, `in ${records(false)} / s · out ${records(true)} / s`, `reads ${records(true)} / s · lag ${lag}`][column];
-    const letters = [...visible(name || 'no client id')];
-    const label = letters.length > BOX.letters ? `${letters.slice(0, 14).join('')}…${letters.slice(15 - BOX.letters).join('')}` : letters.join('');
-    return element(column ? 'svg:a' : 'g', {
-      href: column > 0 && link(column === 1 ? 'topics' : 'groups', name), class: column === 1 && 'topic', transform: `translate(${x(column)} ${y(column, name) - BOX.height / 2})`,
-    }, element('title', {}, name), element('rect', { width: BOX.width, height: BOX.height, rx: 6 }),
-    element('text', { x: 12, y: 19 }, label), element('text', { x: 12, y: 35, class: 'note' }, note));
-  };
-  return element('div', { class: 'card diagram' }, element('svg', { viewBox: `-1 0 ${x(2) + BOX.width + 2} ${height + BOX.top}` },
-    ['Clients', 'Topics', 'Groups'].map((title, column) => element('text', { x: x(column), y: 14, class: 'note' }, title)),
-    element('g', {}, edges.map(line)), columns.map((all, column) => element('g', {}, [...all].map(([name, own]) => box(column, name, own))))));
+  }
+
+  /** @type {(box: Box) => Element} */
+  function box({ kind, name }) {
+    const column = KINDS.indexOf(kind);
+    const isSelected = selection?.kind === kind && selection.name === name;
+    const href = isSelected ? link('flow') : `${link('flow')}?${encoded({ node: `${kind}:${name}` })}`;
+    const transform = `translate(${x(column)} ${y(column, name) - BOX.height / 2})`;
+    return element('svg:a', { href, class: kind, 'aria-current': isSelected && 'true', transform },
+      element('title', {}, name),
+      element('rect', { width: BOX.width, height: BOX.height, rx: 6, 'stroke-width': isSelected && 3 }),
+      element('text', { x: BOX.padding, y: 18 }, fitted(name || 'no client id', NAME_FONT)),
+      element('text', { x: BOX.padding, y: 34, class: 'note' }, fitted(figures(kind, totals[column].get(name)), NOTE_FONT)));
+  }
+
+  /** @type {(kind: Kind, column: number) => Element} */
+  function title(kind, column) {
+    const shown = columns[column].length;
+    const total = byBox(edges, kind).size;
+    const part = `: ${kind === 'topic' ? 'the most active ' : ''}${shown} of ${number(total)}`;
+    return element('text', { x: x(column), y: 14, class: 'note' }, TITLES[kind], shown < total && part);
+  }
+
+  const lines = [...columns[0], ...columns[2]].flatMap(one => one.edges).map(line);
+  return element('div', { class: 'card diagram' }, element('svg', { viewBox: `-2 0 ${x(2) + BOX.width + 4} ${height + BOX.top}` },
+    KINDS.map(title), element('g', {}, lines), columns.map(boxes => element('g', {}, boxes.map(box)))));
 }
