@@ -12,6 +12,7 @@ use ottla_groups::share::state::StateSummary;
 use crate::broker::report::groups::is_valid_commit;
 use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::broker::{Broadcast, BrokerParts};
+use crate::client::offsets::LATEST;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{FetchOffsets, List, Listing};
@@ -30,8 +31,6 @@ const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica id that gets the high watermark instead of the end of the log.
 const CONSUMER: i32 = -1;
-/// The timestamp that stands for the end.
-const LATEST: i64 = -1;
 
 /// The position of a group in a partition.
 #[derive(Debug)]
@@ -89,7 +88,7 @@ impl Groups {
         );
         let wanted = offsets.iter().map(|it| &it.partition);
         let wanted = wanted.chain(shares.iter().map(|it| &it.partition)).collect();
-        let ends = ends(leaders, parts, image, wanted).await;
+        let ends = ends(leaders, parts, image, wanted, LATEST).await;
         offsets.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
         shares.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
         Self {
@@ -194,12 +193,14 @@ async fn read_shares(
     has_all
 }
 
-/// The ends of those partitions whose leaders tell them in time.
-async fn ends(
+/// The ends of those partitions whose leaders tell them in time: `LATEST` for the upper ones,
+/// or else `EARLIEST`.
+pub(super) async fn ends(
     leaders: &Broadcast,
     parts: &BrokerParts,
     image: &ClusterImage,
     wanted: SortedSet<&TopicPartition>,
+    timestamp: i64,
 ) -> SortedMap<TopicPartition, Offset> {
     let mut ends = SortedMap::new();
     let mut questions = SortedMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
@@ -207,14 +208,14 @@ async fn ends(
         let Some(partition) = image.partition(&name.topic, name.partition) else { continue };
         let Some(leader) = partition.leader else { continue };
         if leader == parts.node_id {
-            ends.extend(own_end(parts, name).map(|end| (name.clone(), end)));
+            ends.extend(own_end(parts, name, timestamp).map(|end| (name.clone(), end)));
             continue;
         }
         let question = ListOffsetsPartition {
             partition_index: name.partition,
             // A leader that has been replaced without knowing it must refuse.
             current_leader_epoch: partition.leader_epoch.0,
-            timestamp: LATEST,
+            timestamp,
             ..Default::default()
         };
         let topics = questions.entry(leader).or_default();
@@ -236,9 +237,10 @@ async fn ends(
     ends
 }
 
-fn own_end(parts: &BrokerParts, name: &TopicPartition) -> Option<Offset> {
+fn own_end(parts: &BrokerParts, name: &TopicPartition, timestamp: i64) -> Option<Offset> {
     let figures = parts.partitions.get(&name.topic, name.partition).ok()?.figures();
-    figures.committed_end.filter(|_| figures.is_online)
+    let end = figures.committed_end.filter(|_| figures.is_online)?;
+    Some(if timestamp == LATEST { end } else { figures.offsets.log_start })
 }
 
 fn add_ends(response: &ListOffsetsResponse, ends: &mut SortedMap<TopicPartition, Offset>) {

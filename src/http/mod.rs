@@ -34,6 +34,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 mod tiering;
+mod uncommitted;
 #[cfg_attr(not(feature = "program"), path = "no_view.rs")]
 mod view;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lag::Groups;
+use super::uncommitted;
 use crate::broker::history::{Key, Measure, STEP, Sample};
 use crate::broker::{Broadcast, BrokerParts};
 use crate::sys::clock::sleep;
@@ -31,6 +32,9 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         history.take_writes().for_each(|(key, records)| add(key, records / seconds));
         let image = Arc::clone(&parts.image.borrow());
         let groups = Groups::collect(parts, &image, leaders).await;
+        for (key, lag) in uncommitted::lags(parts, &image, leaders, &groups).await {
+            add(key, lag);
+        }
         let offsets = groups.offsets.iter().map(|it| {
             let lag = it.end.map(|end| end.0.saturating_sub(it.committed.0).max(0));
             (&it.group, &it.partition, it.committed, lag)

@@ -20,7 +20,9 @@ use crate::protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
 use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use crate::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
@@ -28,7 +30,7 @@ use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::types::uuid_text;
+use crate::types::{SortedMap, uuid_text};
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
@@ -45,6 +47,9 @@ struct Form {
     /// The id of the topic that the user has seen.
     id: Option<String>,
     partitions: Option<i32>,
+    replicas: Option<i16>,
+    /// Of a new topic: lines of `KEY=VALUE`.
+    settings: Option<String>,
     key: Option<String>,
     value: Option<String>,
     /// `PARTITION:OFFSET,…`, before which records are deleted.
@@ -111,7 +116,7 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         // POST /api/empty-topic name before [id]: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
         "empty-topic" => empty_topic(source, &form)?,
         // These four go to this broker, which checks them.
-        // POST /api/create-topic name [partitions]: creates a topic
+        // POST /api/create-topic name [partitions] [replicas] [settings]: creates a topic; `settings` has lines of `KEY=VALUE`
         "create-topic" => create_topic(&mut source.client, form)?,
         // POST /api/add-partitions name partitions: raises the number of a topic's partitions to this one
         "add-partitions" => add_partitions(&mut source.client, form)?,
@@ -132,16 +137,44 @@ fn is_internal(source: &Source<'_>, topic: &str) -> bool {
     topic.starts_with("__") || source.broker.registry.get().is_some() && topic == schemas
 }
 
-fn create_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
+fn parse_settings(text: &str) -> Result<Vec<CreatableTopicConfig>, Refusal> {
+    let invalid = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
+    let mut settings = SortedMap::new();
+    for line in text.lines().filter(|line| !line.trim().is_empty()) {
+        let Some((key, value)) = line.split_once('=') else {
+            return Err(invalid(format!("The setting {line:?} is not of the form KEY=VALUE.")));
+        };
+        let key = key.trim();
+        if settings.insert(key, value.trim()).is_some() {
+            return Err(invalid(format!("{key} is set twice.")));
+        }
+    }
+    let configs = settings.into_iter().map(|(key, value)| CreatableTopicConfig {
+        name: key.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    });
+    Ok(configs.collect())
+}
+
+fn create_topic(client: &mut Client, form: Form) -> Result<(), Refusal> {
     let topics = vec![CreatableTopic {
         name: form.name.into(),
         num_partitions: form.partitions.unwrap_or_else(|| DEFAULT.into()),
-        replication_factor: DEFAULT,
+        replication_factor: form.replicas.unwrap_or(DEFAULT),
+        configs: parse_settings(form.settings.as_deref().unwrap_or_default())?,
         ..Default::default()
     }];
     let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
     let answer: CreateTopicsResponse = client.call(&request)?;
-    answer.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+    let result =
+        answer.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()));
+    result.map_err(|error| match error.code() {
+        Some(ErrorCode::InvalidReplicationFactor | ErrorCode::InvalidConfig) => {
+            Refusal::new(StatusCode::BAD_REQUEST, error.to_string())
+        }
+        _ => error.into(),
+    })
 }
 
 fn add_partitions(client: &mut Client, form: Form) -> Result<(), Refusal> {

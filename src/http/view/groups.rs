@@ -1,20 +1,21 @@
 //! Groups: the list of them, those that read a topic, and the members and offsets of one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::list::{ListQuery, too_many_to_sort};
-use super::topics::offsets;
+use super::topics::{Ends, partitions};
 use super::{Refusal, Source};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::client::ClientError;
 use crate::client::groups::{self, Group, GroupMember, GroupType};
 use crate::client::leaders::by_topic;
-use crate::client::offsets::LATEST;
 use crate::client::share_groups::{StartOffset, start_offsets};
 use crate::client::streams_groups::{self, Tasks};
+use crate::cluster::ClusterImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::types::{SortedMap, SortedSet, TopicPartition};
@@ -32,12 +33,16 @@ struct Row {
     #[serde(rename = "type")]
     kind: &'static str,
     state: String,
-    members: usize,
+    /// `None` if the group cannot be described.
+    members: Option<usize>,
+    /// Without any, nothing is known of its lag.
     topics: usize,
     /// Records that the group has not committed yet, or a share group is not done with.
     lag: i64,
     /// Partitions whose lag is unknown. `lag` leaves them out.
     unknown: usize,
+    /// Partitions with records and without an offset. `lag` has all their records.
+    uncommitted: usize,
     /// Partitions whose committed offset is beyond their end.
     beyond: usize,
 }
@@ -60,23 +65,68 @@ impl Progress {
             Self::Unknown => None,
         }
     }
+}
 
-    fn lag(self, end: Option<&i64>) -> Option<i64> {
+/// What is known of a group's lag in a partition.
+#[derive(Clone, Copy, PartialEq)]
+enum Lag {
+    Exact(i64),
+    /// The group has no offset. It may be stuck on the first record, or have begun at the end.
+    AtMost(i64),
+    Unknown,
+}
+
+impl Lag {
+    /// `[P]`
+    fn of(name: &TopicPartition, progress: Option<Progress>, ends: &Ends) -> Self {
+        let lag = match progress {
+            Some(Progress::Committed(offset)) => {
+                ends.end(name).map(|end| Self::Exact(end.saturating_sub(offset).max(0)))
+            }
+            Some(Progress::Shared(Some(start))) => start.lag.map(Self::Exact),
+            Some(Progress::Unknown) => None,
+            Some(Progress::Shared(None)) | None => match ends.count(name) {
+                Some(0) => Some(Self::Exact(0)),
+                count => count.map(Self::AtMost),
+            },
+        };
+        lag.unwrap_or(Self::Unknown)
+    }
+
+    fn records(self) -> Option<i64> {
         match self {
-            Self::Committed(offset) => Some(end?.saturating_sub(offset).max(0)),
-            Self::Shared(start) => start?.lag,
+            Self::Exact(records) | Self::AtMost(records) => Some(records),
             Self::Unknown => None,
         }
     }
+}
 
-    /// True if there is a lag, but nobody tells it.
-    fn is_unknown(self, end: Option<&i64>) -> bool {
-        !matches!(self, Self::Shared(None)) && self.lag(end).is_none()
+struct Found {
+    listed: ListedGroup,
+    /// `None` if the group cannot be described.
+    members: Option<Vec<GroupMember>>,
+    progress: SortedMap<TopicPartition, Progress>,
+}
+
+impl Found {
+    /// The partitions that it has an offset in, or that a member reads.
+    fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.progress.keys().chain(self.members.iter().flatten().flat_map(|it| &it.assigned))
     }
 }
 
-/// A group with its offsets.
-type Found = (ListedGroup, Group, SortedMap<TopicPartition, Progress>);
+/// These partitions, and the others of their topics: a member that has stopped before its first
+/// commit in one leaves no trace there.
+pub fn whole_topics(
+    image: &ClusterImage,
+    mut names: SortedSet<TopicPartition>,
+) -> SortedSet<TopicPartition> {
+    let topics = SortedSet::from_iter(names.iter().map(|name| Arc::clone(&name.topic)));
+    for topic in topics.iter().filter_map(|name| image.topic(name)) {
+        names.extend(partitions(topic));
+    }
+    names
+}
 
 /// The groups that the user may describe.
 fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
@@ -155,13 +205,13 @@ fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal
     let (name, kind) = (&group.group_id, type_of(&group));
     // The group may have been deleted meanwhile, or may not be one of consumers.
     let described = groups::describe_as(&mut source.client, name, kind);
-    let described = described.and_then(|it| hide_topics(source, name, it)).unwrap_or_default();
+    let members = described.and_then(|it| hide_topics(source, name, it)).ok().map(|it| it.members);
     // An error here must not look like a group without lag.
     let progress = match progress(source, name, kind) {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => SortedMap::new(),
         progress => progress?,
     };
-    Ok((group, described, progress))
+    Ok(Found { listed: group, members, progress })
 }
 
 #[derive(Serialize)]
@@ -178,11 +228,14 @@ pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Ref
     let deadline = source.client.clock().monotonic() + SEARCH_TIME;
     let (mut listed, mut found) = (visible(source)?.into_iter(), Vec::new());
     for group in listed.by_ref() {
-        let (group, mut described, mut progress) = look_up(source, group)?;
-        progress.retain(|name, _| name.topic == topic.name);
-        described.members.retain(|it| it.assigned.iter().any(|name| name.topic == topic.name));
-        if !progress.is_empty() || !described.members.is_empty() {
-            found.push((group, described, progress));
+        let mut group = look_up(source, group)?;
+        group.progress.retain(|name, _| name.topic == topic.name);
+        if let Some(members) = &mut group.members {
+            members.iter_mut().for_each(|it| it.assigned.retain(|name| name.topic == topic.name));
+            members.retain(|it| !it.assigned.is_empty());
+        }
+        if group.partitions().next().is_some() {
+            found.push(group);
         }
         if found.len() == GROUPS || source.client.clock().monotonic() >= deadline {
             break;
@@ -192,21 +245,29 @@ pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Ref
 }
 
 fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
-    let names: SortedSet<_> = found.iter().flat_map(|(.., progress)| progress.keys()).collect();
-    let ends = offsets(source, &names.into_iter().cloned().collect::<Vec<_>>(), LATEST)?;
-    let groups = found.iter().map(|(group, described, progress)| Row {
-        name: group.group_id.to_string(),
-        kind: type_of(group).name(),
-        state: group.group_state.to_string(),
-        members: described.members.len(),
-        topics: progress.keys().map(|name| &name.topic).collect::<SortedSet<_>>().len(),
-        lag: progress.iter().filter_map(|(name, it)| it.lag(ends.get(name))).sum(),
-        unknown: progress.iter().filter(|(name, it)| it.is_unknown(ends.get(name))).count(),
+    let names =
+        whole_topics(&source.image, found.iter().flat_map(Found::partitions).cloned().collect());
+    let ends = Ends::of(source, names.into_iter())?;
+    Ok(found.iter().map(|group| row(&source.image, group, &ends)).collect())
+}
+
+fn row(image: &ClusterImage, group: &Found, ends: &Ends) -> Row {
+    let Found { listed, members, progress } = group;
+    let names = whole_topics(image, group.partitions().cloned().collect());
+    let lags = Vec::from_iter(names.iter().map(|it| Lag::of(it, progress.get(it).copied(), ends)));
+    Row {
+        name: listed.group_id.to_string(),
+        kind: type_of(listed).name(),
+        state: listed.group_state.to_string(),
+        members: members.as_ref().map(Vec::len),
+        topics: names.iter().map(|name| &name.topic).collect::<SortedSet<_>>().len(),
+        lag: lags.iter().filter_map(|lag| lag.records()).sum(),
+        unknown: lags.iter().filter(|lag| **lag == Lag::Unknown).count(),
+        uncommitted: lags.iter().filter(|lag| matches!(lag, Lag::AtMost(_))).count(),
         beyond: (progress.iter())
-            .filter(|(name, it)| ends.get(name).is_some_and(|end| it.offset() > Some(*end)))
+            .filter(|(name, it)| ends.end(name).is_some_and(|end| it.offset() > Some(end)))
             .count(),
-    });
-    Ok(groups.collect())
+    }
 }
 
 #[derive(Deserialize)]
@@ -247,7 +308,7 @@ struct Member {
     target: Option<Vec<String>>,
 }
 
-/// A partition that a member reads, or in which the group has an offset.
+/// A partition that a member reads, or in which the group has an offset or may have a lag.
 #[derive(Serialize)]
 struct Partition {
     topic: String,
@@ -258,6 +319,8 @@ struct Partition {
     lag: Option<i64>,
     /// There is a lag, but nobody tells it.
     unknown: bool,
+    /// Without an offset: the number of its records, which the lag cannot exceed.
+    uncommitted: Option<i64>,
     /// The id of the member that reads it; in a share group, of the first one.
     member: Option<String>,
     /// Number of members that read it.
@@ -275,18 +338,23 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     for member in &members {
         member.assigned.iter().for_each(|name| readers.entry(name).or_default().push(&member.id));
     }
-    let names: SortedSet<_> = progress.keys().chain(readers.keys().copied()).cloned().collect();
-    let ends = offsets(source, &names.iter().cloned().collect::<Vec<_>>(), LATEST)?;
+    let own: SortedSet<_> = progress.keys().chain(readers.keys().copied()).cloned().collect();
+    let mut names = whole_topics(&source.image, own.clone());
+    let ends = Ends::of(source, names.iter().cloned())?;
+    names.retain(|name| own.contains(name) || ends.count(name) != Some(0));
     let partitions = names.iter().map(|name| {
-        let (progress, end) = (progress.get(name), ends.get(name));
+        let progress = progress.get(name).copied();
+        let lag = Lag::of(name, progress, &ends);
+        let committed = progress.and_then(Progress::offset);
         let readers = readers.get(name).map(Vec::as_slice).unwrap_or_default();
         Partition {
             topic: name.topic.to_string(),
             index: name.partition,
-            committed: progress.and_then(|it| it.offset()),
-            end: end.copied(),
-            lag: progress.and_then(|it| it.lag(end)),
-            unknown: progress.is_some_and(|it| it.is_unknown(end)),
+            committed,
+            end: ends.end(name),
+            lag: lag.records().filter(|_| committed.is_some()),
+            unknown: lag == Lag::Unknown,
+            uncommitted: lag.records().filter(|_| committed.is_none()),
             member: readers.first().map(|id| (*id).clone()),
             readers: readers.len(),
         }

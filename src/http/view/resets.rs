@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::groups::progress;
+use super::groups::{progress, whole_topics};
 use super::topics::offsets;
 use super::{Refusal, Source};
 use crate::broker::authorizer::Operation;
@@ -89,7 +89,7 @@ fn new_offsets(
             let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
             indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
         }
-        None => old.keys().cloned().collect(),
+        None => whole_topics(&source.image, old.keys().cloned().collect()).into_iter().collect(),
     };
     if let Some(index) = form.partition {
         let topic = form.topic.as_ref().ok_or_else(|| Refusal::missing("topic"))?;

@@ -33,6 +33,9 @@ struct Row {
     records: i64,
     /// Only for those who may describe the cluster.
     size: Option<i64>,
+    /// Partitions that `records` leaves out, and those that `size` does.
+    unknown_records: usize,
+    unknown_sizes: usize,
 }
 
 /// Topics, a page at a time.
@@ -69,14 +72,18 @@ fn rows(source: &mut Source<'_>, shown: &[&Topic]) -> Result<Vec<Row>, Refusal> 
         let count = |is: fn(&PartitionRegistration) -> bool| {
             topic.partitions.iter().filter(|partition| is(partition)).count()
         };
+        let records = Vec::from_iter(partitions(topic).filter_map(|name| ends.count(&name)));
+        let sizes = Vec::from_iter(partitions(topic).filter_map(|name| sizes.get(&name).copied()));
         Row {
             name: topic.name.to_string(),
             partitions: topic.partitions.len(),
             replicas: topic.partitions.first().map_or(0, |partition| partition.replicas.len()),
             under_replicated: count(is_under_replicated),
             offline: count(|partition| partition.leader.is_none()),
-            records: partitions(topic).map(|name| ends.count(&name)).sum(),
-            size: has_sizes.then(|| partitions(topic).filter_map(|name| sizes.get(&name)).sum()),
+            records: records.iter().sum(),
+            size: has_sizes.then(|| sizes.iter().sum()),
+            unknown_records: topic.partitions.len() - records.len(),
+            unknown_sizes: topic.partitions.len() - sizes.len(),
         }
     });
     Ok(topics.collect())
@@ -118,10 +125,9 @@ impl Ends {
         self.end.get(name).copied()
     }
 
-    fn count(&self, name: &TopicPartition) -> i64 {
-        self.end(name)
-            .zip(self.start(name))
-            .map_or(0, |(end, start)| end.saturating_sub(start).max(0))
+    /// The number of offsets between the two.
+    pub fn count(&self, name: &TopicPartition) -> Option<i64> {
+        Some(self.end(name)?.saturating_sub(self.start(name)?).max(0))
     }
 }
 

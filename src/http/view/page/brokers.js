@@ -29,9 +29,9 @@ export async function broker([id], query) {
     heading(`Broker ${id}`, { above: [link('brokers'), 'Brokers'] }),
     table('directories', [
       ['Log directory', 'path', '', one => [one.path, one.failed && badge('failed', 'alert')]],
-      ['Partitions', 'replicas', 'number wide'],
-      ['Size', 'size', 'number', one => size(one.size)],
-      ['Free', 'free', 'number', one => size(one.free)],
+      ['Partitions', 'replicas', 'number wide', one => number(one.failed ? null : one.replicas)],
+      ['Size', 'size', 'number', one => size(one.failed ? null : one.size)],
+      ['Free', 'free', 'number', one => size(one.failed || one.free < 0 ? null : one.free)],
     ], directories),
     element('h2', {}, 'Settings'),
     ...settingsTable('broker', id, settings, query),

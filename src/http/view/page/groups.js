@@ -1,22 +1,42 @@
 // The list of groups, the page of one, and the reset of its offsets.
 import { link } from './address.js';
 import { get, getHistory, getOnce, post } from './api.js';
-import { charts, hints } from './charts.js';
+import { charts, hints, partialSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
-import { anchor, badge, element, empty, facts, heading, input, select, small, tabs } from './elements.js';
+import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
 import { ZONE, count, millisOf, number, sum, time } from './values.js';
 
 const PREVIEWED = 100; // partitions that a reset lists
+const OTHER_TOPIC = '*'; // no topic has this name
 
 /** @type {(group: { state: string }) => HTMLElement} */
 const stateOf = ({ state }) => badge(state, { Stable: 'good', Empty: '' }[state] ?? 'warning');
 
-// If the end of some partitions is unknown, the lag is only a lower bound.
+// Without the lag of some partitions, the sum is a lower bound; without a commit in some, an upper one.
+/** @type {(lag: Lag) => string} */
+function lagText({ lag, unknown, uncommitted, beyond, topics }) {
+  const missing = unknown + beyond;
+  if (topics === 0 || (missing > 0 && uncommitted > 0)) return 'unknown';
+  return uncommitted > 0 ? `≤ ${number(lag)}` : partialSum(lag, missing);
+}
+
 /** @type {(lag: Lag) => Content} */
-const lagOf = ({ lag, unknown, beyond }) => [
-  unknown > 0 && badge(`${number(unknown)} offline`, 'alert'), beyond > 0 && badge('beyond the end', 'alert'), unknown ? ' ≥ ' : ' ', number(lag),
+const lagBadges = ({ unknown, beyond, uncommitted }) => [
+  unknown > 0 && badge(`${number(unknown)} offline`, 'alert'),
+  beyond > 0 && badge('beyond the end', 'alert'),
+  uncommitted > 0 && badge(`no commit in ${count(uncommitted, 'partition')}`, 'warning'),
 ];
+
+/** @type {(position: Position) => Content} */
+function partitionLag(one) {
+  if (one.unknown) return badge('offline', 'alert');
+  if (isBeyond(one)) return badge('beyond the end', 'alert');
+  return [one.uncommitted > 0 && '≤ ', number(one.lag ?? one.uncommitted)];
+}
+
+/** @type {(partitions: Position[]) => string[]} */
+const topicsOf = partitions => [...new Set(partitions.map(one => one.topic))];
 
 /** @type {Column<GroupRow>[]} */
 export const groupColumns = [
@@ -25,7 +45,8 @@ export const groupColumns = [
   ['State', 'state', '', stateOf],
   ['Members', 'members', 'number'],
   ['Topics', 'topics', 'number wide'],
-  ['Lag', 'lag', 'number', lagOf],
+  ['Lag', 'lag', 'number', lagText],
+  ['', null, 'wide', lagBadges],
 ];
 
 /** @type {Page} */
@@ -40,7 +61,13 @@ export async function group([name, tab]) {
   const [found, history] = await Promise.all([get('group', { name }), getHistory({ group: name })]);
   const { type, assignor, coordinator, epochs, members, partitions } = found;
   const obstacle = members.length > 0 && 'Stop the members of the group first.';
-  const lag = { lag: sum(partitions, one => one.lag), unknown: sum(partitions, one => one.unknown), beyond: sum(partitions, isBeyond) };
+  const lag = {
+    lag: sum(partitions, one => one.lag ?? one.uncommitted),
+    unknown: sum(partitions, one => one.unknown),
+    uncommitted: sum(partitions, one => one.uncommitted > 0),
+    beyond: sum(partitions, isBeyond),
+    topics: topicsOf(partitions).length,
+  };
   /** @type {Record<string, () => Content>} */
   const content = { members: () => memberTable(found), rebalances: () => rebalances(history) };
   return [
@@ -52,7 +79,7 @@ export async function group([name, tab]) {
         action('Delete', () => deleteGroup(name, partitions), { kind: 'danger', obstacle }),
       ],
     }),
-    facts(['Lag', lagOf(lag)], ['Type', type], ['Members', members.length], ['Epoch', epochs?.[0]], ['Assignment epoch', epochs?.[1]], ['Assignor', assignor], ['Coordinator', coordinator]),
+    facts(['Lag', [lagText(lag), ' ', lagBadges(lag)]], ['Type', type], ['Members', members.length], ['Epoch', epochs?.[0]], ['Assignment epoch', epochs?.[1]], ['Assignor', assignor], ['Coordinator', coordinator]),
     charts(history, 'lag', 'reads'),
     hints(history),
     tabs('Group', [['Offsets'], ['Members', 'members'], ['Rebalances', 'rebalances']].map(([title, ...path]) => [link('groups', name, ...path), title, tab === path[0]])),
@@ -73,10 +100,10 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
     ['Partition', 'index', 'number'],
     [type === 'Share' ? 'Start offset' : 'Committed', 'committed', 'number'],
     ['End', 'end', 'number wide'],
-    ['Lag', 'lag', 'number', one => one.unknown ? badge('offline', 'alert') : isBeyond(one) ? badge('beyond the end', 'alert') : number(one.lag)],
+    ['Lag', 'lag', 'number', partitionLag],
     obstacle ? ['Read by', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
   ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
-  empty('No offsets yet.', 'The group has neither committed nor been assigned a partition.'));
+  empty('No offsets yet.', 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'));
 }
 
 /** @type {(group: Group) => Content} */
@@ -97,7 +124,7 @@ const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'li
 
 /** @type {(name: string, partitions: Position[]) => void} */
 const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
-  preview: () => `Its offsets in ${count(partitions.length, 'partition')} will be deleted for ever.`,
+  preview: () => `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be deleted for ever.`,
   confirm: 'Delete group',
   isDestructive: true,
   send: async () => {
@@ -107,12 +134,18 @@ const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
   },
 });
 
-/** @type {(name: string, partitions: Position[], chosen?: Position) => void} */
-function reset(name, partitions, chosen) {
-  const topics = [...new Set(partitions.map(one => one.topic))];
+/** @type {(name: string, partitions: Position[], chosen?: Position) => Promise<void>} */
+async function reset(name, partitions, chosen) {
+  const topics = topicsOf(partitions);
+  // A group that has stopped before its first commit in a topic has left no trace of that topic.
+  const { topics: existing } = await getOnce('topics');
+  /** @type {(values: Values) => boolean} */
+  const isOther = ({ topic = OTHER_TOPIC }) => topic === OTHER_TOPIC;
   /** @type {(values: Values) => Query} */
   const asked = values => {
-    const { topic, partition, to } = values;
+    const { partition, to } = values;
+    const topic = isOther(values) ? values.other.trim() : values.topic;
+    if (isOther(values) && !topic) throw new Error('Enter the topic.');
     const at = values[to];
     if (at === '') throw new Error(`Enter the ${to === 'shift' ? 'number of offsets' : to}.`);
     return { name, topic, partition, to, at: to === 'time' ? millisOf(at) : at };
@@ -121,8 +154,10 @@ function reset(name, partitions, chosen) {
   const only = target => ({ when: ({ to }) => to === target });
   dialog(`Reset the offsets of ${name}`, {
     fields: [
-      select('topic', 'Topic', [...(topics.length > 1 ? [['', 'All topics']] : []), ...topics], { value: chosen?.topic }),
-      input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'all', value: chosen?.index, when: ({ topic }) => topic }),
+      topics.length > 0 && select('topic', 'Topic', [...(topics.length > 1 ? [['', 'All topics']] : []), ...topics, [OTHER_TOPIC, 'Another topic']], { value: chosen?.topic }),
+      input('other', 'Name of the topic', { list: 'existing-topics', when: isOther }),
+      suggestions('existing-topics', existing.map(one => one.name)),
+      input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'all', value: chosen?.index, when: ({ topic }) => topic !== '' }),
       select('to', 'Move', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To an offset'], ['time', 'To a time'], ['shift', 'By a number of offsets']]),
       input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
       input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
@@ -136,7 +171,8 @@ function reset(name, partitions, chosen) {
       /** @type {(sign: number) => number} */
       const moved = sign => sum(moves, one => Math.max(0, sign * (one.new - (one.old ?? one.new))));
       return [
-        element('p', {}, `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}.`, first > 0 && ` It has no offset yet in ${count(first, 'partition')}.`),
+        element('p', {}, first < moves.length && `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}. `,
+          first > 0 && `The group has no offset yet in ${count(first, 'partition')}.`),
         table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
           ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
         moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'further partition')}`),

@@ -1,9 +1,9 @@
 // The list of topics, and the page of one.
 import { link, setQuery } from './address.js';
 import { get, getHistory, getOnce, post, session } from './api.js';
-import { charts, hints } from './charts.js';
+import { charts, hints, partialSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
-import { anchor, badge, element, empty, facts, heading, input, problem, small, tabs } from './elements.js';
+import { anchor, area, badge, element, empty, facts, heading, input, problem, select, small, tabs } from './elements.js';
 import { groupColumns } from './groups.js';
 import { produce } from './produce.js';
 import { oneRecord, records, reloadRecords } from './records.js';
@@ -12,6 +12,10 @@ import { list, table } from './tables.js';
 import { count, number, size, sum } from './values.js';
 
 const MAX_PARTITIONS = 5000; // that the broker describes
+const HOUR = 3600000;
+const DEFAULT = "the broker's default";
+const CLEANUPS = [['', DEFAULT], ['delete', 'Delete old records'], ['compact', 'Compact: keep the last of each key'], ['compact,delete', 'Compact and delete']];
+const RETENTIONS = [['', DEFAULT], [HOUR, '1 hour'], [24 * HOUR, '1 day'], [7 * 24 * HOUR, '7 days'], [30 * 24 * HOUR, '30 days'], [-1, 'For ever']];
 
 /** @type {Page} */
 export async function topics(_, { internal }) {
@@ -20,8 +24,8 @@ export async function topics(_, { internal }) {
     ['Topic', 'name', '', one => [anchor(link('topics', one.name), one.name), health(one)]],
     ['Partitions', 'partitions', 'number'],
     ['Replicas', 'replicas', 'number wide'],
-    ['Records', 'records', 'number', one => one.offline ? `≥ ${number(one.records)}` : number(one.records)],
-    ['Size', 'size', 'number', one => size(one.size)],
+    ['Records', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
+    ['Size', 'size', 'number', one => partialSum(one.size, one.unknownSizes, size)],
   ]), empty('No topics yet.', ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
     more: { internal },
     controls: element('label', { class: 'check' }, element('input', {
@@ -36,9 +40,20 @@ const health = ({ offline, underReplicated }) => offline > 0 ? badge(`${number(o
   : underReplicated > 0 && badge(`${number(underReplicated)} out of sync`, 'warning');
 
 const createTopic = () => dialog('Create a topic', {
-  fields: [input('name', 'Name', { required: true, wide: true }), input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: "the broker's default" })],
+  fields: [
+    input('name', 'Name', { required: true, wide: true }),
+    input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: DEFAULT }),
+    input('replicas', `Replicas; the cluster has ${count(session.overview.brokers.length, 'broker')}`, { type: 'number', min: 1, placeholder: DEFAULT }),
+    select('cleanup', 'Cleanup policy', CLEANUPS),
+    select('retention', 'Retention', RETENTIONS, { when: ({ cleanup }) => cleanup !== 'compact' }),
+    area('settings', 'Other settings, one on each line', { rows: 3, placeholder: 'max.message.bytes=5000000' }),
+  ],
   confirm: 'Create',
-  send: values => post('create-topic', values).then(() => `Created ${values.name}.`),
+  send: async ({ cleanup, retention, settings, ...values }) => {
+    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, settings];
+    await post('create-topic', { ...values, settings: lines.filter(Boolean).join('\n') });
+    return `Created ${values.name}.`;
+  },
 });
 
 /** @type {Page} */
@@ -70,7 +85,8 @@ export async function topic([name, tab, partition, offset], query) {
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
       ],
     }),
-    facts(['Records', (offline ? '≥ ' : '') + number(recordsIn(partitions))], ['Size', session.overview?.counters && size(sum(partitions, one => one.size))],
+    facts(['Records', partialSum(recordsIn(partitions), sum(partitions, one => !hasOffsets(one)))],
+      ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), sum(partitions, one => one.size == null), size)],
       ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', settings.find(one => one.name === 'cleanup.policy')?.value]),
     charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
     hints(history),
@@ -80,8 +96,11 @@ export async function topic([name, tab, partition, offset], query) {
   ];
 }
 
+/** @type {(partition: Partition) => boolean} */
+const hasOffsets = one => one.start != null && one.end != null;
+
 /** @type {(partitions: Partition[]) => number} */
-const recordsIn = partitions => sum(partitions, one => one.end - one.start);
+const recordsIn = partitions => sum(partitions.filter(hasOffsets), one => one.end - one.start);
 
 /** @type {(name: string, partitions: Partition[]) => Content} */
 const partitionTable = (name, partitions) => table('partitions', [

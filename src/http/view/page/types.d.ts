@@ -29,14 +29,14 @@ type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
 };
 type Setting = { name: string; value: string; secret: boolean; origin: string; description: string };
-type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number };
+type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number; unknownRecords: number; unknownSizes: number };
 type Partition = {
   index: number; leader: number; replicas: number[]; isr: number[]; start: number; end: number; size: number;
   tiers?: { error: string; first_local: number; last_remote: number; remote_size: number };
 };
-type Lag = { lag: number; unknown: number; beyond: number };
+type Lag = { lag: number; unknown: number; uncommitted: number; beyond: number; topics: number };
 type GroupRow = Lag & { name: string; state: string };
-type Position = { topic: string; index: number; committed: number; end: number; lag: number; unknown: boolean; member: string; readers: number };
+type Position = { topic: string; index: number; committed: number; end: number; lag: number; unknown: boolean; uncommitted: number; member: string; readers: number };
 type Group = {
   type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
   members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
@@ -62,7 +62,7 @@ type Responses = {
   record: TopicRecord;
   records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string };
   subject: { versions: number[]; compatibility: string; shown: Version };
-  broker: { settings: Setting[]; directories: { path: string; failed: boolean; size: number; free: number }[] };
+  broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
   faults: {
     rules: (Values & { delay_ms: number; hits: number; times: number })[];
     requests: (Values & { time_ms: number; duration_ms: number; topics: string[] })[];
