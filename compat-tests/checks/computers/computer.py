@@ -105,8 +105,8 @@ class Computer:
     def prepend_to_path(self, directory: Path) -> None:
         self.environment["PATH"] = f"{directory}:{self.environment['PATH']}"
 
-    def start(self, command: str) -> "Job":
-        return Job(self, command)
+    def start(self, command: str, stdin: int = subprocess.DEVNULL) -> "Job":
+        return Job(self, command, stdin)
 
     def run(self, command: str) -> str:
         """The output of a shell command of the user, which must succeed."""
@@ -138,12 +138,12 @@ class Computer:
 class Job:
     """A command in its own process group, as in a terminal."""
 
-    def __init__(self, computer: Computer, command: str) -> None:
+    def __init__(self, computer: Computer, command: str, stdin: int) -> None:
         self.command = command
         script = "\n".join([*computer.profile, f"cd {shlex.quote(str(computer.directory))}", command])
         with tempfile.NamedTemporaryFile(dir=FILES, delete=False) as log:
             self.log = Path(log.name)
-            self.process = subprocess.Popen(["bash", "-c", script], env=computer.environment, cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+            self.process = subprocess.Popen(["bash", "-c", script], env=computer.environment, cwd="/", stdin=stdin, stdout=log, stderr=log,
                                             user=computer.user, group=computer.user, extra_groups=[], start_new_session=True)
 
     def output(self) -> str:

@@ -1,7 +1,10 @@
-"""Runs the commands of the README and the tutorial, and compares their output with what the text promises."""
+"""Runs the commands of the README and the tutorial, and compares their output with what the text promises.
+
+A surprise fails, too: a question, a warning, a hint, a refused request, or a web UI that has gone."""
 
 import contextlib
 import os
+import pty
 import re
 import signal
 
@@ -11,6 +14,8 @@ from rig.steps import expect, until
 
 STARTS_A_BROKER = re.compile(r"ottla( cluster)?( --.*)?")
 ALL_IN_SYNC = r"(?s)(Isr: \d,\d,\d.*){3}"
+SURPRISE = re.compile(r"(?i)warn|error|\? ")
+CTRL_D = b"\x04"
 # For each section of the tutorial, patterns in the output of the second terminal.
 PROMISES = {
     "Start a broker": [],
@@ -34,7 +39,28 @@ def commands_by_section(page: str) -> dict[str, list[str]]:
 
 def fetch_web_ui(computer: Computer, url: str) -> None:
     # Browsers use no proxy for their own computer.
-    expect("<title>Ottla", computer.run(f"curl --silent --show-error --fail --noproxy '*' {url}"))
+    expect("<title>Ottla", computer.run(f"curl --silent --show-error --fail --location --noproxy '*' {url}"))
+
+
+def enter(computer: Computer, command: str) -> str:
+    """The output of a command that reads from a terminal, since programs ask questions only there."""
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, CTRL_D * 20)
+        output = computer.start(command, terminal).wait()
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+    if SURPRISE.search(output):
+        raise RuntimeError(f"`{command}` has printed {output}")
+    return output
+
+
+def look_around(computer: Computer) -> None:
+    """What a reader may try after any step."""
+    fetch_web_ui(computer, "http://localhost:9404")
+    expect(r"\AThere are no hints and no refused requests.\n\Z", enter(computer, "ottla hints"))
+    enter(computer, "ottla topics list; ottla groups list")
 
 
 def follow_readme(computer: Computer) -> None:
@@ -42,8 +68,8 @@ def follow_readme(computer: Computer) -> None:
     # A published README begins with ways to install a package.
     lines = lines[lines.index("cargo run --release") + 1:]
     with computer.serving("ottla"):
-        expect(r"(?m)^1\n2\n3\n4\n5\n\Z", computer.run("\n".join(lines).replace("target/release/", "")))
-        fetch_web_ui(computer, "http://localhost:9404")
+        expect(r"(?m)^1\n2\n3\n4\n5\n\Z", enter(computer, "\n".join(lines).replace("target/release/", "")))
+        look_around(computer)
 
 
 def follow_tutorial(computer: Computer) -> None:
@@ -66,8 +92,10 @@ def follow_tutorial(computer: Computer) -> None:
                     computer.run(command.replace("%%", str(broker.pid)))
                     broker.wait(TIMEOUT)
                 else:
-                    output += computer.run(command)
+                    output += enter(computer, command)
             for pattern in PROMISES[title]:
                 expect(pattern, output)
+            if title != "Clean up":
+                look_around(computer)
     if left := os.listdir(computer.directory) + os.listdir(computer.environment["TMPDIR"]):
         raise RuntimeError(f"the tutorial has left {left}")

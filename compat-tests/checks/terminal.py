@@ -1,0 +1,165 @@
+"""Uses Ottla in a terminal: the help, the banner and the short log, exit codes, and names with control characters.
+
+Pipes, properties files and Kafka's spelling of a command must keep what scripts rely on."""
+
+import argparse
+import json
+import re
+import subprocess
+import tempfile
+import urllib.request
+from contextlib import closing
+from pathlib import Path
+
+from rig import software, wire
+from rig.broker import Broker, free_ports
+from rig.browser import same
+from rig.steps import expect, run_steps, select_steps
+from rig.terminal import TIMEOUT, Terminal, local_broker
+
+KAFKAS_LINE = "Kafka Server started"
+
+
+def refute(pattern: str, text: str) -> None:
+    if found := re.search(pattern, text):
+        raise RuntimeError(f"{found[0]!r} is in {text!r}")
+
+
+def the_help_begins_with_daily_commands_and_lacks_none(binary: Path) -> None:
+    text = Terminal(binary, "--help").wait()
+    expect(r"Examples:\n(  .*ottla.*\n){3}\nEveryday commands:\n  produce .*\n  consume .*\n  topics ", text)
+    refute(r".{101}|\x1b", text)
+    expect(r"\x1b\[", Terminal(binary, "--help", TERM="xterm").wait())
+    refute(r"\x1b", Terminal(binary, "--help", TERM="xterm", NO_COLOR="1").wait() + software.sh([binary, "--help"], env={"TERM": "xterm"}))
+    commands = re.findall(r'needs_command".* -a "([\w-]+)"', software.sh([binary, "completions", "fish"]))
+    listed = re.findall(r"(?m)^  (\w\S*)", text.partition("Everyday")[2]) + software.sh([binary, "help"]).partition("Kafka's tools:")[2].split()
+    same(sorted(listed), sorted(commands))
+
+
+def a_banner_and_then_only_news(binary: Path) -> None:
+    with local_broker(binary) as broker:
+        terminal = broker.terminal
+        command = terminal.see(r"\AOttla \S+ is ready\n\n  Kafka .*\n  Web UI .*\n  Data +/.*\n  Try +(.*)\n\nCtrl-C.*\n\Z")[1]
+        software.sh(["sh", "-c", command])
+        news = [("topics alter greetings -p 3", "now has 3 partitions"), ("consume greetings -e -g readers", "is empty"),
+                ("consume greetings -e -g modern -X group.protocol=consumer", "has left"), ("topics delete greetings", "Deleted")]
+        for command, line in news:
+            broker.run(command)
+            terminal.see(line)
+        expect(r'UTC.\n\S+ Created topic "greetings" with 1 partition\n.*now has.*\n.*Stabilized group "readers".*\n.*is empty.*\n'
+               r'.*assigned 3 partitions.*\n.*has left\n.*Deleted topic "greetings"\n\Z', terminal.text())
+        broker.run("topics create prices -c cleanup.policy=compact")
+        broker.run("produce prices", "no key", code=1)
+        terminal.see("Refused: Produce")
+        broker.run("produce price", "a typo")
+        terminal.see("Hint: .*prices")
+
+
+def warnings_and_errors_are_shown(binary: Path) -> None:
+    client, controller = free_ports(2)
+    start = [binary, "--temporary", f"--override=listeners=PLAINTEXT://:{client},CONTROLLER://127.0.0.1:{controller}", "--override=ottla.http.listener="]
+    with closing(Terminal(*start, "--override=no.such\x1b[2J.key=1")) as terminal:
+        terminal.see(r"(?s)Warning: .*no\.such.*is ready.*\nWarning: Other hosts can connect[^\n]{,48}\n")
+        refute(r"\x1b", terminal.text())
+        same(terminal.text().count("Other hosts"), 1)
+        expect("Error: The broker failed to start", Terminal(*start).wait())
+
+
+def scripts_get_the_whole_log(binary: Path) -> None:
+    start = [binary, "--temporary", "--port=0"]
+    with tempfile.TemporaryDirectory() as directory:
+        file = Broker(directory, binary=binary).format().properties
+        for command, variables in [([*start, "--verbose"], {}), ([*start, "--json"], {}), ([binary, file], {}), (start, {"RUST_LOG": "info"}),
+                                   (start, {"OTTLA_LOG_FORMAT": "json"})]:
+            with closing(Terminal(*command, **variables)) as terminal:
+                terminal.see(KAFKAS_LINE)
+    with subprocess.Popen(start, stdout=subprocess.PIPE, text=True, env={}) as process:
+        line = next(line for line in process.stdout if KAFKAS_LINE in line or "is ready" in line)
+        process.terminate()
+    expect(KAFKAS_LINE, line)
+
+
+def commands_that_succeed_are_not_accused(binary: Path) -> None:
+    with local_broker(binary, "ottla.faults.enable=true", "share.coordinator.state.topic.num.partitions=1") as broker:
+        for command in ["produce t", "faults lose-response Produce --times 1", "produce t", "consume t -e", "consume t -e -g g", "groups describe g",
+                        "groups list", "groups reset-offsets new --topic t --to-earliest --execute", "groups delete g",
+                        "share-groups reset-offsets queue --topic t --to-earliest --execute", "topics create other", "topics describe other",
+                        "topics create other --if-not-exists", "topics delete other", "topics delete other --if-exists", "console-producer --topic lines",
+                        "configs --alter --topic t --add-config retention.ms=9000000", "get-offsets --topic t", "report", "wait records t 2"]:
+            broker.run(command, "record")
+        same(broker.run("hints").stdout, "There are no hints and no refused requests.\n")
+
+
+def the_control_address_outlives_the_first_node(binary: Path) -> None:
+    with closing(Terminal(binary, "cluster", "--temporary", "--port=0", "--json", "--override=ottla.faults.enable=true")) as terminal:
+        cluster = json.loads(terminal.see(r"\{.*\n")[0])
+        control = f"http://{cluster['control']}"
+        for node in cluster["nodes"]:
+            with closing(wire.Connection(node["address"])) as connection:
+                connection.call(wire.produce(f"missing-{node['id']}", {0: wire.batch([b"record"])}))
+        software.sh([binary, "faults", "kill-node", "1", "--url", control])
+        expect(r"missing-2.*\n.*missing-3", software.sh([binary, "hints", "--url", control]))
+        with urllib.request.urlopen(control, timeout=TIMEOUT) as page:
+            same(page.url, f"http://{cluster['nodes'][1]['http']}/")
+
+
+def errors_fail_except_in_kafkas_spelling(binary: Path) -> None:
+    with local_broker(binary) as broker, tempfile.NamedTemporaryFile("w") as file:
+        print("not an offset", file=file, flush=True)
+        broker.run("produce t", "record")
+        for tool in "consumer-groups", "share-groups":
+            for action, more in [("describe", ""), ("delete", ""), ("reset-offsets", f"--from-file {file.name} --execute"),
+                                 ("reset-offsets", "--topic none --to-earliest --execute")]:
+                done = broker.run(f"{tool} {action} missing {more}", code=1)
+                same(done.stdout, "")
+                expect("^Error: ", done.stderr)
+                expect("Error: ", broker.run(f"{tool} --{action} --group missing {more}").stdout)
+        for command in "groups describe missing", "streams-groups describe missing", "streams-groups delete missing", "topics describe missing":
+            expect("missing", broker.run(command, code=1).stderr)
+        expect("has no offsets", broker.run("groups reset-offsets g --all-topics --to-latest --execute", code=1).stderr)
+        broker.run("groups reset-offsets g --topic t --to-latest --execute")
+        broker.run("groups delete-offsets g --topic none", code=1)
+        broker.run("groups delete-offsets g --topic t")
+
+
+def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
+    with local_broker(binary) as broker:
+        for name, flags in [("a", "-p 3 -r 1 -c retention.ms=5"), ("b", "-p3 -r=1 -config retention.ms=5")]:
+            broker.run(f"topics create {name} {flags}")
+            expect("PartitionCount: 3.*retention.ms=5", broker.run(f"topics describe {name}").stdout)
+        for more, error in [("-x 3", "x is not a recognized"), ("--replicas 3", "replicas is not a recognized"), ("3", "one topic"), ("-p x", "partitions")]:
+            expect(error, broker.run(f"topics create t {more}", code=1).stderr)
+        expect("-p, -r", broker.run("topics create --help").stdout)
+        same(broker.run("topics list").stdout, "a\nb\n")
+
+
+def names_cannot_control_the_terminal(binary: Path) -> None:
+    name = "odd\x1b[2J\x9b\u202e\u2028\nforged"
+    unsafe = "[\x1b\x9b\u202e\u2028]"
+    with local_broker(binary, "ottla.faults.enable=true") as broker:
+        broker.run("produce t", "record")
+        with closing(Terminal(binary, "consume", "t", "-g", name, "-X", f"client.id={name}", **broker.variables)) as consumer:
+            consumer.see("record")
+            for command in ["groups list", "groups --list", "consumer-groups --list --state", "groups describe --all-groups", "groups list --json",
+                            "consumer-groups --describe --all-groups --members", "faults requests", "report"]:
+                text = broker.show(command)
+                expect("odd", text)
+                refute(f"{unsafe}|\nforged", text)
+        broker.run(f"configs --alter --client '{name}' --add-config producer_byte_rate=5000")
+        for text in broker.show("configs --describe --entity-type clients"), broker.run("groups list").stdout, broker.terminal.text():
+            expect("odd", text)
+            refute(unsafe, text)
+        same(broker.run("consumer-groups --list").stdout, f"{name}\n")
+
+
+STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
+         commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
+         names_cannot_control_the_terminal, the_control_address_outlives_the_first_node]
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--scenario", action="append", metavar="TEXT", help="only the steps with this in their names; can be repeated")
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    return run_steps(select_steps(STEPS, arguments.scenario), software.ottla())
