@@ -9,8 +9,13 @@ use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 /// Returns Kafka's error.
 pub async fn handle(
     context: &RequestContext<'_>,
-    _request: SaslHandshakeRequest,
+    request: SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
+    // After a lost connection, Ottla's tools ask without a mechanism whether a login was missing.
+    if request.mechanism.is_empty() {
+        context.expect_error(ErrorCode::IllegalSaslState);
+        return ErrorCode::IllegalSaslState.into();
+    }
     context.explain(ErrorCode::IllegalSaslState, &"the listener does not use SASL");
     if let Some(hints) = context.hints() {
         hints.mismatch(context.connection, Event::UnexpectedSasl);
