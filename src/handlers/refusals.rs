@@ -67,14 +67,23 @@ pub(super) fn is_refusal(code: i16) -> bool {
     )
 }
 
-/// True for errors from which clients learn what exists: the kind of a group, or whether a topic must
-/// be created, as Kafka Streams does with its own.
-fn is_inquiry(api: Api, code: ErrorCode, topic: &str) -> bool {
+/// True for errors from which clients learn what exists: a group or its kind, or whether a topic must
+/// be created or is gone. Kafka Streams asks so for its own topics. Tools and admin clients ask for
+/// any, and tell their user if one should have been there.
+fn is_inquiry(api: Api, code: ErrorCode, topic: &str, client_id: &str) -> bool {
     match (api, code) {
-        (Api::ConsumerGroupDescribe, ErrorCode::GroupIdNotFound)
+        (
+            Api::DescribeGroups
+            | Api::ConsumerGroupDescribe
+            | Api::ShareGroupDescribe
+            | Api::StreamsGroupDescribe,
+            ErrorCode::GroupIdNotFound,
+        )
         | (Api::DescribeTopicPartitions, ErrorCode::UnknownTopicOrPartition) => true,
         (Api::Metadata, ErrorCode::UnknownTopicOrPartition) => {
-            topic.ends_with("-repartition") || topic.ends_with("-changelog")
+            let is_tool = client_id.starts_with("adminclient-")
+                || matches!(client_id, "ottla-produce" | "ottla-consume");
+            is_tool || topic.ends_with("-repartition") || topic.ends_with("-changelog")
         }
         _ => false,
     }
@@ -127,7 +136,7 @@ impl RequestContext<'_> {
     pub(super) fn report_refusal(&self, error: &ItemError<'_>) {
         let Some(code) = ErrorCode::from_code(error.code) else { return };
         let is_expected = self.notes.reason.get().is_some_and(|it| **it == (code, None))
-            || is_inquiry(self.api, code, error.topic.map_or("", Str::as_str));
+            || is_inquiry(self.api, code, error.topic.map_or("", Str::as_str), self.client_id);
         if is_expected || !self.is_of_client() {
             return;
         }
