@@ -18,6 +18,7 @@ from rig.steps import expect, run_steps, select_steps
 from rig.terminal import TIMEOUT, Terminal, local_broker
 
 KAFKAS_LINE = "Kafka Server started"
+SASL_HANDSHAKE = 17
 
 
 def refute(pattern: str, text: str) -> None:
@@ -51,8 +52,9 @@ def a_banner_and_then_only_news(binary: Path) -> None:
         broker.run("topics create prices -c cleanup.policy=compact")
         broker.run("produce prices", "no key", code=1)
         terminal.see("Refused: Produce")
-        broker.run("produce price", "a typo")
-        terminal.see("Hint: .*prices")
+        with closing(wire.Connection(broker.address)) as connection:
+            connection.call(wire.frame(SASL_HANDSHAKE, 1, wire.text("PLAIN")))
+        terminal.see("Hint: .*tries to log in with SASL")
 
 
 def warnings_and_errors_are_shown(binary: Path) -> None:

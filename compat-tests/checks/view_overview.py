@@ -65,7 +65,7 @@ def a_new_topic_takes_replicas_and_settings(visit: Visit) -> None:
     visit.go("topics")
     visit.use("Create topic")
     visit.fill(name="prices", partitions="2", cleanup="compact,delete", retention="3600000")
-    for replicas, settings, error in [("2", "", "replication factor of 2"), ("1", "<img src=x>", "not of the form KEY=VALUE"),
+    for replicas, settings, error in [("2", "", "replication factor of 2"), ("1", "<img>", "not of the form KEY=VALUE"),
                                       ("1", "no.such=1", "no.such"), ("1", "retention.ms=1", "retention.ms is set twice")]:
         visit.fill(replicas=replicas, settings=settings)
         visit.confirm()
