@@ -17,6 +17,7 @@ mod tests;
 use std::fmt;
 
 pub use self::limits::Budget;
+pub use self::protobuf::imports as protobuf_imports;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -207,6 +208,37 @@ impl Schema {
             Parsed::Avro(schema) => schema.decode(payload),
             Parsed::Json(_) => json_schema::decode(payload),
             Parsed::Protobuf(schema) => schema.decode(payload),
+        }
+    }
+
+    /// As [`decode`](Self::decode), with the fields that Protobuf leaves out when they are zero.
+    pub fn decode_with_defaults(&self, payload: &[u8]) -> Result<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.decode_with_defaults(payload),
+            _ => self.decode(payload),
+        }
+    }
+
+    /// The outer Protobuf messages that are no part of another one; all, if each is.
+    pub fn root_messages(&self) -> Vec<String> {
+        let Parsed::Protobuf(schema) = &self.0 else { return Vec::new() };
+        schema.root_messages()
+    }
+
+    /// The bytes that [`encode`](Self::encode) puts in front of this Protobuf message.
+    pub fn message_indexes(&self, message: &str) -> Result<Vec<u8>> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_indexes(message),
+            _ => bail!("only a Protobuf schema has messages to choose from"),
+        }
+    }
+
+    /// JSON for a person to fill in. Of a JSON Schema, it can break rules such as `pattern`.
+    pub fn sample(&self, message: Option<&str>) -> Result<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.sample(),
+            Parsed::Json(schema) => schema.sample(),
+            Parsed::Protobuf(schema) => schema.sample(message),
         }
     }
 

@@ -12,6 +12,8 @@ pub const MAX_DEPTH: usize = 256;
 pub const MAX_RECORD_BYTES: usize = 16 << 20;
 /// Steps of a default [`Budget`].
 pub const MAX_STEPS: u64 = 5_000_000;
+/// Values after which a sample has only what its schema requires.
+pub(crate) const SAMPLE_VALUES: usize = 500;
 /// Reasons that one comparison lists.
 pub const MAX_REASONS: usize = 100;
 

@@ -12,6 +12,7 @@ mod encode;
 mod logical;
 mod parse;
 mod print;
+mod sample;
 
 use indexmap::{IndexMap, IndexSet};
 

@@ -10,6 +10,7 @@ mod documents;
 mod load;
 mod matching;
 mod patterns;
+mod sample;
 
 use std::cmp::Ordering;
 

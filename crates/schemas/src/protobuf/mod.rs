@@ -25,6 +25,7 @@ mod tests;
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use indexmap::IndexSet;
 
 use self::types::Types;
 use crate::limits::{MAX_SCHEMA_BYTES, check};
@@ -102,7 +103,31 @@ impl Schema {
     }
 
     pub fn decode(&self, payload: &[u8]) -> Result<String> {
-        record::decode(self, payload)
+        record::decode(self, payload, false)
+    }
+
+    pub fn decode_with_defaults(&self, payload: &[u8]) -> Result<String> {
+        record::decode(self, payload, true)
+    }
+
+    pub fn root_messages(&self) -> Vec<String> {
+        let mut used = IndexSet::new();
+        for message in self.types.all() {
+            let names = message.fields.values().map(|field| self.types.name(field.kind));
+            used.extend(names.filter(|name| *name != message.name));
+        }
+        let outer = self.file.definitions.messages.iter();
+        let names = outer.map(|message| ast::full_name(&self.file.package, &message.name));
+        let roots: Vec<_> = names.clone().filter(|name| !used.contains(name.as_str())).collect();
+        if roots.is_empty() { names.collect() } else { roots }
+    }
+
+    pub fn message_indexes(&self, message: &str) -> Result<Vec<u8>> {
+        Ok(record::select(self, Some(message))?.1)
+    }
+
+    pub fn sample(&self, message: Option<&str>) -> Result<String> {
+        record::sample(&self.types, record::select(self, message)?.0)
     }
 
     pub fn message_of(&self, payload: &[u8]) -> Option<String> {
@@ -112,6 +137,12 @@ impl Schema {
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         record::encode(self, json, message)
     }
+}
+
+/// The paths that a `.proto` file imports.
+pub fn imports(text: &str) -> Result<Vec<String>> {
+    let file = parse_file(text, &mut 0)?;
+    Ok([file.imports, file.public_imports].concat())
 }
 
 fn parse_file(source: &str, declarations: &mut usize) -> Result<ast::File> {

@@ -110,3 +110,15 @@ fn a_compatible_json_schema_accepts_the_writers_records() {
         }
     }
 }
+
+#[test]
+fn samples_of_avro_can_be_encoded() {
+    let mut count = 0;
+    for schema in schemas(&mut StdRng::seed_from_u64(1), Avro, 300) {
+        // A record that must contain itself has no sample.
+        let Ok(sample) = schema.sample(None) else { continue };
+        assert_eq!(schema.encode(&sample, None).err(), None, "{sample} of {}", schema.text());
+        count += 1;
+    }
+    assert!(count > 270, "{count}");
+}

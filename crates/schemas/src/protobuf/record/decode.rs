@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use indexmap::IndexMap;
+use ottla_types::Sort as _;
 
 use super::well_known::{NULL_VALUE, WellKnown, format_duration, format_timestamp, message_of_url};
 use crate::json::{write_comma, write_key, write_string};
@@ -13,8 +14,9 @@ use crate::protobuf::wire::{Entry, Fields, Reader, WireType, unzigzag, utf8};
 use crate::protobuf::{BASE64, MAX_WIRE_FIELDS, within};
 use crate::{Budget, Result, bail};
 
-pub fn to_json(types: &Types, message: &Type, bytes: &[u8]) -> Result<String> {
-    let mut decoder = Decoder { types, budget: Budget::new(MAX_WIRE_FIELDS), out: String::new() };
+pub fn to_json(types: &Types, message: &Type, bytes: &[u8], with_defaults: bool) -> Result<String> {
+    let mut decoder =
+        Decoder { types, with_defaults, budget: Budget::new(MAX_WIRE_FIELDS), out: String::new() };
     decoder.message(message, &[Entry::message(bytes)], 0)?;
     check_record_size(decoder.out.len())?;
     Ok(decoder.out)
@@ -22,6 +24,7 @@ pub fn to_json(types: &Types, message: &Type, bytes: &[u8]) -> Result<String> {
 
 struct Decoder<'a> {
     types: &'a Types,
+    with_defaults: bool,
     budget: Budget,
     out: String,
 }
@@ -75,7 +78,18 @@ impl Decoder<'_> {
     }
 
     fn members(&mut self, message: &Type, fields: &Fields<'_>, depth: usize) -> Result<()> {
-        for (field, entries) in present(message, fields) {
+        let mut members = present(message, fields);
+        if self.with_defaults {
+            self.budget.spend(message.fields.len())?;
+            for field in message.fields.values() {
+                let has_default = field.is_repeated() || !field.has_presence();
+                if has_default && fields.all(field.number).is_empty() {
+                    members.push((field, &[]));
+                }
+            }
+            members.order_by_key(|(field, _)| field.number);
+        }
+        for (field, entries) in members {
             // `a_b` and `aB` have the same name in JSON.
             let is_unique = message.numbers.get(&field.json_name) == Some(&field.number);
             write_key(&mut self.out, if is_unique { &field.json_name } else { &field.name });

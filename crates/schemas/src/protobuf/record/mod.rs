@@ -5,8 +5,10 @@
 
 mod decode;
 mod encode;
+mod sample;
 mod well_known;
 
+pub use self::sample::sample;
 use super::Schema;
 use super::ast::{Message, full_name};
 use super::types::Type;
@@ -14,10 +16,10 @@ use super::wire::{Reader, WireType, Writer, unzigzag, zigzag};
 use crate::limits::check_record_size;
 use crate::{Result, bail, json};
 
-pub fn decode(schema: &Schema, payload: &[u8]) -> Result<String> {
+pub fn decode(schema: &Schema, payload: &[u8], with_defaults: bool) -> Result<String> {
     check_record_size(payload.len())?;
     let (message, rest) = split(schema, payload)?;
-    decode::to_json(&schema.types, message, rest)
+    decode::to_json(&schema.types, message, rest, with_defaults)
 }
 
 /// The message that the indexes at the start name, and the bytes after them.
@@ -31,8 +33,15 @@ pub fn split<'s, 'p>(schema: &'s Schema, payload: &'p [u8]) -> Result<(&'s Type,
     Ok((message_at(schema, &path)?, reader.0))
 }
 
-/// The name of the message can lack the package.
 pub fn encode(schema: &Schema, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+    let (message, mut out) = select(schema, message)?;
+    out.append(&mut encode::from_json(&schema.types, message, &json::parse(json)?)?);
+    check_record_size(out.len())?;
+    Ok(out)
+}
+
+/// A message and its indexes. Its name can lack the package.
+pub fn select<'s>(schema: &'s Schema, message: Option<&str>) -> Result<(&'s Type, Vec<u8>)> {
     let mut path = Vec::new();
     if let Some(name) = message {
         let messages = &schema.file.definitions.messages;
@@ -52,10 +61,7 @@ pub fn encode(schema: &Schema, json: &str, message: Option<&str>) -> Result<Vec<
     let mut out = Writer::default();
     out.bits(WireType::Varint, zigzag(path.len() as i64));
     path.iter().for_each(|index| out.bits(WireType::Varint, zigzag(*index)));
-    let message = message_at(schema, &path)?;
-    out.0.append(&mut encode::from_json(&schema.types, message, &json::parse(json)?)?);
-    check_record_size(out.0.len())?;
-    Ok(out.0)
+    Ok((message_at(schema, &path)?, out.0))
 }
 
 fn path_to(mut messages: &[Message], name: &str) -> Option<Vec<i64>> {

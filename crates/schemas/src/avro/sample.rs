@@ -1,0 +1,94 @@
+//! A record of zeros with one item in each list. `[P]`
+//!
+//! It is written in binary and then decoded, so unions and logical types get their usual JSON.
+
+use super::{Kind, Logical, Schema, Type, TypeId};
+use crate::limits::{SAMPLE_VALUES, check_record_size, deeper};
+use crate::{Budget, Result};
+
+/// As zigzag varints.
+const ZERO: u8 = 0;
+const ONE: u8 = 2;
+/// The branches of a union whose index is one byte.
+const SHORT_INDEXES: u8 = 64;
+
+impl Schema {
+    pub fn sample(&self) -> Result<String> {
+        let mut sampler = Sampler { types: &self.types, ..Sampler::default() };
+        sampler.value(self.root)?;
+        self.decode(&sampler.out)
+    }
+}
+
+#[derive(Default)]
+struct Sampler<'a> {
+    types: &'a [Type],
+    /// The types around the current value.
+    path: Vec<TypeId>,
+    values: usize,
+    /// Within a type that contains itself, all that can be left out is.
+    is_recursive: bool,
+    budget: Budget,
+    out: Vec<u8>,
+}
+
+impl Sampler<'_> {
+    fn is_wanted(&self, id: TypeId) -> bool {
+        self.values < SAMPLE_VALUES && !self.is_recursive && !self.path.contains(&id)
+    }
+
+    fn value(&mut self, id: TypeId) -> Result<()> {
+        self.budget.spend(deeper(self.path.len())?)?;
+        self.values += 1;
+        let was_recursive = self.is_recursive;
+        self.is_recursive |= self.path.contains(&id);
+        self.path.push(id);
+        let this = &self.types[id];
+        match &this.kind {
+            Kind::Null => {}
+            Kind::Float => self.zeros(4)?,
+            Kind::Double => self.zeros(8)?,
+            Kind::Fixed(size) => self.zeros(*size)?,
+            Kind::Bytes if matches!(this.logical, Some(Logical::Decimal { .. })) => {
+                self.out.extend([ONE, 0]);
+            }
+            Kind::Array(item) | Kind::Map(item) if self.is_wanted(*item) => {
+                self.out.push(ONE);
+                if matches!(this.kind, Kind::Map(_)) {
+                    self.out.extend(b"\x06key");
+                }
+                self.value(*item)?;
+                self.out.push(ZERO);
+            }
+            Kind::Union(branches) => self.union(branches)?,
+            Kind::Record { fields, .. } => {
+                fields.values().try_for_each(|field| self.value(field.type_id))?;
+            }
+            _ => self.out.push(ZERO),
+        }
+        self.path.pop();
+        self.is_recursive = was_recursive;
+        Ok(())
+    }
+
+    /// Prefers a branch that shows more than null, and avoids one that may never end.
+    fn union(&mut self, branches: &[TypeId]) -> Result<()> {
+        let rank = |id: TypeId| match self.types[id].kind {
+            Kind::Null => 1,
+            _ if self.is_wanted(id) => 0,
+            Kind::Record { .. } => 3 + u8::from(self.path.contains(&id)),
+            _ => 2,
+        };
+        let best = (0..SHORT_INDEXES).zip(branches).min_by_key(|(_, id)| rank(**id));
+        let Some((index, id)) = best else { return Ok(()) };
+        self.out.push(index * ONE);
+        self.value(*id)
+    }
+
+    fn zeros(&mut self, count: usize) -> Result<()> {
+        let len = self.out.len().saturating_add(count);
+        check_record_size(len)?;
+        self.out.resize(len, 0);
+        Ok(())
+    }
+}
