@@ -25,11 +25,11 @@ fn written(tools: &Tools, topic: &str, flags: &str, input: &str) -> (String, Str
 #[test]
 fn a_document_is_not_cut_into_lines_silently() {
     let tools = Tools::start(&[]);
-    for flags in ["", "--json"] {
-        for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\r}\r"] {
-            tools.run(&format!("produce t {flags}"), input).fails(1, "--documents");
-        }
+    for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\n"] {
+        assert!(written(&tools, "warned", "", input).0.contains("--documents"), "{input}");
     }
+    tools.run("produce t --json", PRETTY).fails(1, "--documents");
+    assert_eq!(written(&tools, "brace", "", "{\n").1, "{|");
     assert_eq!(tools.out("consume t -e"), "");
     assert_eq!(written(&tools, "a", "--lines", "{\n}"), (String::new(), "{|}|".into()));
     let (warnings, values) = written(&tools, "b", "", "{}\n{\"a\":\n[1,\n");
@@ -39,13 +39,113 @@ fn a_document_is_not_cut_into_lines_silently() {
 }
 
 #[test]
-fn cr_ends_lines_only_in_text_without_lf() {
+fn cr_ends_lines_only_on_request_and_in_kafkas_tool() {
     let tools = Tools::start(&[]);
-    assert_eq!(written(&tools, "a", "", "a\r\rb\r").1, "a||b|");
+    let hl7 = "MSH|A\rPID|1\r";
+    let (warnings, values) = written(&tools, "hl7", "", hl7);
+    assert!(warnings.contains("--cr-lines"), "{warnings}");
+    assert_eq!(written(&tools, "quiet", "--lines", hl7), (String::new(), values.clone()));
+    assert_eq!(values, format!("{hl7}|"));
+    let mixed = "a\r\rb\r\n\nc\rd\n";
+    assert_eq!(written(&tools, "a", "--cr-lines", mixed).1, "a||b||c|d|");
+    tools.run("console-producer --topic java", mixed).ok();
+    assert_eq!(tools.out("consume java -e -f %s|"), "a||b||c|d|");
+    assert_eq!(written(&tools, "json", "--json", "{\"value\":1}\r{\"value\":2}\r").1, "1|2|");
     assert_eq!(written(&tools, "b", "", "a\rb\nc\rd").1, "a\rb|c\rd|");
     assert_eq!(written(&tools, "c", "", "\x08\r\x10").1, "\x08\r\x10|");
     assert_eq!(written(&tools, "e", "", "a\rb").1, "a\rb|");
     tools.run("produce d -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
+}
+
+#[test]
+fn a_blank_line_needs_no_key_separator() {
+    let tools = Tools::start(&[]);
+    assert_eq!(written(&tools, "a", "-K :", "a:1\n  \t\n\nb:2\n").1, "1|2|");
+    assert_eq!(written(&tools, "b", r"-K \t", " \n \t \n").1, " |");
+}
+
+#[test]
+fn a_value_can_be_any_json() {
+    let tools = Tools::start(&[]);
+    let value = r#"{"z":1.10,"base64":"AA==","a":[123456789012345678901234567890]}"#;
+    tools.run("produce t --json", &format!(r#"{{"key": 7, "value": {value}}}"#)).ok();
+    assert_eq!(tools.out("consume t -e -K ="), format!("7={value}\n"));
+}
+
+#[test]
+fn a_copy_has_its_partitions_or_writes_nothing() {
+    let tools = Tools::with_topic();
+    tools.run("produce t -K :", &String::from_iter((0..101).map(|n| format!("{n}:v\n")))).ok();
+    let lines = tools.out("consume t -e --json");
+    tools.run("produce new --json", &lines).ok();
+    assert_eq!(records(&tools, "new"), records(&tools, "t"));
+    tools.out("topics create small --partitions 2");
+    tools.run("produce small --json", &lines).fails(1, "Nothing was written.");
+    assert_eq!(tools.out("consume small -e"), "");
+    tools.run("produce typo --json", r#"{"value":"","partition":1000}"#).fails(1, "no partition");
+    // A partition that appears when others have been written.
+    let mut producer = tools.command("produce late --json").stdin(Stdio::piped()).spawn().unwrap();
+    writeln!(producer.stdin.as_mut().unwrap(), r#"{{"value":"a","partition":0}}"#).unwrap();
+    until(&|| tools.run("consume late -e", "").out == "a\n");
+    writeln!(producer.stdin.take().unwrap(), r#"{{"value":"b","partition":3}}"#).unwrap();
+    assert!(producer.wait().unwrap().success());
+    assert_eq!(tools.out("consume late -e -p 3"), "b\n");
+}
+
+#[test]
+fn records_older_than_the_retention_get_a_warning_with_the_remedy() {
+    let tools = Tools::start(&[]);
+    let old = "{\"value\":\"v\",\"timestamp\":1600000000000}\n".repeat(2);
+    let (warnings, _) = written(&tools, "t", "--json", &old);
+    assert_eq!(warnings.matches("is older than").count(), 1, "{warnings}");
+    tools.out(warnings.split_once("To keep them: ottla ").unwrap().1);
+    tools.out("topics create compacted --config cleanup.policy=compact");
+    for topic in ["t", "compacted"] {
+        assert_eq!(written(&tools, topic, "--json -k k", &old).0, "");
+    }
+}
+
+#[test]
+fn schema_files_need_no_registry() {
+    let tools = Tools::start(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("shop")).unwrap();
+    let proto = |body| format!("\u{feff}syntax = 'proto3';\r\n{body}");
+    for (name, text) in [
+        ("shop/money.proto", proto("message Money { int32 cents = 1; }")),
+        (
+            "shop/order.proto",
+            proto(
+                "import 'shop/money.proto'; message Item { Money m = 1; } message Order { Item i = 2; }",
+            ),
+        ),
+        ("two.proto", proto("message A {} message B { int32 n = 1; }")),
+        ("lost.proto", proto("import 'gone.proto'; message A { Gone g = 1; }")),
+        ("p.avsc", AVRO.into()),
+        ("list.avsc", r#"{"type":"array","items":"P"}"#.into()),
+    ] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
+    let run = |line: &str, input| finish(tools.command(line).current_dir(&directory), input);
+    for (topic, file, json, stored) in [
+        ("a", "shop/order.proto", r#"{"i":{"m":{"cents":5}}}"#, "\x12\x04\x0a\x02\x08\x05"),
+        ("b", "two.proto --message B", r#"{"n":1}"#, "\x08\x01"),
+        ("c", "list.avsc --schema-file p.avsc", r#"[{"name":"a"}]"#, "\x02\x02a\0"),
+    ] {
+        run(&format!("produce {topic} --schema-file {file}"), json).ok();
+        assert_eq!(tools.out(&format!("consume {topic} -e -f %s")), stored);
+        assert_eq!(run(&format!("consume {topic} -e -f %s --schema-file {file}"), "").ok(), json);
+    }
+    run("produce k --json --key-schema-file p.avsc", r#"{"key":{"name":"a"},"value":"v"}"#).ok();
+    assert_eq!(run("consume k -e -K = --key-schema-file p.avsc", "").ok(), "{\"name\":\"a\"}=v\n");
+    run("produce mixed", "\0\0\0\0\x01\x08Zoë\ntext").ok();
+    let mixed = run("consume mixed -e --schema-file p.avsc", "");
+    assert!(mixed.out == format!("{ZOE}text\n") && mixed.err.contains("offset 1"), "{mixed:?}");
+    run("consume b -e --schema-file two.proto", "").fails(1, "one of A, B");
+    run("consume b -e --schema-file lost.proto", "").fails(1, "Gone");
+    run("produce c --schema-file p.avsc", "{}").fails(1, "does not fit p.avsc");
+    run("produce c --schema-file p.avsc --subject s", "").fails(2, "--subject");
+    run("consume b -e --message B", "").fails(2, "--schema-file");
 }
 
 #[test]
@@ -246,7 +346,8 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
     source.run("schemas register t-value - -t avro -r P=person:1", team).ok();
     source.run("schemas register t-value - -t avro -r P=person:2", &ranked).ok();
     source.out("topics create t --partitions 2");
-    target.out("topics create u --partitions 2");
+    target.out("topics create u --partitions 2 --config retention.ms=-1");
+    target.out("topics create small");
     let line = format!("7={{\"lead\":{}}}", ZOE.trim());
     for version in [2, 1] {
         let subjects = format!("--key-subject t-key -s t-value --schema-version {version}");

@@ -121,6 +121,7 @@ fn json_lines_make_an_exact_round_trip() {
     let lines: String = records.into_iter().enumerate().map(line).collect();
     tools.run("produce t --json -z zstd", &format!("\u{feff}{lines}\r\n")).ok();
     assert_eq!(tools.out("consume t -e --json"), lines);
+    tools.out("topics create one");
     tools.run("produce one --json", &lines).fails(1, "Line 1: the topic has no partition 2");
     tools.run("produce one --json --repartition", &lines).ok();
     assert_eq!(tools.out("consume one -e --json").lines().count(), 4);

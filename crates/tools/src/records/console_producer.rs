@@ -136,7 +136,8 @@ impl Tool for Options {
         let input = LineInput {
             topic,
             max_len: settings.max_request_size,
-            unit: Unit::Line,
+            unit: Unit::CrLine,
+            prepare: None,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
             send: &|producer, line, number, now| {
                 let record = format.record(line, number).map_err(Failure::Told)?;

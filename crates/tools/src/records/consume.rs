@@ -22,7 +22,7 @@ use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::Decoder;
-use crate::schemas::options::RegistryOption;
+use crate::schemas::options::{FileOptions, RegistryOption};
 use crate::sys::clock::wall_now;
 use crate::sys::thread::{Priority, spawn};
 use crate::types::{SortedSet, TopicPartition};
@@ -39,6 +39,7 @@ const SIGNAL_POLL: Duration = Duration::from_millis(100);
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
   ottla consume orders --decode
+  ottla consume orders --schema-file order.proto
   ottla consume orders payments --format '%t %o %k %s\\n'
   ottla consume orders --stop-at-end --json > orders.jsonl")]
 pub struct Options {
@@ -102,6 +103,8 @@ pub struct Options {
     decode: bool,
     #[command(flatten)]
     registry: RegistryOption,
+    #[command(flatten)]
+    files: FileOptions,
 }
 
 /// A number, or a value of `auto.offset.reset`.
@@ -127,6 +130,7 @@ impl Tool for Options {
         let mut config = ClientConfig::new(&self.properties()?);
         let decodes = self.decode || self.registry.is_given();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
+        let files = self.files.read()?;
         let mut consumer = self.consumer(config, console)?;
         let _watch = end_soon_after_signal(consumer.client())?;
         let format = match self.json {
@@ -141,7 +145,8 @@ impl Tool for Options {
         };
         let mut printer = Printer::new(format, self.max_records, false);
         let clock = Arc::clone(consumer.client().clock());
-        printer.decoding = registry.map(|it| Decoding::new(Decoder::new(it, "", clock)));
+        let decoder = registry.map(|it| Decoder::new(it, "", clock));
+        printer.decoding = (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files));
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;

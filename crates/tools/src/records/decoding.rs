@@ -6,22 +6,24 @@ use ottla_records::record::Record;
 
 use crate::Failure;
 use crate::escape::visible;
-use crate::schemas::{Decoder, Part, RegistryError};
+use crate::schemas::{Decoder, Part, RegistryError, SchemaFile};
 use crate::types::TopicPartition;
 
 /// Further failures are only counted.
 const MAX_WARNINGS: u64 = 10;
 
 pub struct Decoding {
-    decoder: Decoder<'static>,
+    decoder: Option<Decoder<'static>>,
+    /// They come before the registry.
+    files: Vec<(Part, SchemaFile)>,
     failures: u64,
     /// Why a schema that may well exist was not available.
     registry_error: Option<RegistryError>,
 }
 
 impl Decoding {
-    pub fn new(decoder: Decoder<'static>) -> Self {
-        Self { decoder, failures: 0, registry_error: None }
+    pub fn new(decoder: Option<Decoder<'static>>, files: Vec<(Part, SchemaFile)>) -> Self {
+        Self { decoder, files, failures: 0, registry_error: None }
     }
 
     /// `None` if that part is to be printed as it is.
@@ -32,22 +34,41 @@ impl Decoding {
         part: Part,
         err: &mut dyn Write,
     ) -> Option<String> {
-        self.decoder.set_topic(&name.topic);
-        let decoded = self.decoder.decode(record, part)?;
-        let error = match decoded.json {
+        let cause = match self.decode(&name.topic, record, part)? {
             Ok(json) => return Some(json),
-            Err(error) => error,
+            Err(cause) => visible(&cause),
         };
         self.failures += 1;
         if self.failures <= MAX_WARNINGS {
             let place = format!("{} at offset {} of {name}", part.name(), record.offset);
-            let cause = visible(&format!("schema {}: {error}", decoded.id));
             let _ = writeln!(err, "Warning: the {place} is not decoded with {cause}");
         }
+        None
+    }
+
+    fn decode(
+        &mut self,
+        topic: &str,
+        record: &Record<'_>,
+        part: Part,
+    ) -> Option<Result<String, String>> {
+        if let Some((_, file)) = self.files.iter().find(|(of, _)| *of == part) {
+            let bytes = if part == Part::Key { record.key } else { record.value };
+            let json = file.decode(bytes?, false).map(|(json, _)| json);
+            return Some(json.map_err(|error| format!("{}: {error}", file.name)));
+        }
+        let decoder = self.decoder.as_mut()?;
+        decoder.set_topic(topic);
+        let decoded = decoder.decode(record, part)?;
+        let error = match decoded.json {
+            Ok(json) => return Some(Ok(json)),
+            Err(error) => error,
+        };
+        let cause = format!("schema {}: {error}", decoded.id);
         if error.is_outage() || matches!(error, RegistryError::Refused { status: 403, .. }) {
             self.registry_error = Some(error);
         }
-        None
+        Some(Err(cause))
     }
 
     /// Fails if the registry did. Bytes that only look like an id are no reason to.

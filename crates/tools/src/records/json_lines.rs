@@ -24,11 +24,11 @@ const MAX_ERROR_BYTES: usize = 300;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JsonRecord {
-    #[serde(default, deserialize_with = "bytes")]
-    key: Option<Vec<u8>>,
+    #[serde(default, deserialize_with = "content")]
+    key: Content,
     /// Required, so that no tombstone is written by accident.
-    #[serde(deserialize_with = "bytes")]
-    value: Option<Vec<u8>>,
+    #[serde(deserialize_with = "content")]
+    value: Content,
     headers: Option<Vec<Header>>,
     pub timestamp: Option<i64>,
     pub partition: Option<i32>,
@@ -45,6 +45,22 @@ struct Header {
     key: Vec<u8>,
     #[serde(deserialize_with = "bytes")]
     value: Option<Vec<u8>>,
+}
+
+/// A key or value.
+#[derive(Debug, Default)]
+struct Content {
+    bytes: Option<Vec<u8>>,
+    /// It is JSON other than a string, and stands for its own text.
+    is_document: bool,
+}
+
+fn content<'de, D: Deserializer<'de>>(json: D) -> Result<Content, D::Error> {
+    let value = Value::deserialize(json)?;
+    let is_base64 = value.as_object().is_some_and(|it| it.len() == 1 && it.contains_key("base64"));
+    let is_document = !(value.is_null() || value.is_string() || is_base64);
+    let bytes = if is_document { None } else { decode(value).map_err(D::Error::custom)? };
+    Ok(Content { bytes, is_document })
 }
 
 fn bytes<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Vec<u8>>, D::Error> {
@@ -78,7 +94,14 @@ impl JsonRecord {
         if !line.trim_start().starts_with('{') {
             return Err(r#"expected one object on each line, such as {"value": "text"}"#.into());
         }
-        let record: Self = serde_json::from_str(line).map_err(|error| explain(&error))?;
+        let mut record: Self = serde_json::from_str(line).map_err(|error| explain(&error))?;
+        for (name, content) in [("key", &mut record.key), ("value", &mut record.value)] {
+            if content.is_document {
+                // Unlike serde, this parser keeps the order of fields and the digits of numbers.
+                let all = ottla_schemas::json::parse(line).map_err(|error| error.to_string())?;
+                content.bytes = all.get(name).map(|json| json.to_string().into_bytes());
+            }
+        }
         match record.timestamp {
             // -1 is Kafka's value for a record without a timestamp.
             Some(..-1) => Err("the timestamp is before 1970".into()),
@@ -89,8 +112,8 @@ impl JsonRecord {
     pub fn record(&self) -> NewRecord<'_> {
         let headers = self.headers.iter().flatten().map(|it| (&it.key[..], it.value.as_deref()));
         NewRecord {
-            key: self.key.as_deref(),
-            value: self.value.as_deref(),
+            key: self.key.bytes.as_deref(),
+            value: self.value.bytes.as_deref(),
             headers: headers.collect(),
         }
     }
@@ -174,8 +197,7 @@ mod tests {
             (r#"{"key":"a"}"#, "missing field `value`"),
             (r#"{"value":"a","value":"b"}"#, "duplicate field"),
             (r#"{"value":"a","\u001b":1}"#, r"unknown field `\x1b`"),
-            (r#"{"value":1.10}"#, "expected a string"),
-            (r#"{"value":{"base64":"AA==","a":1}}"#, "expected a string"),
+            (r#"{"value":{"base64":1}}"#, "expected a string"),
             (r#"{"value":{"base64":"?"}}"#, "standard base64"),
             (r#"{"value":"a"}{"value":"b"}"#, "trailing characters (column 14)"),
             (r#"{"value":"","headers":[{"key":null,"value":""}]}"#, "cannot be null"),

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use serde::de::IgnoredAny;
+
 use super::lines::{Line, LineSplitter};
 use crate::client::producer::{Producer, too_large};
 use crate::client::{ClientError, Waker};
@@ -22,6 +24,9 @@ const MAX_WAITING_CHUNKS: usize = 16;
 pub const BUFFER_BYTES: usize = 16 << 20;
 /// Before the first line, a request to stop is noticed within this time.
 const INPUT_WAIT: Duration = Duration::from_millis(100);
+/// So much input, of so much time, is held back for [`LineInput::prepare`].
+const PREVIEW_BYTES: usize = 16 << 20;
+const PREVIEW_TIME: Duration = Duration::from_millis(500);
 
 /// What follows if a record is too large or invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,18 +43,32 @@ pub enum OnRefusal {
 type SendLine<'s> =
     &'s dyn Fn(&mut Producer<usize>, &[u8], usize, Timestamp) -> Result<(), Failure>;
 
+type Prepare<'p> = &'p dyn Fn(&mut Producer<usize>, &[u8]) -> Result<(), Failure>;
+type Chunks = Receiver<io::Result<Vec<u8>>>;
+
 /// What becomes a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Unit<'u> {
     Line,
+    /// A line that must be JSON.
+    JsonLine,
+    /// A line that CR alone ends too.
+    CrLine,
     Document,
     File(&'u [PathBuf]),
 }
 
 impl Unit<'_> {
+    pub fn splitter(self, max_len: usize) -> LineSplitter {
+        match self {
+            Self::CrLine => LineSplitter::with_cr(max_len),
+            _ => LineSplitter::new(max_len, self == Self::Document),
+        }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
-            Self::Line => "line",
+            Self::Line | Self::JsonLine | Self::CrLine => "line",
             Self::Document => "document",
             Self::File(_) => "file",
         }
@@ -63,6 +82,8 @@ pub struct LineInput<'i> {
     pub max_len: usize,
     pub unit: Unit<'i>,
     pub on_refusal: OnRefusal,
+    /// Gets the start of the input before any of it is sent.
+    pub prepare: Option<Prepare<'i>>,
     pub send: SendLine<'i>,
 }
 
@@ -80,8 +101,8 @@ pub fn write_lines(
     done
 }
 
-/// For input without LF. CR can be data, so this must be text with several, or one at its end.
-fn has_cr_lines(all: &[u8]) -> bool {
+/// True if CR may be meant to end lines: in text with several, or with one at its end.
+pub fn has_cr_lines(all: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(all) else { return false };
     text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
         && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
@@ -129,9 +150,37 @@ impl LineWriter<'_> {
         Err(Failure::Told(format!("{}: {reason}. No later file was written.", path.display())))
     }
 
+    /// The start of the input, as far as it comes at once.
+    fn preview(&self, chunks: &Chunks) -> io::Result<Vec<u8>> {
+        let client = self.producer.client();
+        let mut start = Vec::new();
+        let mut deadline = Duration::MAX;
+        while start.len() < PREVIEW_BYTES
+            && client.clock().monotonic() < deadline
+            && !client.is_stopping()
+        {
+            match chunks.recv_timeout(INPUT_WAIT) {
+                Ok(chunk) => {
+                    start.extend(chunk?);
+                    deadline = deadline.min(client.clock().monotonic() + PREVIEW_TIME);
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        Ok(start)
+    }
+
     fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         let chunks = read_chunks(self.producer.waker())?;
-        let mut splitter = LineSplitter::new(self.input.max_len, self.input.unit == Unit::Document);
+        let mut splitter = self.input.unit.splitter(self.input.max_len);
+        if let Some(prepare) = self.input.prepare {
+            let start = self.preview(&chunks)?;
+            prepare(&mut self.producer, &start)?;
+            let now = self.producer.client().clock().wall();
+            splitter.push(&start, |line| self.write(line, now))?;
+            self.report_outcomes()?;
+        }
         while !self.producer.client().is_stopping() {
             // The broker is not asked for the topic, which would create it, before there is a line.
             let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
@@ -142,9 +191,11 @@ impl LineWriter<'_> {
                 Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
                 Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
                 Err(RecvTimeoutError::Disconnected) => {
+                    // What is no JSON as one line can only be meant as several.
                     if let Some(Ok(all)) = splitter.rest()
-                        && (self.number, self.input.unit) == (0, Unit::Line)
+                        && (self.number, self.input.unit) == (0, Unit::JsonLine)
                         && has_cr_lines(all)
+                        && serde_json::from_slice::<IgnoredAny>(all).is_err()
                     {
                         let is_cr = |byte: &u8| *byte == b'\r';
                         let all = all.strip_suffix(b"\r").unwrap_or(all);
@@ -212,7 +263,7 @@ impl LineWriter<'_> {
 }
 
 /// Reads the standard input on another thread, which wakes the producer for each piece.
-fn read_chunks(waker: Waker) -> io::Result<Receiver<io::Result<Vec<u8>>>> {
+fn read_chunks(waker: Waker) -> io::Result<Chunks> {
     let (sender, chunks) = sync_channel(MAX_WAITING_CHUNKS);
     let is_terminal = io::stdin().is_terminal();
     spawn("input", Priority::Normal, move || {

@@ -13,6 +13,10 @@ pub struct LineSplitter {
     max_len: usize,
     /// If set, JSON documents take the place of lines.
     documents: Option<Nesting>,
+    /// `\r` alone ends a line too.
+    splits_at_cr: bool,
+    /// The last line ended with such a `\r`, to which a `\n` still belongs.
+    is_after_cr: bool,
 }
 
 /// How far a JSON document has come. Its validity is not checked here.
@@ -43,7 +47,19 @@ pub type Line<'l> = Result<&'l [u8], usize>;
 
 impl LineSplitter {
     pub fn new(max_len: usize, has_documents: bool) -> Self {
-        Self { start: Vec::new(), len: 0, max_len, documents: has_documents.then(Nesting::default) }
+        Self {
+            start: Vec::new(),
+            len: 0,
+            max_len,
+            documents: has_documents.then(Nesting::default),
+            splits_at_cr: false,
+            is_after_cr: false,
+        }
+    }
+
+    /// Splits as Java's `readLine` does.
+    pub fn with_cr(max_len: usize) -> Self {
+        Self { splits_at_cr: true, ..Self::new(max_len, false) }
     }
 
     /// Passes the lines that end in this piece to `take`.
@@ -54,10 +70,16 @@ impl LineSplitter {
     ) -> Result<(), E> {
         while let Some(end) = match &mut self.documents {
             Some(nesting) => piece.iter().position(|byte| nesting.ends_with(*byte)),
+            None if self.splits_at_cr => memchr::memchr2(b'\r', b'\n', piece),
             None => memchr::memchr(b'\n', piece),
         } {
             let mut line = &piece[..end + usize::from(!piece[end].is_ascii_whitespace())];
+            let completes_cr = self.is_after_cr && self.len == 0 && piece[0] == b'\n';
+            self.is_after_cr = self.splits_at_cr && piece[end] == b'\r';
             piece = &piece[end + 1..];
+            if completes_cr {
+                continue;
+            }
             let len = self.len + line.len();
             if self.len > 0 {
                 self.keep(line);

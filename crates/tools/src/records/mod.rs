@@ -5,6 +5,7 @@ pub mod console_format;
 pub mod console_producer;
 pub mod console_share_consumer;
 pub mod consume;
+mod copy_target;
 mod decoding;
 pub mod deserializer;
 pub mod formatter;

@@ -9,13 +9,14 @@ use std::time::Duration;
 use clap::{Parser, value_parser};
 use serde::de::IgnoredAny;
 
+use super::copy_target::{CopyTarget, METADATA_MAX_AGE, highest_partition};
 use super::json_lines::{JsonRecord, MAX_EXPANSION};
-use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, write_lines};
+use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, has_cr_lines, write_lines};
 use super::lines::cut;
 use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
+use crate::client::Client;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
-use crate::cluster::configs::{Resource, describe};
 use crate::escape::visible;
 use crate::progress::Messages;
 use crate::protocol::ErrorCode;
@@ -53,9 +54,12 @@ pub struct Options {
     /// Each of these files is a record, byte for byte; /dev/stdin is the input.
     #[arg(long, group = "framing", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
-    /// Each line is a record, even if it looks like a part of a JSON document.
+    /// Each line is a record, without a warning about CR or parts of a JSON document.
     #[arg(long, group = "framing")]
     lines: bool,
+    /// The same, and CR alone ends a line too.
+    #[arg(long, group = "framing")]
+    cr_lines: bool,
     /// The key of all records.
     #[arg(short, long)]
     key: Option<String>,
@@ -84,7 +88,7 @@ pub struct Options {
     /// The first line whose timestamp seems to count seconds.
     #[arg(skip)]
     line_with_seconds: OnceCell<usize>,
-    /// Of a line that is a part of a document.
+    /// Of a line that may not be meant as one record.
     #[arg(skip)]
     has_warned: Cell<bool>,
     #[arg(skip)]
@@ -99,7 +103,7 @@ struct Schemas {
 }
 
 /// At once, since the input may never end.
-fn warn(text: &str) {
+pub(super) fn warn(text: &str) {
     let _ = writeln!(Messages(&mut io::stderr()), "Warning: {text}");
 }
 
@@ -125,40 +129,39 @@ impl Tool for Options {
         let schemas = Schemas { encoders, copier, adviser };
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_new = look_up(&mut client, topic, false)?.is_none();
-        // Without the right to see the settings, there is no warning.
-        if self.json
-            && !is_new
-            && let Ok(all) = describe(&mut client, vec![Resource::Topic(topic.into())], false)
-            && all.iter().flatten().any(|it| it.value.as_deref() == Some("LogAppendTime"))
-        {
-            warn("the topic replaces timestamps: it has message.timestamp.type=LogAppendTime.");
-        }
         if is_new && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
-        let mut producer = Producer::new(client, topic, settings)?;
-        producer.connect().map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownTopicOrPartition) if is_new => Failure::Told(format!(
-                "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \
-                 topics --create --topic {topic}`."
-            )),
-            _ => error.into(),
-        })?;
+        let producer = self.connect(client, settings, is_new)?;
         if is_new {
             let _ = writeln!(console.err, "Created topic {topic}.");
         }
+        let target = match self.json {
+            true => CopyTarget::look_up(&mut producer.client().fork(), topic, is_new),
+            false => CopyTarget::default(),
+        };
         if let Some(partition) = self.partition {
             check_partition(partition, producer.partition_count()).map_err(Failure::Usage)?;
         }
         if io::stdin().is_terminal() && self.file.is_empty() {
             let _ = writeln!(console.err, "Type one record on each line. Ctrl-D ends the input.");
         }
+        let prepare = |producer: &mut Producer<usize>, start: &[u8]| {
+            let highest = highest_partition(start, self.unit().splitter(max_len));
+            let Some((partition, number)) = highest else { return Ok(()) };
+            target.ensure_partition(producer, partition).map_err(|reason| {
+                Failure::Told(format!("{}: {reason}. Nothing was written.", self.place(number)))
+            })
+        };
         let input = LineInput {
+            prepare: if self.keeps_partitions() { Some(&prepare) } else { None },
             topic,
             max_len,
             unit: self.unit(),
             on_refusal: OnRefusal::FailAtEnd,
-            send: &|producer, line, number, now| self.send(producer, &schemas, line, number, now),
+            send: &|producer, line, number, now| {
+                self.send(producer, &schemas, &target, line, number, now)
+            },
         };
         let written = write_lines(producer, input, console.err);
         if let Some(number) = self.line_with_seconds.get() {
@@ -182,9 +185,42 @@ impl Options {
         self.name.as_deref().or(self.topic.as_deref()).unwrap_or_default()
     }
 
+    fn keeps_partitions(&self) -> bool {
+        self.json && !self.repartition && self.partition.is_none()
+    }
+
+    fn connect(
+        &self,
+        client: Client,
+        mut settings: ProducerSettings,
+        is_new: bool,
+    ) -> Result<Producer<usize>, Failure> {
+        let topic = self.topic();
+        if is_new && self.keeps_partitions() {
+            settings.metadata_max_age = settings.metadata_max_age.min(METADATA_MAX_AGE);
+        }
+        let mut producer = Producer::new(client, topic, settings)?;
+        producer.connect().map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) if is_new => Failure::Told(format!(
+                "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \
+                 topics --create --topic {topic}`."
+            )),
+            _ => error.into(),
+        })?;
+        Ok(producer)
+    }
+
+    /// Such as "Line 7".
+    fn place(&self, number: usize) -> String {
+        let unit = self.unit().name();
+        format!("{}{} {number}", unit[..1].to_uppercase(), &unit[1..])
+    }
+
     fn unit(&self) -> Unit<'_> {
         match &self.file[..] {
             [] if self.documents => Unit::Document,
+            [] if self.cr_lines => Unit::CrLine,
+            [] if self.is_json => Unit::JsonLine,
             [] => Unit::Line,
             paths => Unit::File(paths),
         }
@@ -192,7 +228,8 @@ impl Options {
 
     /// What a line, document or file holds; `None` if it is to be skipped.
     fn content<'l>(&self, line: &'l [u8], number: usize) -> Result<Option<&'l [u8]>, String> {
-        let line = match (number == 1 || self.unit() != Unit::Line, line) {
+        let is_line = !self.documents && self.file.is_empty();
+        let line = match (number == 1 || !is_line, line) {
             _ if !self.file.is_empty() && !self.is_json => return Ok(Some(line)),
             (true, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
                 return Err("it is UTF-16; convert it with `iconv -f utf-16 -t utf-8`".into());
@@ -203,18 +240,23 @@ impl Options {
         let parse = || serde_json::from_slice::<IgnoredAny>(text);
         if text.is_empty() && self.file.is_empty() {
             // With a key separator, such as a tab, a line of blanks can be a record.
-            let is_blank = self.is_json || self.key_separator.is_some() && line.is_empty();
+            let lacks = |separator: &String| cut(line, separator.as_bytes()).is_none();
+            let is_blank = self.is_json || self.key_separator.as_ref().is_some_and(lacks);
             return Ok((!is_blank).then_some(line));
-        } else if self.unit() != Unit::Line {
+        } else if !is_line {
             parse().map_err(|error| format!("it is not JSON: {error}"))?;
-        } else if !self.lines && matches!(text, [b'{' | b'[', ..]) && !text.ends_with(b"}") {
-            let advice = "--documents writes a record for each document, --lines for each line";
-            // Only pretty-printers begin so. Other unfinished JSON can be meant to test a consumer.
-            if number == 1 && text.iter().all(|byte| b"{[ ".contains(byte)) {
-                return Err(format!("it begins a JSON document of several lines. {advice}"));
-            } else if parse().is_err_and(|it| it.is_eof()) && !self.has_warned.replace(true) {
-                warn(&format!("line {number} is only a part of a JSON document. {advice}."));
-            }
+        } else if !(self.lines || self.cr_lines || self.json || self.has_warned.get()) {
+            // Both can be meant: HL7 has CR within a message, and broken JSON tests a consumer.
+            let is_open = matches!(text, [b'{' | b'[', ..]) && !text.ends_with(b"}");
+            let doubt = if is_open && parse().is_err_and(|it| it.is_eof()) {
+                "is only a part of a JSON document. --documents writes a record for each document"
+            } else if line.contains(&b'\r') && has_cr_lines(line) {
+                "has carriage returns, and stays one record. --cr-lines ends a record at each"
+            } else {
+                return Ok(Some(line));
+            };
+            self.has_warned.set(true);
+            warn(&format!("line {number} {doubt}; --lines turns this warning off."));
         }
         Ok(Some(line))
     }
@@ -223,13 +265,14 @@ impl Options {
         &self,
         producer: &mut Producer<usize>,
         Schemas { encoders, copier, adviser }: &Schemas,
+        target: &CopyTarget,
         line: &[u8],
         number: usize,
-        mut timestamp: Timestamp,
+        now: Timestamp,
     ) -> Result<(), Failure> {
         let invalid = |reason: &str| {
             let unit = self.unit().name();
-            let place = format!("{}{} {number}", unit[..1].to_uppercase(), &unit[1..]);
+            let place = self.place(number);
             Failure::Told(format!("{place}: {reason}. Nothing was written from this {unit} on."))
         };
         let content = self.content(line, number).map_err(|reason| invalid(&reason))?;
@@ -238,11 +281,14 @@ impl Options {
         let mut buffers = [Vec::new(), Vec::new()];
         let mut partition = self.partition;
         let mut origin = None;
+        let mut timestamp = now;
         let mut record = if self.json {
             parsed = JsonRecord::parse(line).map_err(|reason| invalid(&reason))?;
             timestamp = parsed.timestamp.map_or(timestamp, Timestamp);
             if LIKELY_SECONDS.contains(&timestamp.0) {
                 let _ = self.line_with_seconds.set(number);
+            } else {
+                target.check_age(timestamp, now, self.unit().name(), number);
             }
             partition = partition.or_else(|| parsed.partition.filter(|_| !self.repartition));
             origin = parsed.topic.as_str();
@@ -255,9 +301,7 @@ impl Options {
             NewRecord { value: Some(line), ..NewRecord::default() }
         };
         if let Some(partition) = partition {
-            check_partition(partition, producer.partition_count()).map_err(|reason| {
-                invalid(&format!("{reason}. --repartition lets the key decide"))
-            })?;
+            target.ensure_partition(producer, partition).map_err(|reason| invalid(&reason))?;
         }
         record.key = self.key.as_deref().map(str::as_bytes).or(record.key);
         let headers = self.header.iter().filter_map(|text| text.split_once('='));

@@ -55,6 +55,7 @@ pub struct Decoder<'t> {
     topic: String,
     clock: Arc<dyn Clock>,
     deadline: Option<Duration>,
+    with_defaults: bool,
     cache: SortedMap<(Part, SchemaId), Lookup>,
     /// The keys of the cache, the oldest first.
     order: VecDeque<(Part, SchemaId)>,
@@ -69,6 +70,7 @@ impl<'t> Decoder<'t> {
             topic: topic.to_owned(),
             clock,
             deadline: None,
+            with_defaults: false,
             cache: SortedMap::new(),
             order: VecDeque::new(),
             cached_bytes: 0,
@@ -79,6 +81,11 @@ impl<'t> Decoder<'t> {
     /// Decodes nothing after this time. A few bytes of a record can stand for megabytes of JSON.
     pub fn with_time_limit(self, limit: Duration) -> Self {
         Self { deadline: Some(self.clock.monotonic() + limit), ..self }
+    }
+
+    /// Also prints the fields that Protobuf leaves out when they are zero.
+    pub fn with_defaults(self) -> Self {
+        Self { with_defaults: true, ..self }
     }
 
     /// Forgets the schemas of another topic, whose ids may count in another context.
@@ -96,7 +103,11 @@ impl<'t> Decoder<'t> {
         let (id, payload) = wire::split(bytes?, header.and_then(|(_, value)| value))?;
         let schema = self.schema(part, id);
         let json = schema.clone().and_then(|writer| {
-            writer.schema.decode(&payload).map_err(|error| invalid(&error.to_string()))
+            let json = match self.with_defaults {
+                true => writer.schema.decode_with_defaults(&payload),
+                false => writer.schema.decode(&payload),
+            };
+            json.map_err(|error| invalid(&error.to_string()))
         });
         let message = schema.as_ref().ok().and_then(|it| it.schema.message_of(&payload));
         Some(Decoded { id, schema: schema.ok(), json, message })

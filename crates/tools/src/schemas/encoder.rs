@@ -1,18 +1,25 @@
-//! Turns JSON into keys or values that Confluent's deserializers read.
+//! Turns JSON into keys or values with a schema.
 
 use ottla_schemas::Schema;
 
 use super::client::invalid;
 use super::wire::MAGIC_ID;
-use super::{Part, RegistryClient, RegistryError};
+use super::{Part, RegistryClient, RegistryError, SchemaFile};
 use crate::client::producer::NewRecord;
 
-/// Encodes one part of records with one version of a subject.
+/// Encodes one part of records with one version of a subject, or with a file.
 pub struct Encoder {
     part: Part,
-    id: i32,
+    framing: Framing,
     schema: Schema,
     message: Option<String>,
+}
+
+enum Framing {
+    /// The schema's id comes first, as Confluent's deserializers expect.
+    Registry { id: i32 },
+    /// Nothing comes first, not even Protobuf's message indexes.
+    File { name: String, index_bytes: usize },
 }
 
 impl Encoder {
@@ -27,7 +34,22 @@ impl Encoder {
         let found = registry.version(subject, version)?;
         let id = found.id.ok_or_else(|| invalid("the registry has not told the schema's id"))?;
         let (schema, _) = registry.load(&found)?;
-        Ok(Self { part, id, schema, message: message.map(str::to_owned) })
+        Ok(Self {
+            part,
+            framing: Framing::Registry { id },
+            schema,
+            message: message.map(str::to_owned),
+        })
+    }
+
+    pub fn from_file(part: Part, file: SchemaFile) -> Self {
+        let framing = Framing::File { name: file.name, index_bytes: file.indexes.len() };
+        Self { part, framing, schema: file.schema, message: file.message }
+    }
+
+    /// JSON with the schema's fields, to fill in.
+    pub fn sample(&self) -> Result<String, String> {
+        self.schema.sample(self.message.as_deref()).map_err(|error| error.to_string())
     }
 
     /// Replaces the JSON in a record by bytes, which `buffer` keeps. Null stays null.
@@ -41,9 +63,16 @@ impl Encoder {
         let Some(json) = *field else { return Ok(()) };
         let json = str::from_utf8(json).map_err(|_| format!("the {name} is not UTF-8"))?;
         let payload = self.schema.encode(json, self.message.as_deref()).map_err(|error| {
-            invalid(&format!("the {name} does not fit schema {}: {error}", self.id)).to_string()
+            let schema = match &self.framing {
+                Framing::Registry { id } => format!("schema {id}"),
+                Framing::File { name, .. } => name.clone(),
+            };
+            invalid(&format!("the {name} does not fit {schema}: {error}")).to_string()
         })?;
-        *buffer = [&[MAGIC_ID][..], &self.id.to_be_bytes(), &payload].concat();
+        *buffer = match self.framing {
+            Framing::Registry { id } => [&[MAGIC_ID][..], &id.to_be_bytes(), &payload].concat(),
+            Framing::File { index_bytes, .. } => payload[index_bytes..].to_vec(),
+        };
         *field = Some(buffer);
         // A copied record can have the id of its old schema there, which readers would prefer.
         record.headers.retain(|(name, _)| *name != self.part.header());

@@ -9,6 +9,7 @@ pub(crate) mod command;
 pub(crate) mod copier;
 mod decoder;
 mod encoder;
+mod file;
 pub(crate) mod options;
 mod remote;
 #[cfg(test)]
@@ -18,5 +19,6 @@ mod wire;
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;
+pub use self::file::{FileText, SchemaFile};
 pub use self::remote::RemoteRegistry;
 pub use self::wire::{Part, SchemaId};

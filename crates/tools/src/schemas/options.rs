@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 
 use super::copier::Copier;
-use super::{Encoder, Part, RegistryClient, RegistryError, RemoteRegistry};
+use super::{Encoder, Part, RegistryClient, RegistryError, RemoteRegistry, SchemaFile};
 use crate::client_config::ClientConfig;
 use crate::escape::visible;
 use crate::{Failure, variables};
@@ -63,6 +63,37 @@ impl From<RegistryError> for Failure {
     }
 }
 
+// `--message` also serves a subject, which joins the group of the file's option.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Schemas")]
+pub struct FileOptions {
+    /// The values' .proto or .avsc file, in place of a registry. Repeat it for files that it uses.
+    #[arg(long, group = "value_schema", value_name = "FILE")]
+    schema_file: Vec<PathBuf>,
+    /// The values' Protobuf message, if the schema has several; of a subject, by default the first.
+    #[arg(long, requires = "value_schema", value_name = "NAME")]
+    message: Option<String>,
+    /// As --schema-file, for keys.
+    #[arg(long, group = "key_schema", value_name = "FILE")]
+    key_schema_file: Vec<PathBuf>,
+    /// As --message, for keys.
+    #[arg(long, requires = "key_schema", value_name = "NAME")]
+    key_message: Option<String>,
+}
+
+impl FileOptions {
+    pub fn read(&self) -> Result<Vec<(Part, SchemaFile)>, Failure> {
+        let mut files = Vec::new();
+        for (part, paths, message) in [
+            (Part::Key, &self.key_schema_file, &self.key_message),
+            (Part::Value, &self.schema_file, &self.message),
+        ] {
+            files.extend(SchemaFile::read(paths, message.as_deref())?.map(|file| (part, file)));
+        }
+        Ok(files)
+    }
+}
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct EncodingOptions {
@@ -70,24 +101,20 @@ pub struct EncodingOptions {
     registry: RegistryOption,
     /// Each value is JSON, and is encoded with this subject's schema. --schema-registry without
     /// any subject stands for TOPIC-value.
-    #[arg(short, long)]
+    #[arg(short, long, group = "value_schema")]
     subject: Option<String>,
     /// A version of that subject other than the latest.
-    #[arg(long, requires = "subject", value_name = "N")]
+    #[arg(long, requires = "subject", conflicts_with = "schema_file", value_name = "N")]
     #[arg(value_parser = value_parser!(i32).range(1..))]
     schema_version: Option<i32>,
-    /// A message of its Protobuf schema other than the first.
-    #[arg(long, requires = "subject", value_name = "NAME")]
-    message: Option<String>,
     /// Each key is JSON, and is encoded with this subject's latest schema.
-    #[arg(long, value_name = "SUBJECT")]
+    #[arg(long, group = "key_schema", value_name = "SUBJECT")]
     key_subject: Option<String>,
-    /// A message of its Protobuf schema other than the first.
-    #[arg(long, requires = "key_subject", value_name = "NAME")]
-    key_message: Option<String>,
+    #[command(flatten)]
+    files: FileOptions,
     /// Copies the records' schemas from this registry, and gives the records the new ids.
     #[arg(long, value_name = "URL", requires = "json")]
-    #[arg(conflicts_with_all = ["subject", "key_subject"])]
+    #[arg(conflicts_with_all = ["subject", "key_subject", "schema_file", "key_schema_file"])]
     schemas_from: Option<String>,
     /// A file with the login and TLS settings for that registry.
     #[arg(long, value_name = "FILE", requires = "schemas_from")]
@@ -120,17 +147,20 @@ impl EncodingOptions {
         topic: &str,
         config: &mut ClientConfig,
     ) -> Result<Vec<Encoder>, Failure> {
-        let is_implied = self.registry.is_given() && self.schemas_from.is_none();
+        let files = self.files.read()?.into_iter();
+        let mut encoders: Vec<_> = files.map(|(part, it)| Encoder::from_file(part, it)).collect();
+        let is_implied = self.registry.is_given()
+            && self.files.schema_file.is_empty()
+            && self.schemas_from.is_none();
         let subject = match (&self.subject, &self.key_subject) {
             (None, None) if is_implied => &Some(format!("{topic}-value")),
-            (None, None) => return Ok(Vec::new()),
+            (None, None) => return Ok(encoders),
             (subject, _) => subject,
         };
         let registry = self.registry.client(config)?;
-        let mut encoders = Vec::new();
         for (part, subject, version, message) in [
-            (Part::Key, &self.key_subject, None, &self.key_message),
-            (Part::Value, subject, self.schema_version, &self.message),
+            (Part::Key, &self.key_subject, None, &self.files.key_message),
+            (Part::Value, subject, self.schema_version, &self.files.message),
         ] {
             if let Some(subject) = subject {
                 encoders.push(Encoder::new(&registry, part, subject, version, message.as_deref())?);
