@@ -14,6 +14,7 @@ from pathlib import Path
 from rig import live_groups, software, wire
 from rig.broker import Broker, free_ports
 from rig.browser import ENTER, MARKUP, SIZES, TAB, Browser, Page, wait
+from rig.view_records import RecordTasks, rights_on_records
 from rig.view_tasks import Tasks
 
 PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1"
@@ -52,6 +53,8 @@ class Visit(Page):
         """Marks of records that are not committed, and a reset of the group that has read them."""
         self.go("topics/refunds?from=oldest", "3 records")
         self.expect(".records .value", ["refund 0", "abortedrefund 1", "openrefund 2"])
+        self.use("Send all again")
+        self.see("1 record will be written", "Left out: 2 records")
         for target, lag in (("earliest", "5"), ("latest", "0")):
             self.go("groups/audit")
             self.act("Reset offsets", to=target)
@@ -259,7 +262,7 @@ def login(browser, directory, binary, picture_directory):
     """A second broker, with SASL: a wrong password, the right one, rights, and logging out."""
     http, *ports = free_ports(3)
     listeners = f"SASL_PLAINTEXT://127.0.0.1:{ports[0]},CONTROLLER://127.0.0.1:{ports[1]}"
-    users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a:secret";'
+    users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a:secret" user_bob="b";'
     settings = [f"ottla.http.listener=127.0.0.1:{http}", f"listeners={listeners}", f"advertised.listeners={listeners}",
                 "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=SASL_PLAINTEXT",
                 "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "ottla.http.view.write.enable=true",
@@ -274,6 +277,7 @@ def login(browser, directory, binary, picture_directory):
             visit.see(text)
         visit.see("User:alice")
         rights(visit, picture_directory)
+        rights_on_records(visit.address, "alice:a:secret", "bob:b")
         if browser.run("document.cookie + localStorage.length + sessionStorage.length") != "00":
             raise RuntimeError("the page stores something in the browser")
         visit.click("#logout")
@@ -343,7 +347,7 @@ def run(arguments):
             steps += [("desktop", "light", visit.a_link_to_a_time_holds_in_each_zone)]
             steps += [("desktop", "light", schemas.encoded_records), ("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
             tasks = Tasks(browser, arguments.binary)
-            steps += [("desktop", "light", step) for step in (login_and_logout, *tasks.steps())]
+            steps += [("desktop", "light", step) for step in (login_and_logout, *RecordTasks(tasks, Path(directory), arguments.pictures).steps(), *tasks.steps())]
             for size, scheme, step in [one for one in steps if re.search(arguments.only, one[2].__name__)]:
                 try:
                     browser.show_as(size, scheme)

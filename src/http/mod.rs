@@ -44,8 +44,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use hyper::http::request;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -63,7 +64,7 @@ use self::figures::Collector;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
-use self::responses::json_result;
+use self::responses::{Refusal, json_result};
 use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
@@ -182,6 +183,10 @@ impl std::fmt::Debug for HttpState {
 
 /// Maximum size of a form of the page, in bytes.
 const FORM: usize = 256 << 10;
+/// The same for forms with records or schema files. A byte of a record takes up to four.
+const LARGE_FORM: usize = 5 << 20;
+const LARGE_FORM_PATHS: [&str; 6] =
+    ["/api/produce", "/api/resend", "/api/records", "/api/record", "/api/count", "/api/sample"];
 
 const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";
 
@@ -383,8 +388,14 @@ impl HttpState {
         }
         let mut form = None;
         if request.method == Method::POST && request.uri.path().starts_with("/api/") {
-            let Ok(body) = Limited::new(body, FORM).collect().await else {
-                return text(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large\n");
+            let limit = match self.form_limit(peer, &request, &body).await {
+                Ok(limit) => limit,
+                Err(refusal) => return json_result(Err(refusal)),
+            };
+            let Ok(body) = Limited::new(body, limit).collect().await else {
+                let reason =
+                    format!("the form is too large: over {} KiB when encoded\n", limit >> 10);
+                return text(StatusCode::PAYLOAD_TOO_LARGE, reason);
             };
             form = Some(String::from_utf8_lossy(&body.to_bytes()).into_owned());
         } else if !matches!(request.method, Method::GET | Method::HEAD) {
@@ -413,6 +424,25 @@ impl HttpState {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, ROUTES),
             },
+        }
+    }
+
+    /// Only those who may use the page can make the node keep a large form in memory.
+    async fn form_limit(
+        &self,
+        peer: Option<&Peer>,
+        request: &request::Parts,
+        body: &Incoming,
+    ) -> Result<usize, Refusal> {
+        let is_small = body.size_hint().exact().is_some_and(|len| len <= FORM as u64);
+        match (self.started.get(), peer) {
+            (Some(broker), Some(peer))
+                if !is_small && LARGE_FORM_PATHS.contains(&request.uri.path()) =>
+            {
+                access::check(broker, &self.logins, peer, &request.headers).await?;
+                Ok(LARGE_FORM)
+            }
+            _ => Ok(FORM),
         }
     }
 

@@ -67,6 +67,8 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "check-schema" => return schemas::check(source, &parsed(form)?),
         // POST /api/register-schema name schema: adds a version to a subject; `schema` is the JSON that the registry takes
         "register-schema" => return schemas::register(source, &parsed(form)?),
+        // POST /api/resend name topic partition start end [repartition]: writes the records that `/api/count` counts with the same fields to the topic `name`
+        "resend" => return super::resend::send(source, form),
         // POST /api/delete-schema name [version]: deletes a subject or a version; records can still be read with it
         "delete-schema" => schemas::delete(source, &parsed(form)?),
         // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: resets a group to `earliest`, `latest`, `offset` or `time`, by a `shift`, or to `offsets` written as `TOPIC:PARTITION:OFFSET,…`
@@ -119,15 +121,15 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`
-        "produce" => produce(source, &parsed(fields)?)?,
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`, and `records` has several; `check=true` writes nothing
+        "produce" => produce(source, fields)?,
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
     Ok(())
 }
 
 /// Without the registry's topic, no record with a schema could be read again.
-fn is_internal(source: &Source<'_>, topic: &str) -> bool {
+pub fn is_internal(source: &Source<'_>, topic: &str) -> bool {
     let schemas = source.broker.parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     topic.starts_with("__") || source.broker.registry.get().is_some() && topic == schemas
 }

@@ -1,16 +1,16 @@
 //! Chooses records by their key, a header, or a field of their JSON value. `[P]`
 
-use std::cmp::Ordering;
-
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::condition::{Condition, Expression, take_quoted};
+use super::row::header_number;
 use super::search::SearchText;
 use super::{Refusal, StatusCode};
 use crate::records::record::Record;
 
-/// Longer ones first, as `<=` begins with `<`.
-const OPERATORS: [&str; 6] = ["!=", "<=", ">=", "=", "<", ">"];
+/// Of each filter, and of the columns: as much as an address can have.
+pub const MAX_QUERY_BYTES: usize = 16 << 10;
 /// Levels of objects and lists in which a field is looked for.
 const MAX_DEPTH: usize = 32;
 /// Avro's JSON has the value of a union under the name of its type.
@@ -24,34 +24,37 @@ pub struct FilterQuery {
     text: String,
     /// The whole key.
     key: Option<String>,
-    /// `NAME` or `NAME=VALUE`.
+    /// `NAME`, `NAME=VALUE`, or an [`Expression`].
     header: Option<String>,
-    /// `PATH`, or `PATH=VALUE` with any of the [`OPERATORS`].
+    /// An [`Expression`].
     field: Option<String>,
 }
 
 pub struct Filter<'q> {
     query: &'q FilterQuery,
     text: SearchText,
-    /// Path, operator and value.
-    field: Option<(&'q str, &'static str, &'q str)>,
+    header: Option<Expression>,
+    pub field: Option<Expression>,
+    /// The paths of `field` that no record has had so far.
+    pub unseen: Vec<String>,
 }
 
 impl<'q> Filter<'q> {
     pub fn new(query: &'q FilterQuery) -> Result<Self, Refusal> {
-        let field = query.field.as_deref().map(|text| {
-            let at = text.find(['!', '<', '>', '=']).unwrap_or(text.len());
-            let (path, rest) = text.split_at(at);
-            let operator = OPERATORS.into_iter().find(|it| rest.starts_with(it)).unwrap_or("");
-            (path.trim(), operator, rest[operator.len()..].trim_start_matches('=').trim())
-        });
-        if field.is_some_and(|(path, operator, value)| {
-            path.is_empty() || operator.is_empty() && !value.is_empty()
-        }) {
-            let reason = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, reason));
+        let texts = [&query.key, &query.header, &query.field].into_iter().flatten();
+        if texts.chain([&query.text]).any(|text| text.len() > MAX_QUERY_BYTES) {
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, "A filter has more than 16 KiB."));
         }
-        Ok(Self { query, text: SearchText::new(&query.text), field })
+        let field =
+            query.field.as_deref().map(Expression::parse).transpose().map_err(|reason| {
+                let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
+                Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"))
+            })?;
+        // Any other text can still be the name and the value of a header.
+        let header = query.header.as_deref().and_then(|text| Expression::parse(text).ok());
+        let conditions = field.iter().flat_map(Expression::conditions);
+        let unseen = conditions.map(|condition| condition.path.clone()).collect();
+        Ok(Self { query, text: SearchText::new(&query.text), header, field, unseen })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -60,42 +63,95 @@ impl<'q> Filter<'q> {
     }
 
     /// `decoded` has the key and the value as they are shown, if that is not as they are stored.
-    pub fn matches(&self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
+    pub fn matches(
+        &mut self,
+        record: &Record<'_>,
+        decoded: [Option<&[u8]>; 2],
+        is_protobuf: bool,
+    ) -> bool {
+        let json = decoded[1].or(record.value).unwrap_or_default();
+        self.unseen.retain(|path| fields(json, path, is_protobuf).is_empty());
         let has_key = |key: &String| {
-            let is_key = |it: &[u8]| it == key.as_bytes();
+            let unquoted = unquoted(key.trim());
+            let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
             let in_quotes = decoded[0].and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
             [record.key, decoded[0], in_quotes].into_iter().flatten().any(is_key)
         };
-        let has_header = |text: &String| {
-            let (name, value) =
-                text.split_once('=').map_or((&**text, None), |it| (it.0, Some(it.1)));
-            let is_value =
-                |it: Option<&[u8]>| value.is_none_or(|value| it == Some(value.as_bytes()));
-            record.headers.iter().any(|it| it.0 == name.as_bytes() && is_value(it.1))
-        };
-        let has_field = |(path, operator, wanted)| {
-            let json = decoded[1].or(record.value).unwrap_or_default();
-            fields(json, path).into_iter().any(|it| holds(it, operator, wanted))
+        let has_field = |condition: &Condition| {
+            fields(json, &condition.path, is_protobuf).iter().any(|it| condition.accepts_json(it))
         };
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
             decoded.into_iter().chain([record.key, record.value]).chain(headers).flatten();
+        let mut numbers =
+            record.headers.iter().filter_map(|(name, value)| header_number(name, value?));
         self.query.key.as_ref().is_none_or(has_key)
-            && self.query.header.as_ref().is_none_or(has_header)
-            && (self.text.is_empty() || all.any(|bytes| self.text.is_in(bytes)))
-            && self.field.is_none_or(has_field)
+            && self.query.header.as_ref().is_none_or(|text| self.has_header(record, text))
+            && (self.text.is_empty()
+                || all.any(|bytes| self.text.is_in(bytes))
+                || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
+            && self.field.as_ref().is_none_or(|field| field.holds(&has_field))
+    }
+
+    fn has_header(&self, record: &Record<'_>, text: &str) -> bool {
+        let (name, value) = text.split_once('=').map_or((text, None), |it| (it.0, Some(it.1)));
+        let is_value = |it: Option<&[u8]>| value.is_none_or(|value| it == Some(value.as_bytes()));
+        let is_met = |condition: &Condition| {
+            let wanted = unquoted(&condition.path);
+            let mut named = record.headers.iter().filter(|(name, _)| *name == wanted.as_bytes());
+            named.any(|(name, value)| match value {
+                None => condition.accepts_json("null"),
+                Some(bytes) if let Some((_, number)) = header_number(name, bytes) => {
+                    condition.accepts_json(&number)
+                }
+                Some(bytes) => condition.accepts_text(&String::from_utf8_lossy(bytes)),
+            })
+        };
+        record.headers.iter().any(|it| it.0 == name.as_bytes() && is_value(it.1))
+            || self.header.as_ref().is_some_and(|header| header.holds(&is_met))
+    }
+}
+
+fn unquoted(text: &str) -> String {
+    match take_quoted(text) {
+        Some((inner, "")) => inner,
+        _ => text.to_owned(),
     }
 }
 
 /// The JSON texts at a path such as `items.sku` or `items.0.sku`. A name may have dots of its own.
-pub fn fields<'j>(json: &'j [u8], path: &str) -> Vec<&'j str> {
+pub fn fields<'j>(json: &'j [u8], path: &str, is_protobuf: bool) -> Vec<&'j str> {
     let mut found = Vec::new();
     if let Ok(json) = str::from_utf8(json)
         && serde_json::from_str::<IgnoredAny>(json).is_ok()
     {
-        find(json.trim(), path, MAX_DEPTH, &mut found);
+        // A name can have any character, so the path is first taken as it is.
+        find(json.trim(), path, is_protobuf, MAX_DEPTH, &mut found);
+        if found.is_empty()
+            && let plain = plain_path(path)
+            && plain != path
+        {
+            find(json.trim(), &plain, is_protobuf, MAX_DEPTH, &mut found);
+        }
     }
     found
+}
+
+/// A path of JSONPath or jq, such as `$.items[0]['sku']`, with only dots.
+fn plain_path(path: &str) -> String {
+    let mut names = Vec::new();
+    let mut rest = path;
+    while !rest.is_empty() {
+        if let Some((name, after)) = take_quoted(rest) {
+            names.push(name);
+            rest = after;
+        } else {
+            let (name, after) = rest.split_once(['.', '[', ']']).unwrap_or((rest, ""));
+            names.extend((!matches!(name, "" | "$" | "*")).then(|| name.to_owned()));
+            rest = after;
+        }
+    }
+    names.join(".")
 }
 
 /// The items of a list, or the names and values of an object, as they are written. Parsing would round
@@ -116,18 +172,26 @@ fn parts(json: &str) -> Vec<&str> {
     std::iter::from_fn(next).collect()
 }
 
-fn find<'j>(json: &'j str, path: &str, depth: usize, found: &mut Vec<&'j str>) {
+fn find<'j>(json: &'j str, path: &str, is_protobuf: bool, depth: usize, found: &mut Vec<&'j str>) {
     let Some(depth) = depth.checked_sub(1) else { return };
-    let after = |name: &str| match path.strip_prefix(name)? {
-        "" => Some(""),
-        rest => rest.strip_prefix('.'),
+    let (first, after_first) = path.split_once('.').unwrap_or((path, ""));
+    let after = |name: &str| match path.strip_prefix(name) {
+        Some("") => Some(""),
+        Some(rest) if rest.starts_with('.') => Some(&rest[1..]),
+        // `order_id` of a .proto file is `orderId` in its JSON.
+        _ if is_protobuf && first.contains('_') => {
+            let letters = first.bytes().filter(|it| *it != b'_').map(|it| it.to_ascii_lowercase());
+            letters.eq(name.bytes().map(|it| it.to_ascii_lowercase())).then_some(after_first)
+        }
+        _ => None,
     };
-    let first = path.split('.').next().unwrap_or_default();
     match (json.starts_with('['), &parts(json)[..]) {
         (true, items) if let Some((at, rest)) = first.parse::<usize>().ok().zip(after(first)) => {
-            items.iter().skip(at).take(1).for_each(|it| find(it, rest, depth, found));
+            items.iter().skip(at).take(1).for_each(|it| find(it, rest, is_protobuf, depth, found));
         }
-        (true, items @ [_, ..]) => items.iter().for_each(|it| find(it, path, depth, found)),
+        (true, items @ [_, ..]) => {
+            items.iter().for_each(|it| find(it, path, is_protobuf, depth, found))
+        }
         (_, [name, value]) if path.is_empty() && AVRO_TYPES.contains(&name.trim_matches('"')) => {
             found.push(value);
         }
@@ -135,39 +199,9 @@ fn find<'j>(json: &'j str, path: &str, depth: usize, found: &mut Vec<&'j str>) {
         (_, object) => {
             for [name, value] in object.as_chunks().0 {
                 let rest = serde_json::from_str::<String>(name).ok().and_then(|name| after(&name));
-                rest.into_iter().for_each(|rest| find(value, rest, depth, found));
+                rest.into_iter().for_each(|rest| find(value, rest, is_protobuf, depth, found));
             }
         }
-    }
-}
-
-/// Exact for integers of up to 38 digits.
-fn compare_numbers(a: &str, b: &str) -> Option<Ordering> {
-    match (a.parse::<i128>(), b.parse::<i128>()) {
-        (Ok(a), Ok(b)) => Some(a.cmp(&b)),
-        _ => a.parse::<f64>().ok()?.partial_cmp(&b.parse().ok()?),
-    }
-}
-
-fn holds(found: &str, operator: &str, wanted: &str) -> bool {
-    let order = match serde_json::from_str::<String>(found) {
-        Ok(text) => {
-            let unquoted = wanted.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-            // Protobuf's JSON has long integers as strings.
-            let as_number =
-                compare_numbers(&text, wanted).filter(|_| operator.contains(['<', '>']));
-            as_number.or_else(|| Some(text.as_str().cmp(unquoted.unwrap_or(wanted))))
-        }
-        Err(_) if found == wanted => Some(Ordering::Equal),
-        Err(_) => compare_numbers(found, wanted),
-    };
-    match (operator, order) {
-        ("", _) => true,
-        ("!=", _) => order != Some(Ordering::Equal),
-        (_, Some(Ordering::Less)) => operator.starts_with('<'),
-        (_, Some(Ordering::Equal)) => operator.ends_with('='),
-        (_, Some(Ordering::Greater)) => operator.starts_with('>'),
-        (_, None) => false,
     }
 }
 
@@ -179,16 +213,18 @@ mod tests {
         "day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
 
     fn is_met(condition: &str) -> Option<bool> {
-        let query = FilterQuery { field: Some(condition.into()), ..FilterQuery::default() };
-        let (path, operator, wanted) = Filter::new(&query).ok()?.field?;
-        Some(fields(ORDER.as_bytes(), path).into_iter().any(|it| holds(it, operator, wanted)))
+        Some(Expression::parse(condition).ok()?.holds(&|condition| {
+            let found = fields(ORDER.as_bytes(), &condition.path, false);
+            found.iter().any(|it| condition.accepts_json(it))
+        }))
     }
 
     #[test]
     fn fields_are_compared_by_their_type() {
         let met = "id=9007199254740993;total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02;\
                    none=null;items.sku=\"B-2\";items.0.sku!=B-2;items.tags=new;total;total!=x;\
-                   long<100;e;f=94.52706955539223";
+                   long<100;e;f=94.52706955539223;$.items[1].sku='B-2';.items[].tags;\
+                   $['a.b']=True;no=1 or total>9;no and no or e";
         met.split(';').for_each(|it| assert_eq!(is_met(it), Some(true), "{it}"));
         let unmet = "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1;long=025";
         unmet.split(';').for_each(|it| assert_eq!(is_met(it), Some(false), "{it}"));
@@ -196,9 +232,12 @@ mod tests {
         crate::testing::fuzz::fuzz(500, &[met.into()], |bytes| {
             String::from_utf8_lossy(bytes).split(';').for_each(|it| _ = is_met(it));
         });
-        crate::testing::fuzz::fuzz(500, &[ORDER.into()], |bytes| drop(fields(bytes, "items.sku")));
+        crate::testing::fuzz::fuzz(500, &[ORDER.into()], |bytes| {
+            drop(fields(bytes, "items.sku", true))
+        });
         assert!(
-            fields(["[", "]"].map(|it| it.repeat(100_000)).join("1").as_bytes(), "").is_empty()
+            fields(["[", "]"].map(|it| it.repeat(100_000)).join("1").as_bytes(), "", false)
+                .is_empty()
         );
     }
 }

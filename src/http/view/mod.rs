@@ -12,6 +12,7 @@
 mod acls;
 mod brokers;
 mod changes;
+mod condition;
 mod faults;
 mod filter;
 mod groups;
@@ -21,6 +22,7 @@ mod overview;
 mod produce;
 mod quotas;
 mod records;
+mod resend;
 mod resets;
 mod row;
 mod schemas;
@@ -74,17 +76,24 @@ const FILES: &[(&str, &str)] = &files!(
     "faults.js",
     "fields.js",
     "flow.js",
+    "folding.js",
     "groups.js",
     "login.js",
     "produce.js",
     "records.js",
+    "resend.js",
+    "schema-files.js",
     "schemas.js",
     "security.js",
     "settings.js",
     "tables.js",
     "topics.js",
+    "upload.js",
     "values.js"
 );
+
+/// These change nothing, but also take a POST: a schema file does not fit into an address.
+const READS_WITH_FORM: [&str; 4] = ["records", "record", "count", "sample"];
 
 /// Maximum number of responses in progress; further requests wait.
 const TURNS: usize = 4;
@@ -225,6 +234,9 @@ impl View {
             let _turn = turn;
             let mut source = source(&broker, user, local, others)?;
             match form {
+                Some(form) if READS_WITH_FORM.contains(&&*name) => {
+                    respond(&mut source, &name, &form)
+                }
                 Some(form) => json(&changes::apply(&mut source, &name, &form)?),
                 None => respond(&mut source, &name, &query),
             }
@@ -253,10 +265,14 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
         // GET /api/broker id: the log directories and settings of a broker
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
-        // GET /api/records topic from [at] [partition] [text] [key] [header] [field] [columns] [key-as] [value-as] [next]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`
+        // GET /api/records topic from [at] [partition] [text] [key] [header] [field] [columns] [key-as] [value-as] [next] [schema] [key-schema]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`; a schema is `{"files": [{"name", "text"}], "message"}`, and routes that take one also take a POST
         "records" => json(&records::search(source, query)?),
-        // GET /api/record topic partition offset [columns] [key-as] [value-as]: one record
+        // GET /api/record topic partition offset [columns] [key-as] [value-as] [schema] [key-schema]: one record
         "record" => json(&records::whole(source, query)?),
+        // GET /api/count topic partition start end [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: counts the committed records that match, up to the offset `next` of the response
+        "count" => json(&resend::count(source, query)?),
+        // GET /api/sample [subject] [version] [message] [schema]: a value with the fields of a subject or schema file
+        "sample" => json(&produce::sample(source, &parsed(query)?)?),
         // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
         "subjects" => json(&schemas::list(source, &parsed(query)?)?),
         // GET /api/subject name [version]: the versions of a subject, and the schema of one

@@ -4,8 +4,11 @@ use hyper::StatusCode;
 use ottla_tools::JsonRecord;
 use ottla_tools::schemas::{Encoder, Part};
 use serde::Deserialize;
+use serde_json::{Value, json};
 
-use super::{Refusal, Source, TIMEOUT};
+use super::records::BATCH;
+use super::schemas::parse_files;
+use super::{Refusal, Source, TIMEOUT, parsed};
 use crate::broker::authorizer::Operation;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 
@@ -17,7 +20,7 @@ const MAX_BYTES: usize = 1_000_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Form {
+struct Form {
     name: String,
     partition: Option<i32>,
     key: Option<String>,
@@ -31,6 +34,23 @@ pub struct Form {
     headers: String,
     /// In place of key, value and headers, which it can have as any bytes.
     record: Option<String>,
+    /// The same on each line, with their partitions unless `repartition` is set.
+    records: Option<String>,
+    #[serde(default)]
+    repartition: bool,
+    /// The number that the first of these lines has in its file.
+    first_line: Option<u32>,
+    /// Nothing is written.
+    #[serde(default)]
+    check: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Schemas {
+    /// For [`parse_files`].
+    key_schema: Option<String>,
+    schema: Option<String>,
     key_subject: Option<String>,
     subject: Option<String>,
     version: Option<i32>,
@@ -50,14 +70,17 @@ impl Form {
     /// The records before they are encoded, with the numbers of their lines.
     fn records(&self) -> Result<Vec<(usize, NewRecord<'_>)>, Refusal> {
         let mut headers = Vec::new();
-        for (number, line) in lines(&self.headers) {
+        for (number, line) in lines(&self.headers).take(MAX_HEADERS + 1) {
             let problem = || invalid(format!("line {number} of the headers is not NAME=VALUE"));
             let (name, value) = line.split_once('=').ok_or_else(problem)?;
             headers.push((name.as_bytes(), Some(value.as_bytes())));
         }
         let value = self.value.as_deref();
         let values = match self.lines {
-            true => lines(value.unwrap_or_default()).map(|(at, line)| (at, Some(line))).collect(),
+            true => lines(value.unwrap_or_default())
+                .take(MAX_RECORDS + 1)
+                .map(|(at, line)| (at, Some(line)))
+                .collect(),
             false => vec![(1, value)],
         };
         if !(1..=MAX_RECORDS).contains(&values.len()) || headers.len() > MAX_HEADERS {
@@ -72,49 +95,103 @@ impl Form {
         Ok(records.collect())
     }
 
+    /// Those of `record` or `records`, with the numbers of their lines.
+    fn json_records(&self) -> Result<Option<Vec<(usize, JsonRecord)>>, Refusal> {
+        let texts: Vec<_> = match (&self.record, &self.records) {
+            (None, None) => return Ok(None),
+            (Some(text), None) => vec![(1, text.as_str())],
+            (None, Some(text)) => lines(text).take(MAX_RECORDS + 1).collect(),
+            (Some(_), Some(_)) => return Err(invalid("a form takes record or records, not both")),
+        };
+        if texts.len() > MAX_RECORDS {
+            return Err(invalid(format!("a form takes up to {MAX_RECORDS} records")));
+        }
+        let mut records = Vec::new();
+        for (number, text) in texts {
+            let mut record =
+                JsonRecord::parse(text.as_bytes()).map_err(|it| self.invalid_line(number, &it))?;
+            if self.repartition || self.record.is_some() {
+                record.partition = None;
+            }
+            records.push((number, record));
+        }
+        Ok(Some(records))
+    }
+
+    fn invalid_line(&self, number: usize, reason: &str) -> Refusal {
+        let number = number - 1 + self.first_line.unwrap_or(1) as usize;
+        match self.lines || self.records.is_some() {
+            true => invalid(format!("in line {number}, {reason}")),
+            false => invalid(reason),
+        }
+    }
+}
+
+impl Schemas {
     fn encoders(&self, source: &Source<'_>) -> Result<Vec<Encoder>, Refusal> {
         if self.subject.is_none() && (self.version.is_some() || self.message.is_some()) {
             return Err(invalid("a version or message needs a subject"));
         }
         let mut encoders = Vec::new();
-        for (part, subject, version, message) in [
-            (Part::Key, &self.key_subject, None, None),
-            (Part::Value, &self.subject, self.version, self.message.as_deref()),
+        for (part, files, subject, version, message) in [
+            (Part::Key, &self.key_schema, &self.key_subject, None, None),
+            (Part::Value, &self.schema, &self.subject, self.version, self.message.as_deref()),
         ] {
-            if let Some(subject) = subject {
-                encoders.push(Encoder::new(&source.registry()?, part, subject, version, message)?);
-            }
+            encoders.push(match (parse_files(files.as_deref())?, subject) {
+                (None, None) => continue,
+                (None, Some(subject)) => {
+                    Encoder::new(&source.registry()?, part, subject, version, message)?
+                }
+                (Some(file), None) => Encoder::from_file(part, file),
+                (Some(_), Some(_)) => return Err(invalid("there is a subject and a schema file")),
+            });
         }
         Ok(encoders)
     }
 }
 
-/// Checks and encodes all records before it sends the first.
-pub fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
-    let topic = source.topic(Operation::Write, &form.name)?;
-    if let Some(index) = form.partition
-        && source.image.partition(&topic.name, index).is_none()
-    {
-        return Err(invalid(format!("the topic has no partition {index}")));
+pub fn sample(source: &Source<'_>, schemas: &Schemas) -> Result<Value, Refusal> {
+    let encoder = schemas.encoders(source)?.pop().ok_or_else(|| Refusal::missing("subject"))?;
+    let sample = encoder.sample().map_err(|reason| {
+        Refusal::new(StatusCode::BAD_REQUEST, format!("There is no sample: {reason}."))
+    })?;
+    Ok(json!({ "sample": sample }))
+}
+
+pub fn check_partition(
+    source: &Source<'_>,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<(), Refusal> {
+    match partition.filter(|index| source.image.partition(topic, *index).is_none()) {
+        Some(index) => Err(invalid(format!("the topic has no partition {index}"))),
+        None => Ok(()),
     }
-    let encoders = form.encoders(source)?;
-    let json = form.record.as_ref().map(|it| JsonRecord::parse(it.as_bytes()).map_err(invalid));
-    let json = json.transpose()?;
+}
+
+/// Checks and encodes all records before it sends the first.
+pub fn produce(source: &Source<'_>, fields: &str) -> Result<(), Refusal> {
+    let form: Form = parsed(fields)?;
+    let topic = source.topic(Operation::Write, &form.name)?;
+    let encoders = parsed::<Schemas>(fields)?.encoders(source)?;
+    let json = form.json_records()?;
     let mut records = match &json {
-        Some(json) => vec![(1, json.record())],
+        Some(all) => all.iter().map(|(number, json)| (*number, json.record())).collect(),
         None => form.records()?,
     };
+    let partition = |index: usize| form.partition.or_else(|| json.as_ref()?[index].1.partition);
+    (0..records.len()).try_for_each(|it| check_partition(source, &topic.name, partition(it)))?;
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {
-        let place = if form.lines { format!("in line {number}, ") } else { String::new() };
         for (encoder, buffer) in encoders.iter().zip(buffers) {
-            encoder.encode(record, buffer).map_err(|reason| invalid(format!("{place}{reason}")))?;
+            encoder.encode(record, buffer).map_err(|reason| form.invalid_line(*number, &reason))?;
         }
         let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
-        bytes += len(record.key) + len(record.value) + form.headers.len();
+        bytes += len(record.key) + len(record.value);
+        bytes += record.headers.iter().map(|(name, value)| name.len() + len(*value)).sum::<usize>();
         if bytes > MAX_BYTES {
             return Err(invalid(format!("the records have more than {MAX_BYTES} bytes")));
         }
@@ -122,16 +199,31 @@ pub fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
             return Err(invalid(format!("encoding the records takes more than {TIMEOUT:?}")));
         }
     }
+    if form.check {
+        return Ok(());
+    }
+    let mut producer = producer(source, &topic.name)?;
+    for (index, (_, record)) in records.iter().enumerate() {
+        producer.send_to(partition(index), record, clock.wall(), ())?;
+    }
+    flush(producer)
+}
+
+/// The caller checks the user's right to write.
+pub fn producer(source: &Source<'_>, topic: &str) -> Result<Producer<()>, Refusal> {
     let settings = ProducerSettings {
+        // Whatever the page can read; the topic has its own limit.
+        max_request_size: BATCH,
         request_timeout: TIMEOUT,
         delivery_timeout: TIMEOUT,
         max_block: TIMEOUT,
         ..ProducerSettings::default()
     };
-    let mut producer = Producer::new(source.client.fork(), &topic.name, settings)?;
-    for (_, record) in &records {
-        producer.send_to(form.partition, record, clock.wall(), ())?;
-    }
+    Ok(Producer::new(source.client.fork(), topic, settings)?)
+}
+
+/// Fails unless all records are written.
+pub fn flush(mut producer: Producer<()>) -> Result<(), Refusal> {
     producer.flush()?;
     let outcomes = producer.outcomes();
     let written: usize =

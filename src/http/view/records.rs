@@ -16,16 +16,17 @@ use serde::{Deserialize, Serialize};
 use super::filter::{Filter, FilterQuery};
 use super::row::{Row, RowMaker, RowQuery};
 use super::topics::{Ends, offsets, partitions};
-use super::transactions::statuses;
+use super::transactions::{Status, statuses};
 use super::{Refusal, Source, StatusCode, TIMEOUT, parsed};
 use crate::broker::authorizer::Operation;
 use crate::client::ClientError;
 use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
+use crate::client::fetch::Fetched;
 use crate::protocol::ErrorCode;
 use crate::records::batch::{BatchView, batches};
 use crate::records::compression::{Codec, decompress};
 use crate::records::old_batches::in_format_2;
-use crate::records::record::Records;
+use crate::records::record::{Record, Records};
 use crate::types::{SortedMap, TopicPartition};
 
 /// Maximum number of records in a response.
@@ -38,12 +39,12 @@ const SEARCH_STEP: i64 = 10_000;
 /// Bytes to read from a partition. A larger first batch is still returned.
 const BYTES: i32 = 1 << 20;
 /// Maximum size of a batch after decompression.
-const BATCH: usize = 32 << 20;
+pub const BATCH: usize = 32 << 20;
 /// Bytes of keys, values and headers in a list, and of a single record.
 const PREVIEW: usize = 1 << 10;
 const WHOLE: usize = 1 << 20;
 /// After this time no further partition is read.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Where to begin.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
@@ -90,6 +91,12 @@ pub struct Page {
     /// Why a record that names a schema was searched only as bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     undecoded: Option<String>,
+    /// How the filter for fields was understood.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    condition: Option<String>,
+    /// Its fields that none of the searched records has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unseen: Vec<String>,
 }
 
 /// One page of records, ordered by time as far as the order in each partition allows.
@@ -142,7 +149,19 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
     let undecoded = reader.rows.undecoded;
-    Ok(Page { records, next, more: left > 0, searched, left, offline, undecoded })
+    let condition = reader.rows.filter.field.map(|field| field.to_string());
+    let unseen = reader.rows.filter.unseen;
+    Ok(Page {
+        records,
+        next,
+        more: left > 0,
+        searched,
+        left,
+        offline,
+        undecoded,
+        condition,
+        unseen,
+    })
 }
 
 /// A single record with more of its key and value.
@@ -234,14 +253,14 @@ fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
     merged
 }
 
-struct Reader<'r, 's> {
+pub struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
     consumer: Consumer,
-    rows: RowMaker<'r, 's>,
+    pub rows: RowMaker<'r, 's>,
 }
 
 impl<'r, 's> Reader<'r, 's> {
-    fn new(
+    pub fn new(
         source: &'r mut Source<'s>,
         topic: &'r str,
         filter: &'r FilterQuery,
@@ -249,6 +268,8 @@ impl<'r, 's> Reader<'r, 's> {
         room: usize,
     ) -> Result<Self, Refusal> {
         let filter = Filter::new(filter)?;
+        query.check()?;
+        let files = query.files()?;
         let settings = FetchSettings {
             reset: Reset::None,
             max_bytes: BYTES,
@@ -261,12 +282,25 @@ impl<'r, 's> Reader<'r, 's> {
         let decoder = source.registry().ok().map(|registry| {
             Decoder::new(registry, topic, Arc::clone(source.client.clock()))
                 .with_time_limit(TIMEOUT)
+                .with_defaults()
         });
-        let rows = RowMaker { query, filter, topic, decoder, room, undecoded: None };
+        let clock = Arc::clone(source.client.clock());
+        let deadline = clock.monotonic() + TIMEOUT;
+        let rows = RowMaker {
+            query,
+            filter,
+            topic,
+            decoder,
+            files,
+            deadline,
+            clock,
+            room,
+            undecoded: None,
+        };
         Ok(Self { source, consumer, rows })
     }
 
-    fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         self.source.client.clock().monotonic()
     }
 
@@ -297,6 +331,19 @@ impl<'r, 's> Reader<'r, 's> {
         }
     }
 
+    /// One response of the leader, and the [`statuses`] of its batches.
+    pub fn fetch(
+        &mut self,
+        name: &TopicPartition,
+        start: i64,
+    ) -> Result<(Fetched, SortedMap<i64, Status>), ClientError> {
+        let partition = self.source.image.partition(&name.topic, name.partition);
+        partition.and_then(|partition| partition.leader).ok_or(ErrorCode::LeaderNotAvailable)?;
+        let fetched = self.consumer.fetch_at(name, start, false)?;
+        let statuses = statuses(&fetched, &mut self.consumer, &mut self.source.client)?;
+        Ok((fetched, statuses))
+    }
+
     /// The matching records of one response, and the offset after the last one that was looked at.
     fn read(
         &mut self,
@@ -305,10 +352,7 @@ impl<'r, 's> Reader<'r, 's> {
         end: i64,
         most: usize,
     ) -> Result<(Vec<Row>, i64), ClientError> {
-        let partition = self.source.image.partition(&name.topic, name.partition);
-        partition.and_then(|partition| partition.leader).ok_or(ErrorCode::LeaderNotAvailable)?;
-        let fetched = self.consumer.fetch_at(name, start, false)?;
-        let statuses = statuses(&fetched, &mut self.consumer, &mut self.source.client)?;
+        let (fetched, statuses) = self.fetch(name, start)?;
         let (mut rows, mut reached) = (Vec::new(), start);
         for batch in batches(&fetched.bytes).map_while(Result::ok) {
             if reached >= end || rows.len() >= most {
@@ -339,22 +383,29 @@ impl<'r, 's> Reader<'r, 's> {
         most: usize,
         rows: &mut Vec<Row>,
     ) -> Result<(), String> {
-        let mut buffer = bytes::Bytes::new();
-        let batch = in_format_2(*batch, &mut buffer).map_err(|error| error.to_string())?;
-        let header = batch.header();
-        let codec = header.codec().ok_or("unknown codec")?;
-        let plain = match codec {
-            Codec::None => Cow::Borrowed(batch.payload()),
-            _ => {
-                decompress(codec, batch.payload(), BATCH).map_err(|error| error.to_string())?.into()
-            }
-        };
-        for record in Records::new(header, &plain) {
-            let record = record.map_err(|error| error.to_string())?;
+        each_record(batch, &mut |record| {
             if wanted.contains(&record.offset.0) && rows.len() < most {
-                rows.extend(self.rows.row(partition, &record));
+                rows.extend(self.rows.row(partition, record));
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
+}
+
+pub fn each_record(
+    batch: &BatchView<'_>,
+    visit: &mut dyn FnMut(&Record<'_>) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut buffer = bytes::Bytes::new();
+    let batch = in_format_2(*batch, &mut buffer).map_err(|error| error.to_string())?;
+    let header = batch.header();
+    let codec = header.codec().ok_or("unknown codec")?;
+    let plain = match codec {
+        Codec::None => Cow::Borrowed(batch.payload()),
+        _ => decompress(codec, batch.payload(), BATCH).map_err(|error| error.to_string())?.into(),
+    };
+    for record in Records::new(header, &plain) {
+        visit(&record.map_err(|error| error.to_string())?)?;
+    }
+    Ok(())
 }

@@ -1,15 +1,21 @@
 //! A record as the page gets it: its bytes, and what they are decoded to.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_tools::InternalDecoder;
-use ottla_tools::schemas::{Decoded, Decoder, Part};
+use ottla_tools::schemas::{Decoded, Decoder, Part, SchemaFile};
 use serde::{Deserialize, Serialize};
 
-use super::filter::{Filter, fields};
+use super::filter::{Filter, MAX_QUERY_BYTES, fields};
+use super::schemas::parse_files;
 use super::transactions::Status;
+use super::{Refusal, StatusCode};
 use crate::records::batch::BatchHeader;
 use crate::records::record::Record;
+use crate::sys::clock::Clock;
 
 /// Maximum number of headers, and of columns.
 const HEADERS: usize = 100;
@@ -22,6 +28,25 @@ pub struct RowQuery {
     value_as: Reading,
     /// Paths of fields in the value, separated by commas.
     columns: String,
+    /// For [`parse_files`].
+    key_schema: Option<String>,
+    schema: Option<String>,
+}
+
+impl RowQuery {
+    pub fn check(&self) -> Result<(), Refusal> {
+        match self.columns.len() > MAX_QUERY_BYTES {
+            true => {
+                Err(Refusal::new(StatusCode::BAD_REQUEST, "The columns have more than 16 KiB."))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Those of keys and of values.
+    pub fn files(&self) -> Result<[Option<SchemaFile>; 2], Refusal> {
+        Ok([parse_files(self.key_schema.as_deref())?, parse_files(self.schema.as_deref())?])
+    }
 }
 
 /// How a key or value is read.
@@ -49,6 +74,16 @@ impl Reading {
             _ => return None,
         })
     }
+}
+
+/// The type and the text of a header that is a binary number, as in Spring's dead letters.
+pub fn header_number(name: &[u8], bytes: &[u8]) -> Option<(&'static str, String)> {
+    // Spring's retry topics write numbers with as few bytes as they need.
+    if name.starts_with(b"retry_topic-") && bytes.len() <= 8 && matches!(bytes, [0..32, ..]) {
+        let number = bytes.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte));
+        return Some(("integer", number.to_string()));
+    }
+    Reading::Auto.number(bytes).filter(|_| !name.ends_with(b"_schema_id"))
 }
 
 #[derive(Default, Serialize)]
@@ -83,16 +118,63 @@ struct Field {
 }
 
 /// The schema that a key or value names, and either `json` or `error`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct FieldSchema {
-    /// A number or a GUID.
+    /// A number or a GUID; the name of a schema file.
     id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<FileUse>,
     format: Option<&'static str>,
     message: Option<String>,
     /// A subject and a version of it that have this schema.
     version: Option<(String, i32)>,
     json: Option<Field>,
     error: Option<String>,
+}
+
+/// How a schema file has read a record.
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum FileUse {
+    Plain,
+    /// It has skipped an id, which it cannot write again.
+    Framed,
+}
+
+/// What a key or value is decoded to.
+#[derive(Default)]
+struct Content {
+    /// Still without its `json`.
+    schema: Option<FieldSchema>,
+    /// The name of a type that needs no schema.
+    kind: Option<&'static str>,
+    text: Option<String>,
+}
+
+impl Content {
+    fn by_schema(mut schema: FieldSchema, json: Result<String, String>) -> Self {
+        schema.error = json.as_ref().err().cloned();
+        Self { schema: Some(schema), kind: None, text: json.ok() }
+    }
+
+    fn by_registry(Decoded { id, schema, json, message }: Decoded) -> Self {
+        let schema = FieldSchema {
+            id: id.to_string(),
+            message,
+            format: schema.as_ref().map(|schema| schema.format()),
+            version: schema.as_ref().and_then(|schema| schema.version.clone()),
+            ..FieldSchema::default()
+        };
+        Self::by_schema(schema, json.map_err(|error| error.to_string()))
+    }
+
+    fn shown(&self) -> Option<&[u8]> {
+        self.text.as_deref().map(str::as_bytes)
+    }
+
+    fn is_protobuf(&self) -> bool {
+        self.schema.as_ref().is_some_and(|schema| schema.message.is_some())
+    }
 }
 
 /// Makes the rows of the records that pass a filter.
@@ -102,6 +184,10 @@ pub struct RowMaker<'q, 's> {
     pub topic: &'q str,
     /// `None` without a registry.
     pub decoder: Option<Decoder<'s>>,
+    /// For keys and values. They come before the registry, and decode nothing after `deadline`.
+    pub files: [Option<SchemaFile>; 2],
+    pub deadline: Duration,
+    pub clock: Arc<dyn Clock>,
     /// Bytes of each field to return.
     pub room: usize,
     /// Why a record that names a schema was filtered only by its bytes.
@@ -121,51 +207,87 @@ impl RowMaker<'_, '_> {
             .map(|text| Some(("Kafka's format", String::from_utf8(text?).ok()?)))
     }
 
+    fn by_file(&self, file: &SchemaFile, bytes: &[u8]) -> Content {
+        let decoded = match self.clock.monotonic() < self.deadline {
+            true => file.decode(bytes, true),
+            false => Err("the records before it have used up the time for decoding".into()),
+        };
+        let is_framed = matches!(decoded, Ok((_, true)));
+        let schema = FieldSchema {
+            id: file.name.clone(),
+            file: Some(if is_framed { FileUse::Framed } else { FileUse::Plain }),
+            format: Some(file.format()),
+            message: file.message.clone(),
+            ..FieldSchema::default()
+        };
+        Content::by_schema(schema, decoded.map(|(json, _)| json))
+    }
+
+    fn content(
+        &mut self,
+        record: &Record<'_>,
+        part: Part,
+        internal: Option<(&'static str, String)>,
+    ) -> Content {
+        let (reading, bytes, file) = match part {
+            Part::Key => (self.query.key_as, record.key, &self.files[0]),
+            Part::Value => (self.query.value_as, record.value, &self.files[1]),
+        };
+        let uses_schema = reading == Reading::Auto && internal.is_none();
+        if uses_schema && let Some((file, bytes)) = file.as_ref().zip(bytes) {
+            return self.by_file(file, bytes);
+        }
+        let decoder = self.decoder.as_mut().filter(|_| uses_schema);
+        let decoded = decoder.and_then(|it| it.decode(record, part));
+        // A small integer begins with the same byte as the id of a schema.
+        if decoded.as_ref().is_none_or(|it| it.schema.is_none())
+            && let Some((kind, text)) = internal.or_else(|| reading.number(bytes?))
+        {
+            return Content { schema: None, kind: Some(kind), text: Some(text) };
+        }
+        decoded.map(Content::by_registry).unwrap_or_default()
+    }
+
+    /// The key and the value of a record that matches.
+    fn matching(&mut self, record: &Record<'_>) -> Option<[Content; 2]> {
+        let [key, value] = self.internal(record);
+        let key = self.content(record, Part::Key, key);
+        let value = self.content(record, Part::Value, value);
+        if self.filter.matches(record, [key.shown(), value.shown()], value.is_protobuf()) {
+            return Some([key, value]);
+        }
+        if self.undecoded.is_none() {
+            self.undecoded = [key, value].into_iter().find_map(|it| it.schema?.error);
+        }
+        None
+    }
+
+    pub fn matches(&mut self, record: &Record<'_>) -> bool {
+        self.filter.is_empty() || self.matching(record).is_some()
+    }
+
     /// `None` if the record does not match.
     pub fn row(&mut self, partition: i32, record: &Record<'_>) -> Option<Row> {
-        let [key, value] = self.internal(record);
-        let parts = [
-            (Part::Key, self.query.key_as, record.key, key),
-            (Part::Value, self.query.value_as, record.value, value),
-        ];
-        let parts = parts.map(|(part, reading, bytes, internal)| {
-            let decoder =
-                self.decoder.as_mut().filter(|_| reading == Reading::Auto && internal.is_none());
-            let by_schema = decoder.and_then(|it| it.decode(record, part));
-            if by_schema.as_ref().is_some_and(|it| it.json.is_ok() || it.schema.is_some()) {
-                return (by_schema, None);
-            }
-            // A small integer begins with the same byte as the id of a schema.
-            match internal.or_else(|| reading.number(bytes?)) {
-                None => (by_schema, None),
-                other => (None, other),
-            }
-        });
-        let shown = parts.each_ref().map(|(by_schema, other)| {
-            let json = by_schema.as_ref().and_then(|it| it.json.as_ref().ok());
-            json.or_else(|| Some(&other.as_ref()?.1)).map(String::as_bytes)
-        });
-        if !self.filter.matches(record, shown) {
-            let mut errors = parts.iter().filter_map(|it| it.0.as_ref()?.json.as_ref().err());
-            self.undecoded = self.undecoded.take().or_else(|| Some(errors.next()?.to_string()));
-            return None;
-        }
+        let [key, value] = self.matching(record)?;
         let mut row = Row::new(partition, record, self.room);
-        for (field, (by_schema, other)) in [&mut row.key, &mut row.value].into_iter().zip(&parts) {
-            let Some(field) = field else { continue };
-            field.schema = by_schema.as_ref().map(|it| Box::new(FieldSchema::new(it, self.room)));
-            field.decoded = (other.as_ref())
-                .map(|(kind, text)| Box::new((*kind, Field::new(text.as_bytes(), self.room))));
-        }
         if !self.query.columns.is_empty() {
-            row.columns = self.columns(shown[1].or(record.value).unwrap_or_default());
+            let json = value.shown().or(record.value).unwrap_or_default();
+            row.columns = self.columns(json, value.is_protobuf());
+        }
+        for (field, content) in [(&mut row.key, key), (&mut row.value, value)] {
+            let Some(field) = field else { continue };
+            let text = content.shown().map(|text| Field::new(text, self.room));
+            match content.schema {
+                Some(schema) => field.schema = Some(Box::new(FieldSchema { json: text, ..schema })),
+                None => field.decoded = content.kind.zip(text).map(Box::new),
+            }
         }
         Some(row)
     }
 
-    fn columns(&self, json: &[u8]) -> Vec<Option<Field>> {
+    fn columns(&self, json: &[u8], is_protobuf: bool) -> Vec<Option<Field>> {
         let columns = self.query.columns.split(',').take(COLUMNS).map(|path| {
-            let text = match fields(json, path.trim())[..] {
+            let text = match fields(json, path.trim(), is_protobuf)[..] {
                 [] | ["null"] => return None,
                 [one] => serde_json::from_str(one).unwrap_or_else(|_| one.to_owned()),
                 ref several => format!("[{}]", several.join(",")),
@@ -173,19 +295,6 @@ impl RowMaker<'_, '_> {
             Some(Field::new(text.as_bytes(), self.room))
         });
         columns.collect()
-    }
-}
-
-impl FieldSchema {
-    fn new(Decoded { id, schema, json, message }: &Decoded, room: usize) -> Self {
-        Self {
-            id: id.to_string(),
-            message: message.clone(),
-            format: schema.as_ref().map(|schema| schema.format()),
-            version: schema.as_ref().and_then(|schema| schema.version.clone()),
-            json: json.as_ref().ok().map(|json| Field::new(json.as_bytes(), room)),
-            error: json.as_ref().err().map(ToString::to_string),
-        }
     }
 }
 
@@ -197,14 +306,19 @@ impl Row {
             for_headers = for_headers.saturating_sub(bytes.len());
             field
         };
-        let headers = record.headers.iter().take(HEADERS);
+        let headers = record.headers.iter().take(HEADERS).map(|(name, value)| {
+            let number = value.and_then(|bytes| header_number(name, bytes));
+            let decoded =
+                number.map(|(kind, text)| Box::new((kind, Field::new(text.as_bytes(), room))));
+            (header(name), value.map(|bytes| Field { decoded, ..header(bytes) }))
+        });
         Self {
             partition,
             offset: record.offset.0,
             time: record.timestamp.0,
             key: record.key.map(|key| Field::new(key, room)),
             value: record.value.map(|value| Field::new(value, room)),
-            headers: headers.map(|(key, value)| (header(key), value.map(&mut header))).collect(),
+            headers: headers.collect(),
             header_count: record.headers.len(),
             ..Self::default()
         }

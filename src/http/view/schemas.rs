@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_registry::{Right, Rights as _};
-use ottla_tools::schemas::{RegistryClient, RegistryError, SchemaVersion};
+use ottla_tools::schemas::{FileText, RegistryClient, RegistryError, SchemaFile, SchemaVersion};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -70,6 +70,19 @@ impl From<RegistryError> for Refusal {
         };
         Self::new(status, format!("The schema registry cannot do this: {error}."))
     }
+}
+
+/// The schema files that the browser has read and sent as JSON. The broker opens no file.
+pub fn parse_files(json: Option<&str>) -> Result<Option<SchemaFile>, Refusal> {
+    #[derive(Deserialize)]
+    struct Upload {
+        files: Vec<FileText>,
+        message: Option<String>,
+    }
+    let Some(json) = json else { return Ok(None) };
+    let upload = serde_json::from_str::<Upload>(json).map_err(|error| error.to_string());
+    let file = upload.and_then(|it| SchemaFile::parse(&it.files, it.message.as_deref()));
+    file.map(Some).map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, reason + "."))
 }
 
 /// A subject with its latest version.

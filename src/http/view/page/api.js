@@ -12,20 +12,22 @@ export const session = {
 };
 
 /** @type {Get} */
-export const get = (name, query = {}, signal = session.drawing.signal) => ask(`${name}?${encoded(query)}`, { signal });
+export const get = (name, query = {}, signal = session.drawing.signal) => query.schema || query['key-schema']
+  // A schema file does not fit into an address.
+  ? ask(name, { method: 'POST', body: encoded(query), signal }) : ask(`${name}?${encoded(query)}`, { signal });
 
 // For dialogs, which outlast the drawings of their page.
 /** @type {Get} */
 export const getOnce = (name, query) => get(name, query, AbortSignal.timeout(30000));
 
-/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] }>} */
+/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] } & Partial<Step>>} */
 export const post = (name, values, keepsEmpty) => ask(name, { method: 'POST', body: encoded(values, keepsEmpty) });
 
 /** @param {string} path @param {RequestInit} options */
 async function ask(path, options) {
   const sent = session.authorization;
   const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1', ...(sent && { authorization: sent }) }, ...options });
-  if (response.status === 413) throw new Error('The form has more than 256 kB.');
+  if (response.status === 413) throw new Error(`Nothing was done, since ${(await response.text()).trim()}.`);
   const data = await response.json();
   if (response.status === 401 && sent && sent === session.authorization) {
     Object.assign(session, { authorization: undefined, overview: undefined, loginProblem: data.error });

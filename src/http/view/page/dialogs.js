@@ -1,7 +1,7 @@
 // Buttons that change something, and the dialogs that they open.
 import { redraw } from './address.js';
 import { explain, session } from './api.js';
-import { bar, button, element, problem, valuesOf, visible } from './elements.js';
+import { bar, button, element, problem, quiet, valuesOf, visible } from './elements.js';
 
 const READ_ONLY = 'This page can only read. Set ottla.http.view.write.enable=true.';
 const TYPING = 200; // milliseconds without input before a preview is asked for
@@ -30,7 +30,8 @@ export const opener = (label, open, more) => button(label, () => Promise.resolve
 
 // `send` gets the values of the fields, and returns the text that tells of its success. `preview` returns what will change.
 // It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
-// in `shown` what it has promised, which `send` then gets.
+// in `shown` what it has promised, which `send` then gets. Both get a task, with which long work shows its progress and
+// learns that it is to stop.
 /** @type {(title: string, options: Dialog) => void} */
 export function dialog(title, { fields = [], preview, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
@@ -38,15 +39,43 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
   const failure = element('div', { role: 'alert' });
   const submit = element('button', { class: isDestructive ? 'danger primary' : 'primary' }, confirm);
   const cancel = button('Cancel', () => box.close());
+  const inputs = element('div', { class: 'fields' }, fields);
   const form = element('form', { oninput: () => changed(TYPING), onsubmit },
-    element('h2', {}, title), element('div', { class: 'fields' }, fields), effect, failure, bar(cancel, submit));
+    element('h2', {}, title), inputs, effect, failure, bar(cancel, submit));
   /** @type {HTMLDialogElement} */
-  const box = element('dialog', { 'aria-label': title, onclose: () => box.remove() }, form);
+  const box = element('dialog', { 'aria-label': title, onclose }, form);
   const values = () => valuesOf(form);
   /** @type {number} */
   let waiting;
   /** @type {Values} */
   let promised;
+  let running = new AbortController();
+
+  function onclose() {
+    clearTimeout(waiting);
+    running.abort();
+    box.remove();
+  }
+
+  // Stops the one before it.
+  /** @type {() => Task} */
+  function newTask() {
+    running.abort();
+    running = new AbortController();
+    const { signal } = running;
+    /** @type {Task['progress']} */
+    const progress = (text, value, max) => {
+      if (signal.aborted) return;
+      effect.replaceChildren(element('progress', { value, max, 'aria-label': 'Progress' }), quiet(text));
+      if (!form.ariaBusy || inputs.inert) return;
+      // Also after a failure, so that a second click does not write the first records again.
+      submit.disabled = true;
+      inputs.inert = true;
+      cancel.textContent = 'Stop';
+      cancel.focus();
+    };
+    return { signal, progress };
+  }
 
   /** @type {(delay: number) => void} */
   function changed(delay) {
@@ -54,13 +83,13 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       if (label.when) label.control.toggleAttribute('disabled', label.hidden = !label.when(values()));
     }
     failure.replaceChildren();
-    if (!preview) return;
+    if (!preview || form.ariaBusy) return;
     submit.disabled = true;
     clearTimeout(waiting);
     const mine = waiting = setTimeout(async () => {
       /** @type {Values} */
       const shown = {};
-      const [nodes, isPossible] = await Promise.resolve().then(() => preview(values(), shown)).then(all => [all, true], error => [problem(explain(error)), false]);
+      const [nodes, isPossible] = await Promise.resolve().then(() => preview(values(), shown, newTask())).then(all => [all, true], error => [problem(explain(error)), false]);
       if (mine !== waiting) return;
       promised = shown;
       effect.replaceChildren(...element('div', {}, nodes).childNodes);
@@ -74,7 +103,7 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
     if (form.ariaBusy) return;
     form.ariaBusy = 'true';
     try {
-      const text = await send(values(), promised);
+      const text = await send(values(), promised, newTask());
       box.close();
       if (text) announce(text);
       redraw();
@@ -85,6 +114,8 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       else announce(explain(error));
     } finally {
       form.ariaBusy = null;
+      inputs.inert = false;
+      cancel.textContent = 'Cancel';
     }
   }
 

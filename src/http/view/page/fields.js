@@ -1,10 +1,11 @@
 // Keys and values as text, as coloured JSON, and in hex.
 import { element } from './elements.js';
+import { foldable } from './folding.js';
 import { number } from './values.js';
 
 const DUMP = 65536; // bytes that are shown in hex
-const COLOURED = 100000; // characters of JSON that get colours
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{}[\],:]|\s+|[^\s"{}[\],:]+/g;
+export const COLOURED = 100000; // characters of JSON that get colours
+export const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{}[\],:]|\s+|[^\s"{}[\],:]+/g;
 
 /** @type {(field: Field) => Uint8Array} */
 export const bytesOf = field => Uint8Array.from(atob(field.base64), character => character.charCodeAt(0));
@@ -64,7 +65,16 @@ export function whole(field, as) {
   const rest = bytes.length < part.size && `\n… the first ${number(bytes.length)} of ${number(part.size)} bytes`;
   if (as === 'hex') return [dump(bytes), rest];
   const json = as !== 'text' && indented(textOf(part));
-  return [json ? coloured(json) : textOf(part), rest];
+  return [json ? foldable(json) : textOf(part), rest];
+}
+
+// What "Copy" takes: all of it, with the control characters that the page shows as symbols.
+/** @type {(field: Field, as: string) => string} */
+export function copyText(field, as) {
+  const part = shown(field, as);
+  if (bytesOf(part).length < part.size) throw new Error('It is not loaded whole. Use ottla consume.');
+  const text = as === 'hex' ? undefined : exactText(part);
+  return text === undefined ? hex(bytesOf(part)) : as !== 'text' && indented(text) || text;
 }
 
 /** @type {(bytes: Uint8Array) => string} */

@@ -1,13 +1,15 @@
 // The dialogs that write records: new ones, and one again.
-import { getOnce, ifMissing, post, session } from './api.js';
+import { explain, getOnce, ifMissing, post, session } from './api.js';
 import { dialog } from './dialogs.js';
-import { area, input, problem, select, small, suggestions, visible } from './elements.js';
-import { jsonField, jsonHeaders } from './export.js';
+import { area, button, element, input, problem, select, small, suggestions, valuesOf, visible } from './elements.js';
+import { jsonHeaders } from './export.js';
 import { exactText, indented, isCut } from './fields.js';
 import { reloadRecords } from './records.js';
+import { fileName, schemaFiles } from './schema-files.js';
 import { count } from './values.js';
 
-const MAX_BYTES = 256 << 10; // of a form
+export const MAX_BYTES = 1e6; // of the records in a form
+const FILE_FIELDS = [['key', 'key-schema'], ['value', 'schema']];
 const HEADERS = 'name=value, one on each line';
 
 // What was last written to each topic, as the start of the next record.
@@ -20,9 +22,44 @@ const subjectFields = (values, isUsed) => [
     input(name, label, { value: values[name], placeholder, when: all => isUsed(all, 'value') && (name === 'subject' || all.subject) })),
 ];
 
+/** @type {(topic: string, values: Values, isUsed: (values: Values, part: string) => unknown) => Values} */
+export const usedFiles = (topic, values, isUsed) =>
+  Object.fromEntries(FILE_FIELDS.filter(([part]) => isUsed(values, part)).map(([, name]) => [name, schemaFiles(topic)[name]]));
+
+// A schema file takes the place of a subject.
+/** @type {(topic: string, values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
+export function schemaFields(topic, values, isUsed) {
+  const withFile = FILE_FIELDS.filter(([, name]) => schemaFiles(topic)[name]);
+  return [
+    withFile.map(([part, name]) => input(null, `Schema of the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
+    session.overview.schemas && subjectFields(values, (all, part) => isUsed(all, part) && !withFile.some(([other]) => other === part)),
+  ];
+}
+
+/** @type {(topic: string) => HTMLElement} */
+function sampleButton(topic) {
+  const insert = button('Insert a sample', async () => {
+    const form = insert.closest('form');
+    const { subject, version, message } = valuesOf(form);
+    try {
+      const { sample } = await getOnce('sample', { subject, version, message, schema: schemaFiles(topic).schema });
+      const field = form.querySelector('textarea');
+      field.focus();
+      field.select();
+      // Unlike a new value, this can be undone.
+      document.execCommand('insertText', false, valuesOf(form).mode === 'lines' ? sample : indented(sample));
+    } catch (error) {
+      form.querySelector('[role=alert]').replaceChildren(problem(explain(error)));
+    }
+  });
+  /** @type {(values: Values) => unknown} */
+  const when = ({ mode, subject }) => mode !== 'tombstone' && (subject || schemaFiles(topic).schema);
+  return Object.assign(element('label', { class: 'sample' }, insert), { when });
+}
+
 // The topic's own subjects are filled in, since plain text would break its consumers.
-/** @type {(name: string, partitions: Partition[]) => Promise<void>} */
-export async function produce(name, partitions) {
+/** @type {(name: string) => Promise<Values>} */
+export async function ownSubjects(name) {
   /** @type {string} */
   let failure;
   /** @type {(part: string) => Promise<string>} */
@@ -31,9 +68,16 @@ export async function produce(name, partitions) {
       failure = error.message;
       return '';
     });
-  const draft = drafts.get(name) ?? { 'key-subject': await subject('key'), subject: await subject('value') };
+  return { 'key-subject': await subject('key'), subject: await subject('value'), failure };
+}
+
+/** @type {(name: string, partitions: Partition[]) => Promise<void>} */
+export async function produce(name, partitions) {
+  const { failure, ...draft } = drafts.get(name) ?? await ownSubjects(name);
   /** @type {(values: Values) => boolean} */
   const hasValue = ({ mode }) => mode !== 'tombstone';
+  /** @type {(values: Values, part: string) => unknown} */
+  const isUsed = (values, part) => part === 'key' ? values.key : hasValue(values);
   dialog(`Produce to ${name}`, {
     fields: [
       input('key', 'Key', { placeholder: 'null', value: draft.key, wide: true }),
@@ -41,12 +85,12 @@ export async function produce(name, partitions) {
       area('headers', 'Headers', { rows: 2, placeholder: HEADERS, value: draft.headers }),
       select('mode', 'Write', [['one', 'One record'], ['lines', 'A record for each line'], ['tombstone', 'A tombstone']]),
       select('partition', 'Partition', [['', 'By key'], ...partitions.map(one => one.index)], { value: draft.partition }),
-      session.overview.schemas && subjectFields(draft, (all, part) => part === 'key' ? all.key : hasValue(all)),
+      schemaFields(name, draft, isUsed), sampleButton(name),
       failure && problem(failure),
     ],
     confirm: 'Produce',
     send: async ({ mode, ...values }) => {
-      await post('produce', { name, ...values, lines: mode === 'lines' });
+      await post('produce', { name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
       // A subject whose field was hidden still counts for the next record.
       drafts.set(name, { ...draft, ...values });
       reloadRecords();
@@ -73,7 +117,7 @@ function headerLines(text) {
 // What is not edited is sent as the same bytes.
 /** @type {(topic: string, record: TopicRecord) => Promise<void>} */
 export async function sendAgain(topic, record) {
-  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be sent from here. Use ottla consume --json.');
+  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be edited here. “Send all again” can send it.');
   const { topics } = await getOnce('topics');
   /** @type {(header: [Field, Field]) => unknown} */
   const isPlain = ([name, value]) => editable(name)?.includes('=') === false && editable(value);
@@ -91,28 +135,35 @@ export async function sendAgain(topic, record) {
     placeholder: !record[part] ? 'null' : !old[part] && `${record[part].decoded?.[0] ?? count(record[part].size, 'byte')}, sent unchanged. What you type replaces that as text.`,
   });
   const [subject, version] = record.value?.schema?.version ?? [];
+  // Clients hash keys in different ways, so only its partition keeps a key with its earlier records.
+  /** @type {(values: Values) => boolean} */
+  const keepsPartition = values => values.name === topic && !isEdited(values, 'key');
   dialog('Send this record again', {
     fields: [
       input('name', 'To topic', { value: topic, required: true, list: 'topics' }), suggestions('topics', topics.map(one => one.name)),
-      input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'by key' }),
+      input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'automatic' }),
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
-      session.overview.schemas && subjectFields({ 'key-subject': record.key?.schema?.version?.[0], subject, version, message: record.value?.schema?.message }, isEdited),
+      schemaFields(topic, { 'key-subject': record.key?.schema?.version?.[0], subject, version, message: record.value?.schema?.message }, isEdited),
     ],
+    preview: values => !values.partition && small(keepsPartition(values) ? `It stays in partition ${record.partition}.` : 'The key decides the partition, as in Java’s producer.'),
     confirm: 'Send',
     send: async values => {
       const { key, value, headers, ...rest } = values;
       /** @type {(name: 'key' | 'value', text: string, subject: string) => unknown} */
       const part = (name, text, given) => {
-        if (!isEdited(values, name)) return jsonField(record[name]);
+        if (!isEdited(values, name)) return record[name] && { base64: record[name].base64 };
         const { schema } = record[name] ?? {};
+        if (text && schema?.file === 'framed') throw new Error(`The ${name} begins with the id of its schema, which a schema file cannot write.`);
+        if (schema?.file) return text || null;
         if (text && name === 'key' && schema?.message) throw new Error('A key in Protobuf cannot be edited here. Use ottla produce --key-message.');
         if (text && schema?.json && !schema.version && !given) throw new Error(`The ${name} has a schema. Enter its subject.`);
         return text || null;
       };
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
-      await post('produce', { ...rest, record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
+      if (keepsPartition(values)) rest.partition ||= String(record.partition);
+      await post('produce', { ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
       if (rest.name === topic) reloadRecords();
       return `Wrote 1 record to ${rest.name}.`;
     },

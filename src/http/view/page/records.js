@@ -1,13 +1,16 @@
 // The records of a topic: the controls that choose them, their list, and a single one.
 import { encoded, link, place, redraw, setQuery } from './address.js';
 import { explain, get, getOnce } from './api.js';
-import { action, dialog, opener } from './dialogs.js';
+import { action, announce, dialog, opener } from './dialogs.js';
 import { anchor, badge, bar, button, element, input, problem, quiet, select, small, update } from './elements.js';
 import { exportRecords } from './export.js';
-import { isCut, line, parsed, shown, textOf, whole } from './fields.js';
+import { copyText, isCut, line, parsed, shown, textOf, whole } from './fields.js';
 import { sendAgain } from './produce.js';
+import { sendAllAgain } from './resend.js';
+import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { formatName, versionLink } from './schemas.js';
 import { headings, sorted } from './tables.js';
+import { upload } from './upload.js';
 import { ZONE, count, millisOf, number, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
@@ -41,7 +44,7 @@ addEventListener('hashchange', () => {
 function listOf(topic, query, asked) {
   /** @type {(as: string) => string} */
   const numeric = as => ['integer', 'float'].includes(as) ? as : null;
-  const form = { topic, columns: query.columns, 'key-as': numeric(query['key-as']), 'value-as': numeric(query.as) };
+  const form = { topic, columns: query.columns, 'key-as': numeric(query['key-as']), 'value-as': numeric(query.as), ...schemaFiles(topic) };
   if (JSON.stringify([form, asked]) !== JSON.stringify([current?.form, current?.asked])) {
     current?.stop();
     current = new RecordList(form, asked);
@@ -53,7 +56,7 @@ function listOf(topic, query, asked) {
 
 /** @type {(topic: string, partition: string, offset: string, query: Values) => HTMLElement} */
 export function oneRecord(topic, partition, offset, query) {
-  update(section, [bar(readings(query)), listOf(topic, query, { partition, offset }).node]);
+  update(section, [bar(readings(query), schemaButton(topic)), listOf(topic, query, { partition, offset }).node]);
   return section;
 }
 
@@ -63,6 +66,9 @@ const changed = ({ target: { name, type, value } }) =>
 
 /** @type {(query: Values) => Content} */
 const readings = query => [['key-as', 'Keys as'], ['as', 'Values as']].map(([name, label]) => select(name, label, READINGS, { value: query[name], onchange: changed }));
+
+/** @type {(topic: string) => HTMLElement} */
+const schemaButton = topic => button('Schema file', () => chooseSchemaFile(topic));
 
 /** @type {(topic: string, partitions: Partition[], query: Values) => HTMLElement} */
 export function records(topic, partitions, query) {
@@ -81,9 +87,12 @@ export function records(topic, partitions, query) {
       from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
       from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
       select('partition', 'Partition', [['', partitions.length > MAX_PARTITIONS ? `The first ${MAX_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
-      readings(query),
+      readings(query), schemaButton(topic),
       element('div', { class: 'bar last' }, button('Refresh', reloadRecords), button('Columns', () => chooseColumns(list)),
-        opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)))),
+        opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)),
+        action('Upload', () => upload(topic), { obstacle: topic.startsWith('__') && 'Internal topics cannot be changed.' }),
+        action('Send all again', () => sendAllAgain(topic, { ...list.form, ...list.asked }, list.rows.map(row => row.record)),
+          { obstacle: list.isLive && 'Choose another beginning than new records.' }))),
     partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),
     list.node,
   ]);
@@ -116,6 +125,9 @@ class RecordList {
   rows = [];
   searched = 0;
   undecoded = '';
+  // The fields of the filter that no record has had.
+  /** @type {string[]} */
+  unseen;
   /** @type {Values} */
   query = {};
   head = element('thead');
@@ -150,6 +162,8 @@ class RecordList {
         this.page = await get('records', { ...this.form, ...this.asked, next: this.page?.next }, signal);
         this.searched += this.page.searched;
         this.undecoded ||= this.page.undecoded;
+        const { unseen = [] } = this.page;
+        this.unseen = [...new Set(this.unseen ?? unseen)].filter(path => unseen.includes(path));
         this.add(this.page.records);
         this.report();
         if (this.isLive && !this.page.more) await new Promise(resolve => setTimeout(resolve, 1000));
@@ -163,7 +177,7 @@ class RecordList {
   }
 
   report() {
-    const { more, left = 0, offline = [] } = this.page ?? {};
+    const { more, left = 0, offline = [], condition } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const isFiltered = FILTERS.some(name => this.asked[name]);
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing yet' : isFiltered ? 'No record matches' : 'No records';
@@ -178,6 +192,8 @@ class RecordList {
       isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
         this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
+      !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
+        : condition && !this.rows.length && quiet('The filter was read as ', element('code', {}, condition), '. It compares whole values, and case counts; “Search” finds parts.')),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
       this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),
@@ -261,9 +277,10 @@ class RecordList {
   details(row) {
     const { partition, offset, time: at, key, value, headers, header_count: all } = row.record;
     const { topic } = this.form;
-    /** @type {(name: Content, field: Field, as: string) => Content} */
-    const part = (name, field, as) => [
-      element('h3', {}, name, field && small(` ${count(field.size, 'byte')}`, field.schema && schemaNote(field.schema), shown(field, as) === field.decoded?.[1] && ` · as ${field.decoded[0]}`)),
+    /** @type {(name: Content, field: Field, as: string, note?: string) => Content} */
+    const part = (name, field, as, note) => [
+      element('h3', {}, name, field && small(` ${count(field.size, 'byte')}`, field.schema && schemaNote(field.schema), shown(field, as) === field.decoded?.[1] && ` · as ${field.decoded[0]}`, note),
+        field && opener('Copy', () => copy(copyText(field, as)), { class: 'copy' })),
       field?.schema?.error && problem(`Not decoded: ${field.schema.error}.`),
       element('pre', { class: as === 'hex' && 'hex', tabindex: 0 }, field ? whole(field, as) : quiet('null')),
     ];
@@ -272,11 +289,27 @@ class RecordList {
         action('Send again', async () => sendAgain(topic, await this.complete(row)))),
       row.failure && problem(row.failure),
       part('Key', key, this.query['key-as']), part('Value', value, this.query.as),
-      headers.map(([name, field]) => part(['Header ', line(name, 'text')], field, this.query.as === 'hex' ? 'hex' : '')),
+      headers.map(([name, field]) => part(['Header ', line(name, 'text')], field, this.query.as === 'hex' ? 'hex' : '', timeNote(name, field))),
       headers.length < all && problem(`${count(all - headers.length, 'further header')} are not shown.`),
     ];
   }
 }
 
 /** @type {(schema: FieldSchema) => Content} */
-const schemaNote = ({ id, format, version }) => [format && ` · ${formatName(format)}`, ` · schema ${id}`, version && [' · ', versionLink(...version)]];
+const schemaNote = ({ id, file, format, version }) => [format && ` · ${formatName(format)}`, file ? ` · ${id}` : ` · schema ${id}`, version && [' · ', versionLink(...version)]];
+
+/** @type {(name: Field, value: Field) => string} */
+const timeNote = (name, value) => value?.decoded && value.size > 4 && /timestamp$/i.test(textOf(name)) ? ` · ${time(Number(textOf(shown(value))))}` : '';
+
+// navigator.clipboard exists only with HTTPS and on localhost.
+/** @type {(text: string) => void} */
+function copy(text) {
+  /** @type {(event: ClipboardEvent) => void} */
+  const fill = event => {
+    event.clipboardData.setData('text/plain', text);
+    event.preventDefault();
+  };
+  document.addEventListener('copy', fill);
+  announce(document.execCommand('copy') ? 'Copied.' : 'The browser does not allow copying.');
+  document.removeEventListener('copy', fill);
+}

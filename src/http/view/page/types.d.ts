@@ -6,11 +6,12 @@ type Values = Record<string, string>;
 type Query = Record<string, string | number | boolean>;
 type Page = (path: string[], query: Values) => Promise<Content[]>;
 type Column<Row> = [title: string, field: string | null, kind?: string, content?: (row: Row) => Content];
-type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput', Attributes[string]>>
+type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly', Attributes[string]>>
   & { when?: (values: Values) => unknown; wide?: boolean };
+type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
-  fields?: Content[]; preview?: (values: Values, shown: Values) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
-  send: (values: Values, shown: Values) => void | Promise<string>;
+  fields?: Content[]; preview?: (values: Values, shown: Values, task: Task) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
+  send: (values: Values, shown: Values, task: Task) => void | Promise<string>;
 };
 
 interface Node { isKept?: boolean }
@@ -41,12 +42,14 @@ type Group = {
   type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
   members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
 };
-type FieldSchema = { id: string; format: string; message: string; version: [string, number]; json: Field; error: string };
+type FieldSchema = { id: string; file?: 'plain' | 'framed'; format: string; message: string; version: [string, number]; json: Field; error: string };
 type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [string, Field] };
 type TopicRecord = {
   partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];
   error: string; transaction: string;
 };
+type Step = { count: number; uncommitted: number; next: number; undecoded: string };
+type SchemaFiles = { files: { name: string; text: string }[]; message?: string };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; format: string; id: number };
@@ -60,7 +63,9 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; unseen?: string[] };
+  count: Step;
+  sample: { sample: string };
   subject: { versions: number[]; compatibility: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; size: number; free: number }[] };
   faults: {

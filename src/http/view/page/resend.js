@@ -1,0 +1,121 @@
+// Sends all records that the filters match again, as when a dead-letter topic is replayed.
+import { explain, get, getOnce, post } from './api.js';
+import { dialog } from './dialogs.js';
+import { element, input, problem, select, suggestions } from './elements.js';
+import { textOf } from './fields.js';
+import { reloadRecords } from './records.js';
+import { count, number, sum } from './values.js';
+
+/** @typedef {{ partition: number, start: number, end: number, since?: number }} OffsetRange */
+/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, undecoded?: string }} Matches */
+
+// The headers in which Spring and Kafka Connect name the topic of a dead letter.
+const ORIGINS = ['kafka_dlt-original-topic', 'kafka_original-topic', '__connect.errors.topic'];
+const MAX_PARTITIONS = 5000; // that the broker describes
+
+/** @type {(records: TopicRecord[]) => string[]} */
+const originsOf = records => [...new Set(records.map(({ headers }) => textOf(headers.find(([name]) => ORIGINS.includes(textOf(name)))?.[1])))];
+
+// They end where the partitions end now, so nothing that is written later is sent.
+/** @type {(partitions: Partition[], query: Query) => OffsetRange[]} */
+function rangesOf(partitions, { partition, from, at }) {
+  if (!partition && partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions. Choose one.');
+  return partitions.filter(one => !partition || one.index === Number(partition)).map(({ index, start, end }) => {
+    if (end == null) throw new Error(`Partition ${index} is offline.`);
+    return { partition: index, start: from === 'offset' ? Math.max(start, Number(at ?? 0)) : start, end, since: from === 'time' ? Number(at) : undefined };
+  }).filter(range => range.start < range.end);
+}
+
+/** @type {(ranges: OffsetRange[], signal: AbortSignal, step: (range: OffsetRange) => Promise<number>) => Promise<void>} */
+async function walk(ranges, signal, step) {
+  for (const range of ranges) {
+    let { start } = range;
+    while (start < range.end && !signal.aborted) {
+      const next = await step({ ...range, start });
+      if (next <= start) throw new Error(`Offset ${start} of partition ${range.partition} cannot be read.`);
+      start = next;
+    }
+  }
+}
+
+/** @type {(ranges: OffsetRange[], query: Query, task: Task) => Promise<Matches>} */
+async function countMatches(ranges, query, { signal, progress }) {
+  /** @type {Matches} */
+  const matches = { ranges: [], total: 0, uncommitted: 0 };
+  const offsets = sum(ranges, range => range.end - range.start);
+  let searched = 0;
+  await walk(ranges, signal, async range => {
+    progress(`Counting: ${count(matches.total, 'record')} so far.`, searched, offsets);
+    const step = await get('count', { ...query, ...range }, signal);
+    // Only these parts are read again.
+    if (step.count > 0) matches.ranges.push({ ...range, end: step.next });
+    matches.total += step.count;
+    matches.uncommitted += step.uncommitted;
+    matches.undecoded ||= step.undecoded;
+    searched += step.next - range.start;
+    return step.next;
+  });
+  signal.throwIfAborted();
+  return matches;
+}
+
+// Runs `write`, which tells of each part that it has written, and returns the text for the result.
+/** @type {(topic: string, total: number, task: Task, write: (wrote: (records: number) => void) => Promise<void>) => Promise<string>} */
+export async function withProgress(topic, total, { signal, progress }, write) {
+  let written = 0;
+  /** @type {() => string} */
+  const state = () => `Wrote ${written === total ? '' : `${number(written)} of `}${count(total, 'record')} to ${topic}.`;
+  progress(state(), 0, total);
+  try {
+    await write(records => {
+      written += records;
+      progress(state(), written, total);
+    });
+  } catch (error) {
+    throw new Error(`${state()} The next part failed. ${explain(error)}`, { cause: error });
+  } finally {
+    reloadRecords();
+  }
+  return signal.aborted && written < total ? `Stopped. ${state()}` : state();
+}
+
+/** @type {(topic: string, query: Query, loaded: TopicRecord[]) => Promise<void>} */
+export async function sendAllAgain(topic, query, loaded) {
+  const { topics } = await getOnce('topics');
+  const { partitions } = await getOnce('topic', { name: topic });
+  const ranges = rangesOf(partitions, query);
+  const origins = originsOf(loaded);
+  /** @type {Matches} */
+  let matches;
+  dialog('Send all matching records again', {
+    fields: [
+      input('name', 'To topic', { value: origins.length === 1 && origins[0] || topic, required: true, list: 'topics', wide: true }),
+      suggestions('topics', topics.map(one => one.name)),
+      select('placing', 'Partition', [['', 'Automatic'], ['same', 'The same number'], ['key', 'By key']]),
+    ],
+    preview: async ({ name, placing }, shown, task) => {
+      matches ??= await countMatches(ranges, query, task);
+      if (!matches.total) throw new Error('No committed record matches.');
+      if (!name) throw new Error('Enter a topic.');
+      const target = await getOnce('topic', { name });
+      const keeps = placing ? placing === 'same' : target.partitions.length === partitions.length;
+      const lacking = keeps && matches.ranges.find(range => range.partition >= target.partitions.length);
+      if (lacking) throw new Error(`${name} has no partition ${lacking.partition}.`);
+      shown.repartition = String(!keeps);
+      return [
+        element('p', {}, element('b', {}, count(matches.total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
+          keeps ? 'Each keeps its partition.' : 'The key decides the partition, as in Java’s producer.', ' The originals stay.'),
+        matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
+        origins.filter(Boolean).length > 1 && problem('These dead letters come from several topics. “Header” can choose those of one.'),
+        matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
+      ];
+    },
+    confirm: 'Send',
+    // A stop waits for the request in flight, so that the count is exact.
+    send: ({ name }, { repartition }, task) => withProgress(name, matches.total, task, wrote => walk(matches.ranges, task.signal, async range => {
+      const step = await post('resend', { ...query, ...range, name, repartition });
+      wrote(step.count);
+      return step.next;
+    })),
+  });
+}

@@ -1,0 +1,161 @@
+//! Counts the records that pass a filter, or writes them to a topic, a step for each request.
+//!
+//! The page names the end of each partition before the first step, so a replay into the same topic
+//! ends. The broker keeps nothing between steps, and the page stops by not asking for the next.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::changes::is_internal;
+use super::produce::{check_partition, flush, producer};
+use super::records::{PATIENCE, Reader, each_record};
+use super::topics::{Ends, offsets};
+use super::transactions::Status;
+use super::{Refusal, Source, StatusCode, parsed};
+use crate::broker::authorizer::Operation;
+use crate::client::ClientError;
+use crate::client::producer::NewRecord;
+use crate::records::batch::batches;
+use crate::records::record::Record;
+use crate::types::TopicPartition;
+
+/// A step that writes ends after so many records or bytes, so that a stop takes effect soon.
+const STEP_RECORDS: usize = 1000;
+const STEP_BYTES: usize = 1 << 20;
+
+#[derive(Deserialize)]
+struct Range {
+    topic: String,
+    partition: i32,
+    start: i64,
+    end: i64,
+    /// Moves the start to the first record from this time on.
+    since: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+    /// The key decides the partition.
+    #[serde(default)]
+    repartition: bool,
+}
+
+#[derive(Default, Serialize)]
+pub struct Step {
+    count: usize,
+    /// Records that match, but are left out because their transaction is not committed.
+    uncommitted: usize,
+    /// Where the next step starts.
+    next: i64,
+    /// Why a record that names a schema was filtered only by its bytes.
+    undecoded: Option<String>,
+}
+
+pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
+    scan(source, fields, &mut |_| Ok(true))
+}
+
+pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
+    let target: Target = parsed(fields)?;
+    let range: Range = parsed(fields)?;
+    if is_internal(source, &target.name) {
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "Internal topics cannot be changed."));
+    }
+    source.topic(Operation::Write, &target.name)?;
+    let partition = (!target.repartition).then_some(range.partition);
+    check_partition(source, &target.name, partition)?;
+    let mut producer = producer(source, &target.name)?;
+    let now = source.broker.parts.clock.wall();
+    let mut count = 0;
+    let mut bytes = 0;
+    let step = scan(source, fields, &mut |record| {
+        let headers = record.headers.iter().collect();
+        let copy = NewRecord { key: record.key, value: record.value, headers };
+        producer.send_to(partition, &copy, now, ())?;
+        count += 1;
+        bytes += record.body_len;
+        Ok(count < STEP_RECORDS && bytes < STEP_BYTES)
+    });
+    flush(producer)?;
+    step.map(|step| json!(step)).map_err(|mut refusal| {
+        if count > 0 {
+            refusal.reason += &format!(" {count} further records were written before that.");
+        }
+        refusal
+    })
+}
+
+/// The offset to read first, and the one before which to stop.
+fn bounds(
+    source: &mut Source<'_>,
+    name: &TopicPartition,
+    range: &Range,
+) -> Result<(i64, i64), Refusal> {
+    let ends = Ends::of(source, [name.clone()].into_iter())?;
+    let offline = || Refusal::not_found(format!("{name} is offline, or does not exist."));
+    let (mut start, end) = ends.start(name).zip(ends.end(name)).ok_or_else(offline)?;
+    if let Some(time) = range.since {
+        let found = offsets(source, std::slice::from_ref(name), time.max(0))?;
+        start = found.get(name).copied().unwrap_or(end);
+    }
+    Ok((start.max(range.start), end.min(range.end)))
+}
+
+/// Passes the matching records of one fetch to `take`, which returns whether it has room for more.
+fn scan(
+    source: &mut Source<'_>,
+    fields: &str,
+    take: &mut dyn FnMut(&Record<'_>) -> Result<bool, ClientError>,
+) -> Result<Step, Refusal> {
+    let range: Range = parsed(fields)?;
+    let filter = parsed(fields)?;
+    let query = parsed(fields)?;
+    source.topic(Operation::Read, &range.topic)?;
+    let name = TopicPartition::new(range.topic.as_str(), range.partition);
+    let (start, end) = bounds(source, &name, &range)?;
+    let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
+    if start >= end {
+        return Ok(Step { next: range.end, ..Step::default() });
+    }
+    let (fetched, statuses) = reader.fetch(&name, start)?;
+    let deadline = reader.now() + PATIENCE;
+    let mut step = Step { next: start, ..Step::default() };
+    let mut goes_on = true;
+    for batch in batches(&fetched.bytes).map_while(Result::ok) {
+        let header = batch.header();
+        let is_committed =
+            statuses.get(&header.base_offset.0).is_none_or(|it| *it == Status::Committed);
+        let mut visit = |record: &Record<'_>| {
+            if goes_on && (start..end).contains(&record.offset.0) {
+                match reader.rows.matches(record) {
+                    true if is_committed => {
+                        goes_on = take(record).map_err(|error| error.to_string())?;
+                        step.count += 1;
+                    }
+                    true => step.uncommitted += 1,
+                    false => {}
+                }
+                step.next = record.offset.0 + 1;
+                goes_on &= reader.now() < deadline;
+            }
+            Ok(())
+        };
+        if !header.attributes.is_control() {
+            // A copy would give damaged records a valid checksum.
+            let checked = batch.check_crc().map_err(|error| error.to_string());
+            checked.and_then(|()| each_record(&batch, &mut visit)).map_err(|error| {
+                let reason = format!("At offset {} of {name}: {error}.", header.base_offset);
+                Refusal::new(StatusCode::BAD_GATEWAY, reason)
+            })?;
+        }
+        if goes_on {
+            step.next = header.next_offset().0.clamp(start, end);
+        }
+        if !goes_on || step.next >= end {
+            break;
+        }
+    }
+    step.undecoded = reader.rows.undecoded;
+    Ok(step)
+}
