@@ -81,6 +81,9 @@ fn a_copy_has_its_partitions_or_writes_nothing() {
     assert_eq!(records(&tools, "new"), records(&tools, "t"));
     tools.out("topics create small --partitions 2");
     tools.run("produce small --json", &lines).fails(1, "Nothing was written.");
+    let mut piped = tools.command("produce small --json").stdin(Stdio::piped()).spawn().unwrap();
+    piped.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
+    assert_eq!(piped.wait().unwrap().code(), Some(1));
     assert_eq!(tools.out("consume small -e"), "");
     tools.run("produce typo --json", r#"{"value":"","partition":1000}"#).fails(1, "no partition");
     // A partition that appears when others have been written.

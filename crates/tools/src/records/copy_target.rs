@@ -1,6 +1,7 @@
 //! Whether a topic can hold the records of `ottla produce --json`, with their partitions and times.
 
 use std::cell::Cell;
+use std::io::BufRead;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -114,8 +115,13 @@ impl CopyTarget {
     }
 }
 
-/// The highest partition that these lines name, and the number of its first line.
-pub fn highest_partition(input: &[u8], mut splitter: LineSplitter) -> Option<(i32, usize)> {
+/// The highest partition that these lines name, and the number of its first line. Errors are left
+/// to the reading that follows.
+pub fn highest_partition(
+    input: &mut dyn BufRead,
+    mut splitter: LineSplitter,
+    client: &Client,
+) -> Option<(i32, usize)> {
     #[derive(Deserialize)]
     struct Placed {
         partition: i32,
@@ -124,14 +130,22 @@ pub fn highest_partition(input: &[u8], mut splitter: LineSplitter) -> Option<(i3
     let mut number = 0;
     let mut note = |line: Line<'_>| {
         number += 1;
-        if let Ok(Placed { partition }) = serde_json::from_slice(line.unwrap_or_default())
+        let line = line.unwrap_or_default();
+        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
+        if let Ok(Placed { partition }) = serde_json::from_slice(line)
             && highest.is_none_or(|(known, _)| partition > known)
         {
             highest = Some((partition, number));
         }
         Ok::<(), ()>(())
     };
-    splitter.push(input.strip_prefix(b"\xef\xbb\xbf").unwrap_or(input), &mut note).ok()?;
+    while !client.is_stopping()
+        && let Ok(piece @ [_, ..]) = input.fill_buf()
+    {
+        let len = piece.len();
+        splitter.push(piece, &mut note).ok()?;
+        input.consume(len);
+    }
     splitter.rest().map_or(Ok(()), note).ok()?;
     highest
 }

@@ -1,7 +1,8 @@
 //! Produces lines, JSON documents or files, for `ottla produce` and `kafka-console-producer`.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read as _, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Seek as _, SeekFrom, Write};
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub enum OnRefusal {
 type SendLine<'s> =
     &'s dyn Fn(&mut Producer<usize>, &[u8], usize, Timestamp) -> Result<(), Failure>;
 
-type Prepare<'p> = &'p dyn Fn(&mut Producer<usize>, &[u8]) -> Result<(), Failure>;
+type Prepare<'p> = &'p dyn Fn(&mut Producer<usize>, &mut dyn BufRead) -> Result<(), Failure>;
 type Chunks = Receiver<io::Result<Vec<u8>>>;
 
 /// What becomes a record.
@@ -82,7 +83,7 @@ pub struct LineInput<'i> {
     pub max_len: usize,
     pub unit: Unit<'i>,
     pub on_refusal: OnRefusal,
-    /// Gets the start of the input before any of it is sent.
+    /// Gets the input before any of it is sent: all of a file, and the start of a pipe.
     pub prepare: Option<Prepare<'i>>,
     pub send: SendLine<'i>,
 }
@@ -172,11 +173,19 @@ impl LineWriter<'_> {
     }
 
     fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
+        let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+        if file.metadata()?.is_file()
+            && let Some(prepare) = self.input.prepare.take()
+        {
+            let position = file.stream_position()?;
+            prepare(&mut self.producer, &mut BufReader::with_capacity(READ_CHUNK_BYTES, &file))?;
+            file.seek(SeekFrom::Start(position))?;
+        }
         let chunks = read_chunks(self.producer.waker())?;
         let mut splitter = self.input.unit.splitter(self.input.max_len);
         if let Some(prepare) = self.input.prepare {
             let start = self.preview(&chunks)?;
-            prepare(&mut self.producer, &start)?;
+            prepare(&mut self.producer, &mut &start[..])?;
             let now = self.producer.client().clock().wall();
             splitter.push(&start, |line| self.write(line, now))?;
             self.report_outcomes()?;

@@ -146,8 +146,9 @@ impl Tool for Options {
         if io::stdin().is_terminal() && self.file.is_empty() {
             let _ = writeln!(console.err, "Type one record on each line. Ctrl-D ends the input.");
         }
-        let prepare = |producer: &mut Producer<usize>, start: &[u8]| {
-            let highest = highest_partition(start, self.unit().splitter(max_len));
+        let prepare = |producer: &mut Producer<usize>, input: &mut dyn io::BufRead| {
+            let highest =
+                highest_partition(input, self.unit().splitter(max_len), producer.client());
             let Some((partition, number)) = highest else { return Ok(()) };
             target.ensure_partition(producer, partition).map_err(|reason| {
                 Failure::Told(format!("{}: {reason}. Nothing was written.", self.place(number)))
