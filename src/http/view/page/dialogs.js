@@ -38,7 +38,11 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
   const effect = element('div', { class: 'effect', 'aria-live': 'polite' });
   const failure = element('div', { role: 'alert' });
   const submit = element('button', { class: isDestructive ? 'danger primary' : 'primary' }, confirm);
-  const cancel = button('Cancel', () => box.close());
+  const cancel = button('Cancel', () => {
+    // The event of closing comes only with the next frame.
+    running.abort();
+    box.close();
+  });
   const inputs = element('div', { class: 'fields' }, fields);
   const form = element('form', { oninput: () => changed(TYPING), onsubmit },
     element('h2', {}, title), inputs, effect, failure, bar(cancel, submit));

@@ -10,7 +10,6 @@ import { sendAllAgain } from './resend.js';
 import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { formatName, versionLink } from './schemas.js';
 import { headings, sorted } from './tables.js';
-import { upload } from './upload.js';
 import { ZONE, count, millisOf, number, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
@@ -90,7 +89,6 @@ export function records(topic, partitions, query) {
       readings(query), schemaButton(topic),
       element('div', { class: 'bar last' }, button('Refresh', reloadRecords), button('Columns', () => chooseColumns(list)),
         opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)),
-        action('Upload', () => upload(topic), { obstacle: topic.startsWith('__') && 'Internal topics cannot be changed.' }),
         action('Send all again', () => sendAllAgain(topic, { ...list.form, ...list.asked }, list.rows.map(row => row.record)),
           { obstacle: list.isLive && 'Choose another beginning than new records.' }))),
     partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),

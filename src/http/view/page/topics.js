@@ -9,6 +9,7 @@ import { produce } from './produce.js';
 import { oneRecord, records, reloadRecords } from './records.js';
 import { settingsTable } from './settings.js';
 import { list, table } from './tables.js';
+import { upload } from './upload.js';
 import { count, number, size, sum } from './values.js';
 
 const MAX_PARTITIONS = 5000; // that the broker describes
@@ -65,6 +66,7 @@ export async function topic([name, tab, partition, offset], query) {
       above: [link('topics'), 'Topics'],
       actions: [
         action('Produce', () => produce(name, partitions), { kind: 'primary', obstacle }),
+        action('Upload', () => upload(name), { obstacle }),
         action('Add partitions', () => addPartitions(name, partitions.length), { obstacle }),
         action('Empty', () => emptyTopic(name), { kind: 'danger', obstacle }),
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),

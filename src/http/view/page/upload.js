@@ -17,7 +17,7 @@ const MAX_FILE_RECORDS = 1e6;
 // Of one request. A character can take three bytes, and a schema adds its defaults.
 const CHUNK_RECORDS = 1000;
 const CHUNK_CHARACTERS = 100000;
-const FORMATS = [['records', 'Exported records, with keys and headers'], ['lines', 'A value on each line'], ['documents', 'JSON values, or an array of them'], ['whole', 'One value, byte for byte']];
+const FORMATS = [['records', 'Exported records'], ['lines', 'A value on each line'], ['documents', 'JSON values, or their array'], ['whole', 'One value, byte for byte']];
 const RECORD_FIELDS = ['topic', 'partition', 'offset', 'timestamp', 'key', 'value', 'headers'];
 
 // They are cut out of the text, since JavaScript would round long numbers.
