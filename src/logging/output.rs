@@ -14,6 +14,7 @@ use parking_lot::{Condvar, Mutex};
 use tracing::warn;
 
 use crate::sys::thread::{Priority, spawn};
+use ottla_types::text::is_unsafe;
 
 /// Maximum size of the buffer.
 const LIMIT: usize = 1 << 20;
@@ -104,10 +105,7 @@ pub(super) fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
     for character in String::from_utf8_lossy(text).chars() {
         match character {
             '\n' | '\r' | '\t' => safe.extend(character.escape_default()),
-            // Besides controls: separators of lines and paragraphs, and changes of direction.
-            '\0'..' ' | '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-                safe += &format!("\\u{:04x}", u32::from(character));
-            }
+            _ if is_unsafe(character) => safe += &format!("\\u{:04x}", u32::from(character)),
             _ => safe.push(character),
         }
     }

@@ -2,10 +2,7 @@
 
 use std::io::Write as _;
 
-/// Controls, separators of lines and paragraphs, and changes of direction.
-pub fn is_unsafe(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
+use crate::types::text::is_unsafe;
 
 /// Appends bytes as text, with escapes such as `\n` and `\x1b` for all that is not printable.
 pub fn append_visible(bytes: &[u8], out: &mut Vec<u8>) {

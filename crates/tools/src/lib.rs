@@ -48,7 +48,6 @@ use ottla_types as types;
 
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};
-pub use self::escape::is_unsafe;
 pub use self::records::internal_records::Decoder as InternalDecoder;
 pub use self::records::json_lines::JsonRecord;
 pub use self::security::scram::scram_upsertion;

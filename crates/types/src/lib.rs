@@ -6,6 +6,7 @@
 mod date;
 pub mod pace;
 pub mod sorted;
+pub mod text;
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};

@@ -1,6 +1,6 @@
 //! The tables of `ottla faults`. `[P]`
 
-use ottla_tools::is_unsafe;
+use ottla_types::text::is_unsafe;
 use serde_json::Value;
 
 use crate::logging::Date;
@@ -106,7 +106,7 @@ pub fn requests<'v>(requests: impl Iterator<Item = &'v Value>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_tools::is_unsafe;
+    use ottla_types::text::is_unsafe;
     use serde_json::json;
 
     use super::*;
