@@ -30,7 +30,8 @@ pub struct AttemptResult {
 
 /// Asks the other replicas once for all that is damaged in a log.
 pub async fn run(parts: &BrokerParts, sources: Sources<'_, '_>) -> AttemptResult {
-    let mut attempt = Attempt { parts, sources, wasted_bytes: 0, waits_for: None };
+    let mut attempt =
+        Attempt { parts, sources, wasted_bytes: 0, waits_for: None, takes_compacted: false };
     let error = attempt.repair_log().await.err();
     let mut backoff = Duration::from_secs(attempt.wasted_bytes / WASTED_BYTES_PER_SECOND);
     if let Some(error) = &error {
@@ -50,6 +51,8 @@ struct Attempt<'a, 's> {
     /// Number of bytes in rewrites that have replaced nothing.
     wasted_bytes: u64,
     waits_for: Option<WaitFor>,
+    /// Set by [`Action::TakeCompacted`], for the rest of the attempt.
+    takes_compacted: bool,
 }
 
 impl Attempt<'_, '_> {
@@ -62,8 +65,10 @@ impl Attempt<'_, '_> {
         self.settle_epochs().await?;
         let mut next = Offset(i64::MIN);
         while let Some(mut rewrite) = self.with_log(|log| log.begin_rewrite(next))? {
-            next = rewrite.base() + 1;
+            let base = rewrite.base();
+            let took_compacted = self.takes_compacted;
             let result = self.repair_segment(&mut rewrite).await;
+            next = if self.takes_compacted == took_compacted { base + 1 } else { base };
             self.wasted_bytes += rewrite.cost;
             // An error on a file that was replaced meanwhile means nothing.
             if self.with_log(|log| Ok(log.honours(&rewrite.ticket)))? {
@@ -91,9 +96,9 @@ impl Attempt<'_, '_> {
         if !self.with_log(|log| log.confirm(rewrite, &refuted))? {
             return Ok(());
         }
-        // Without a leader, no replica may have all that a whole copy needs. The log would then end at
-        // a torn hole, and the records after it matter more than a tombstone in it.
-        rewrite.has_short_lived_tombstones &= self.leader() != Leader::Absent;
+        // An election must not wait for a replica that may have a whole copy.
+        rewrite.has_short_lived_tombstones &=
+            !self.takes_compacted && self.leader() != Leader::Absent;
         let mut holes = Vec::new();
         for damage in rewrite.damage.clone() {
             let facts = self.gather(&damage, rewrite).await?;
@@ -150,6 +155,10 @@ impl Attempt<'_, '_> {
         for (damage, facts) in holes.iter().filter(|(damage, _)| damage.is_pending()) {
             match decide(Facts { whole_copy, ..*facts }) {
                 Action::Wait(reason) => self.waits_for = self.waits_for.max(Some(reason)),
+                Action::TakeCompacted => {
+                    self.takes_compacted = true;
+                    return Ok(());
+                }
                 Action::KeepDamage | Action::AcceptGap => return self.give_up(ticket, damage),
                 Action::EndLog => {
                     return self.sources.partition.end_at_torn(ticket).map_err(io::Error::other);

@@ -8,6 +8,7 @@
 //! | 1 | The search found all lost batches, or the first ones. | `Patch` | They are provably the lost ones. The rest is a smaller hole. |
 //! | 2 | A replica did not respond to the search or the whole copy. | wait | It may have the last copy. |
 //! | 3 | The others have compacted differently, and no whole copy was tried. | `CopyWhole` | A mix of two compacted logs can bring deleted keys back. |
+//! | 3a | The same for a torn hole, but no replica has a whole copy. | `TakeCompacted` | Its records matter more than a tombstone that may have expired there. |
 //!
 //! From here on, no replica can fill the hole.
 //!
@@ -76,6 +77,8 @@ pub enum Action {
     Patch,
     /// Replace the log up to the hole by that of one replica. If that fails, decide again.
     CopyWhole,
+    /// Search again, and take the batches however their source has compacted them.
+    TakeCompacted,
     /// Keep the files and tell the operator. Reads fail at the hole, and the replica can be in sync.
     KeepDamage,
     /// End the log at the hole, and set aside what follows.
@@ -105,6 +108,7 @@ pub fn decide(facts: Facts) -> Action {
             Action::Wait(WaitFor::Response)
         }
         (Found::Different, WholeCopy::NotTried, _) => Action::CopyWhole,
+        (Found::Different, WholeCopy::NoSource, Hole::Torn(_)) => Action::TakeCompacted,
         (_, _, Hole::Corrupt | Hole::Torn(Leader::Matched)) => Action::KeepDamage,
         (_, _, Hole::Torn(Leader::NotMatched)) => Action::Wait(WaitFor::Leader),
         (_, _, Hole::Torn(Leader::Absent)) => Action::EndLog,
@@ -189,6 +193,13 @@ mod tests {
         whenever(gives_up, |facts, _| facts.hole != Hole::Gap(RECORDS));
         whenever(gives_up, |facts, _| {
             facts.search == Found::Nowhere || facts.whole_copy == WholeCopy::NoSource
+        });
+    }
+
+    #[test]
+    fn a_torn_hole_is_not_given_up_for_another_compaction() {
+        whenever(gives_up, |facts, _| {
+            !matches!(facts.hole, Hole::Torn(_)) || facts.search == Found::Nowhere
         });
     }
 
