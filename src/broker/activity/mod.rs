@@ -70,6 +70,8 @@ pub struct Traffic {
 pub struct Reads {
     /// When it last looked up an offset, or else fetched for the first time.
     pub positioned: Timestamp,
+    /// False if it began with a fetch, as after a lost connection.
+    pub began_with_lookup: bool,
     /// When it was last read. A fetch session reads only partitions with new records.
     pub last_fetch: Timestamp,
     /// The lowest offset that it has fetched, and the offset after its last fetch.
@@ -199,9 +201,15 @@ impl Recorder {
                 traffic.is_incomplete = true;
                 return false;
             }
-            traffic
-                .reads
-                .insert(partition.clone(), Reads { positioned, last_fetch: positioned, fetched });
+            traffic.reads.insert(
+                partition.clone(),
+                Reads {
+                    positioned,
+                    began_with_lookup: fetched.is_none(),
+                    last_fetch: positioned,
+                    fetched,
+                },
+            );
             return fetched.is_some();
         };
         let Some((from, to)) = fetched else {

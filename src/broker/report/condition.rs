@@ -7,11 +7,11 @@ use std::fmt;
 use ottla_groups::Quoted;
 
 use super::counts::Counts;
-use super::readers::{Readers, fetched};
+use super::readers::Readers;
 use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::plural;
 use crate::broker::activity::MAX_READ_PARTITIONS;
-use crate::types::{Sort as _, SortedSet};
+use crate::types::{Sort as _, SortedMap, SortedSet};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -121,14 +121,17 @@ pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> 
 
 /// Where the group has no commit, gives it one at the offset where its member began. Java commits that
 /// itself, but most clients commit nothing for the records that `auto.offset.reset=latest` skips.
-pub fn without_skipped(mut group: Group, partitions: &[PartitionName], nodes: &State) -> Group {
-    let readers = Readers::all(nodes);
-    let uncommitted = partitions.iter().filter(|it| group.commit(it).is_none());
-    let starts = Vec::from_iter(uncommitted.filter_map(|partition| {
-        let (offset, _) = fetched(&group, partition, &readers)?;
-        Some(Commit { partition: partition.clone(), offset, completed: 0 })
-    }));
-    group.commits.extend(starts);
+pub fn without_skipped(mut group: Group, nodes: &State) -> Group {
+    let mut starts = SortedMap::new();
+    for ((_, partition), readers) in &Readers::all(nodes) {
+        if let Some(start) = readers.start(&group).filter(|_| group.commit(partition).is_none()) {
+            let lowest = starts.entry((*partition).clone()).or_insert(start);
+            *lowest = start.min(*lowest);
+        }
+    }
+    for (partition, offset) in starts {
+        group.commits.push(Commit { partition, offset, completed: 0 });
+    }
     group.commits.order_by(|a, b| a.partition.cmp(&b.partition));
     group
 }

@@ -67,11 +67,12 @@ pub async fn respond(parts: &BrokerParts, query: Query) -> State {
                 _ => state.gaps.push(format!("Node {node} cannot describe the group now.")),
             }
         }
-        Query::Reads(topics) => {
+        Query::Reads { topics, with_closed } => {
             let topics: SortedSet<&str> = topics.iter().map(String::as_str).collect();
             if let Some(hints) = &parts.hints {
                 let is_wanted = |topic: &str| topics.contains(topic);
-                add_connections(&hints.activity, Timestamp(i64::MAX), &is_wanted, &mut state);
+                let since = Timestamp(if with_closed { 0 } else { i64::MAX });
+                add_connections(&hints.activity, since, &is_wanted, &mut state);
             }
         }
         Query::Counts(ranges) => state.counts = counts::count_here(parts, ranges).await,
@@ -206,6 +207,7 @@ fn add_connections(
                 partition: PartitionName(name.topic.to_string(), name.partition),
                 is_open,
                 is_recent: reads.last_fetch >= since,
+                began_with_lookup: reads.began_with_lookup,
                 positioned: reads.positioned.0,
                 fetched: reads.fetched.map(|(from, to)| (from.0, to.0)),
             });

@@ -6,7 +6,7 @@
 //! | a member without a commit knows where it begins if | case |
 //! |---|---|
 //! | more connections fetch than other groups have asked, and one began after the assignment | the usual one |
-//! | its group has asked, a read has begun since, and a second has passed | it is paused, keeps the partition over a rebalance, or another has asked and does not read |
+//! | its group has asked since its join, a read has begun since, and a second has passed | it is paused, keeps the partition over a rebalance, or another has asked and does not read |
 //! | more connections fetch than other groups have asked, one began after its join, and a second has passed | it seeks by itself, and keeps the partition |
 
 use super::state::{Contact, Group, OffsetFetch, PartitionName, Read, State};
@@ -42,14 +42,25 @@ impl<'a> Readers<'a> {
         let fetches_since =
             |time| self.has_fetches_of(group) && self.fetching().any(|it| it.positioned >= time);
         let has_passed = |time: i64| group.now - time.max(member.assigned) >= LOOKUP_MS;
-        let own = self.offset_fetches.iter().filter(|it| it.group == cut(&group.name));
+        let asked = self.asked(group).filter(|time| *time >= member.first_request).min();
         fetches_since(member.assigned)
-            || match own.map(|it| it.time).max() {
-                Some(asked) => {
-                    has_passed(asked) && self.reads.iter().any(|it| it.positioned >= asked)
-                }
-                None => has_passed(member.assigned) && fetches_since(member.first_request),
-            }
+            || asked.is_some_and(|time| {
+                has_passed(time) && self.reads.iter().any(|it| it.positioned >= time)
+            })
+            || has_passed(member.assigned) && fetches_since(member.first_request)
+    }
+
+    /// Where the group's first consumer began, or a lower offset if that may be another's.
+    pub fn start(&self, group: &Group) -> Option<i64> {
+        let asked = self.asked(group).min()?;
+        let has_lookup = self.reads.iter().any(|it| it.began_with_lookup && it.positioned >= asked);
+        let later = self.reads.iter().filter(|it| has_lookup && it.positioned >= asked);
+        later.filter_map(|it| Some(it.fetched?.0)).min()
+    }
+
+    /// When connections were told the group's offset.
+    fn asked(&self, group: &Group) -> impl Iterator<Item = i64> {
+        self.offset_fetches.iter().filter(|it| it.group == cut(&group.name)).map(|it| it.time)
     }
 
     /// The offsets that the group's consumer has fetched, unless they can be those of another.

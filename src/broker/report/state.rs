@@ -17,8 +17,11 @@ pub enum Query {
         group: Option<String>,
     },
     Group(String),
-    /// What open connections read of these topics.
-    Reads(Vec<String>),
+    /// What connections read of these topics.
+    Reads {
+        topics: Vec<String>,
+        with_closed: bool,
+    },
     /// The records of partitions, each from an offset on.
     Counts(Vec<(PartitionName, i64)>),
 }
@@ -95,6 +98,7 @@ pub struct Read {
     /// It was read in the time of the report.
     pub is_recent: bool,
     pub positioned: i64,
+    pub began_with_lookup: bool,
     pub fetched: Option<(i64, i64)>,
 }
 

@@ -40,6 +40,7 @@ fn read(client_id: &str, positioned: i64, to: i64) -> Read {
         partition: orders(0),
         is_open: true,
         is_recent: true,
+        began_with_lookup: true,
         positioned,
         fetched: Some((0, to)),
     }
@@ -108,9 +109,16 @@ fn the_fetches_of_another_group_with_the_same_client_id_do_not_count() {
 
 #[test]
 fn records_before_the_first_fetch_need_no_commit() {
-    let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 0, 5) }];
-    let state = State { reads, ..State::default() };
-    let offset = |group| without_skipped(group, &[orders(0)], &state).offset(&orders(0));
+    let reconnected = Read { fetched: Some((5, 5)), began_with_lookup: false, ..read("app", 9, 5) };
+    let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 0, 5) }, reconnected];
+    let asked = OffsetFetch {
+        client_id: "app".to_owned(),
+        partition: orders(0),
+        group: group().name,
+        time: 0,
+    };
+    let state = State { reads, offset_fetches: vec![asked], ..State::default() };
+    let offset = |group| without_skipped(group, &state).offset(&orders(0));
     assert_eq!(offset(group()), 3);
     assert_eq!(offset(committed_at(1)), 1);
 }
@@ -179,7 +187,7 @@ async fn waits_and_reports_cover_all_nodes() {
     let tool = |words: &str| {
         let words =
             format!("ottla {words} --bootstrap-server {servers} --topic orders --max-messages 9");
-        std::thread::spawn(move || {
+        crate::sys::tasks::blocking(move || {
             crate::command_line::run(
                 words.split(' ').map(Into::into),
                 &mut Vec::new(),
@@ -189,9 +197,9 @@ async fn waits_and_reports_cover_all_nodes() {
     };
     let consumer = tool("console-consumer --group billing");
     kafka.wait(Wait::for_assignment("billing", 1)).await.unwrap();
-    tool("verifiable-producer --repeating-keys 9").join().unwrap();
+    tool("verifiable-producer --repeating-keys 9").await.unwrap();
     kafka.wait(Wait::for_commit("billing").topic("orders")).await.unwrap();
-    consumer.join().unwrap();
+    consumer.await.unwrap();
 
     let error = kafka.wait_blocking(Wait::for_records("orders", 10).timeout(Duration::ZERO));
     let text = error.unwrap_err().to_string();

@@ -113,7 +113,7 @@ impl Inspector<'_> {
             if partitions.iter().all(|it| group.commit(it).is_some()) {
                 return Ok(());
             }
-            let nodes = self.reads(&image, &topics).await;
+            let nodes = self.reads(&image, &topics, false).await;
             if nodes.lacks_activity {
                 return Err(Unmet::Never(WaitFailure::NeedsHints));
             }
@@ -126,10 +126,10 @@ impl Inspector<'_> {
         let nodes = match partitions.iter().filter(|it| group.commit(it).is_some()).count() {
             // Without any commit, the records that it has skipped are likely the awaited ones.
             committed if committed == 0 || committed == partitions.len() => State::default(),
-            _ => self.reads(&image, &topics).await,
+            _ => self.reads(&image, &topics, true).await,
         };
         drop(topics);
-        let group = condition::without_skipped(group, &partitions, &nodes);
+        let group = condition::without_skipped(group, &nodes);
         // The ends are read after the offsets, or a record in between could be overlooked.
         let ranges = partitions.iter().map(|it| (it.clone(), group.offset(it))).collect();
         let counts = counter.count(self, &image, ranges, &[]).await;
@@ -137,8 +137,14 @@ impl Inspector<'_> {
     }
 
     /// Asks not only the leaders: any node can coordinate another group with the same client id.
-    async fn reads(&self, image: &ClusterImage, topics: &SortedSet<&str>) -> State {
-        let query = Query::Reads(topics.iter().map(ToString::to_string).collect());
+    async fn reads(
+        &self,
+        image: &ClusterImage,
+        topics: &SortedSet<&str>,
+        with_closed: bool,
+    ) -> State {
+        let query =
+            Query::Reads { topics: topics.iter().map(ToString::to_string).collect(), with_closed };
         let queries = image.unfenced_brokers().map(|it| (it.id, query.clone())).collect();
         self.ask(image, queries).await.0
     }

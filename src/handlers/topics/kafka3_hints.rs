@@ -169,7 +169,8 @@ pub fn refused_settings<'a>(
     });
     let Some((key, _)) = cause else { return };
     let topic = (scope == Scope::Topic).then_some(name);
-    let owner = topic.map_or("a broker".to_owned(), |it| format!("topic {}", Quoted(cut(it))));
+    let owner =
+        topic.map_or_else(|| "a broker".to_owned(), |it| format!("topic {}", Quoted(cut(it))));
     let what = format!("gave {owner} a {key} that Kafka 3 accepts, and Kafka 4 does not");
     hints.add(finding(context, topic, &what));
 }
