@@ -37,7 +37,8 @@ impl Broadcast {
         let mut calls = JoinSet::new();
         for (id, request) in requests {
             let Some(endpoint) = parts.other_brokers.endpoint(image, id) else { continue };
-            let (clients, endpoint) = (Arc::clone(self.clients(parts)), endpoint.clone());
+            let clients = Arc::clone(self.clients(parts));
+            let endpoint = endpoint.clone();
             calls.spawn(async move {
                 Some((id, clients.call((&endpoint.host, endpoint.port), &request).await.ok()?))
             });
