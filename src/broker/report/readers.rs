@@ -6,7 +6,8 @@
 //! | a member without a commit knows where it begins if | case |
 //! |---|---|
 //! | more connections fetch than other groups have asked, and one began after the assignment | the usual one |
-//! | its group has asked since its join, a read has begun since, and a second has passed | it is paused, keeps the partition over a rebalance, or another has asked and does not read |
+//! | its group has asked since its join, a read has begun since, and a second has passed | it is paused, or keeps the partition over a rebalance |
+//! | the same after eight seconds, if no more connections read than other groups have asked | another has asked and does not read |
 //! | more connections fetch than other groups have asked, one began after its join, and a second has passed | it seeks by itself, and keeps the partition |
 
 use super::state::{Contact, Group, OffsetFetch, PartitionName, Read, State};
@@ -15,6 +16,8 @@ use crate::types::{SortedMap, SortedSet};
 
 /// Time for a consumer that polls to look up its offsets.
 const LOOKUP_MS: i64 = 1000;
+/// The same if all reads so far can be those of other groups.
+const AMBIGUOUS_MS: i64 = 8000;
 
 /// What the connections with one client id have asked of one partition.
 #[derive(Default)]
@@ -41,7 +44,9 @@ impl<'a> Readers<'a> {
     pub fn has_position(&self, group: &Group, member: Contact) -> bool {
         let fetches_since =
             |time| self.has_fetches_of(group) && self.fetching().any(|it| it.positioned >= time);
-        let has_passed = |time: i64| group.now - time.max(member.assigned) >= LOOKUP_MS;
+        let is_ambiguous = self.reads.len() <= self.other_groups(group);
+        let delay = if is_ambiguous { AMBIGUOUS_MS } else { LOOKUP_MS };
+        let has_passed = |time: i64| group.now - time.max(member.assigned) >= delay;
         let asked = self.asked(group).filter(|time| *time >= member.first_request).min();
         fetches_since(member.assigned)
             || asked.is_some_and(|time| {
@@ -77,9 +82,13 @@ impl<'a> Readers<'a> {
     }
 
     fn has_fetches_of(&self, group: &Group) -> bool {
+        self.fetching().count() > self.other_groups(group)
+    }
+
+    fn other_groups(&self, group: &Group) -> usize {
         let names = self.offset_fetches.iter().map(|it| &*it.group);
         let others: SortedSet<_> = names.filter(|it| *it != cut(&group.name)).collect();
-        self.fetching().count() > others.len()
+        others.len()
     }
 }
 

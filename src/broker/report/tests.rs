@@ -102,7 +102,7 @@ fn the_fetches_of_another_group_with_the_same_client_id_do_not_count() {
         is_positioned(&Group { now, ..group() }, &group().topics(), &state).is_ok()
     };
     assert!(!check(9000, &["other"], 1));
-    assert!(!check(200, &["other", "billing"], 1));
+    assert!(!check(3000, &["other", "billing"], 1));
     assert!(check(200, &["other", "billing"], 2));
     assert!(check(9000, &["other", "billing"], 1));
 }

@@ -106,7 +106,6 @@ pub fn requests<'v>(requests: impl Iterator<Item = &'v Value>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_types::text::is_unsafe;
     use serde_json::json;
 
     use super::*;
