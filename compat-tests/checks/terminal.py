@@ -131,8 +131,25 @@ def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
             expect("PartitionCount: 3.*retention.ms=5", broker.run(f"topics describe {name}").stdout)
         for more, error in [("-x 3", "x is not a recognized"), ("--replicas 3", "replicas is not a recognized"), ("3", "one topic"), ("-p x", "partitions")]:
             expect(error, broker.run(f"topics create t {more}", code=1).stderr)
+        advice = re.search(r"`\S+ (.*)` lists the options", broker.run("groups describe", code=1).stderr)[1]
+        expect("--members", broker.run(advice).stdout)
         expect("-p, -r", broker.run("topics create --help").stdout)
         same(broker.run("topics list").stdout, "a\nb\n")
+
+
+def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
+    old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
+    with local_broker(binary) as broker:
+        expect("was not created", broker.run("produce copy --json").stderr)
+        told = broker.run("produce copy --json", old).stderr
+        expect(r"\ACreated.*\nSet retention.ms=-1 .*\n.* 5 so far.*keys will move.\n\Z", told)
+        expect("PartitionCount: 5.*retention.ms=-1", broker.run("topics describe copy").stdout)
+        same(broker.run("consume copy -e").stdout, "v\nv\n")
+        broker.run("topics create existing")
+        remedy = re.search("`ottla (.*)`", broker.run("produce existing --json", old, code=1).stderr)[1]
+        broker.run(remedy)
+        expect(r"\AWarning: line 1 is older.*\n\Z", broker.run("produce existing --json", old).stderr)
+        refute("retention.ms", broker.run("topics describe existing").stdout)
 
 
 def names_cannot_control_the_terminal(binary: Path) -> None:
@@ -156,7 +173,7 @@ def names_cannot_control_the_terminal(binary: Path) -> None:
 
 STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
          commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
-         names_cannot_control_the_terminal, the_control_address_outlives_the_first_node]
+         names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

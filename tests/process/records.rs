@@ -97,7 +97,7 @@ fn a_copy_has_its_partitions_or_writes_nothing() {
 
 #[test]
 fn records_older_than_the_retention_get_a_warning_with_the_remedy() {
-    let tools = Tools::start(&[]);
+    let tools = Tools::with_topic();
     let old = "{\"value\":\"v\",\"timestamp\":1600000000000}\n".repeat(2);
     let (warnings, _) = written(&tools, "t", "--json", &old);
     assert_eq!(warnings.matches("is older than").count(), 1, "{warnings}");

@@ -122,6 +122,8 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     let is_action = |it: &OsString| it != "list" && spelling::ACTIONS.iter().any(|word| it == word);
     let acts_on_group = arguments.first().is_some_and(is_action);
     let name = if name == "groups" && acts_on_group { "consumer-groups" } else { name };
+    // Errors point to the help of the tool that runs.
+    let called = format!("{program} {name}");
     let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
     let options = spelling::of_words(name, &(tool.command)(), arguments.to_vec());
     let spelling = if options == arguments { Spelling::Kafka } else { Spelling::Ottla };

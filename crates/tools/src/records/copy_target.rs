@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::lines::{Line, LineSplitter};
-use super::produce::warn;
+use super::produce::{tell, warn};
 use super::topic_options::check_partition;
 use crate::client::producer::Producer;
 use crate::client::{Client, ClientError, check};
-use crate::cluster::configs::{Resource, describe};
+use crate::cluster::configs::{Resource, alter, describe};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
@@ -32,6 +32,7 @@ pub struct CopyTarget {
     is_new: bool,
     /// If records are deleted by their own timestamps; until the warning.
     retention_ms: Cell<Option<i64>>,
+    has_told_partitions: Cell<bool>,
 }
 
 impl CopyTarget {
@@ -48,15 +49,47 @@ impl CopyTarget {
         } else if setting("cleanup.policy").contains("delete") {
             retention_ms = setting("retention.ms").parse().ok().filter(|millis| *millis >= 0);
         }
-        Self { topic: topic.to_owned(), is_new, retention_ms: retention_ms.into() }
+        Self {
+            topic: topic.to_owned(),
+            is_new,
+            retention_ms: retention_ms.into(),
+            ..Self::default()
+        }
     }
 
-    /// Warns of the first record that retention may delete at once.
-    pub fn check_age(&self, timestamp: Timestamp, now: Timestamp, unit: &str, number: usize) {
+    /// Records do not tell how many partitions their topic has, on which the place of a key depends.
+    pub fn tell_partitions(&self, count: i32) {
+        if self.is_new && !self.has_told_partitions.replace(true) {
+            tell(&format!(
+                "Its partitions go up to the highest in the input: {count} so far. If the source has \
+                 more, run `ottla topics alter {} --partitions N`, or keys will move.",
+                self.topic
+            ));
+        }
+    }
+
+    /// At the first record that retention may delete at once, turns it off in a new topic, or warns.
+    pub fn check_age(
+        &self,
+        client: &Client,
+        timestamp: Timestamp,
+        now: Timestamp,
+        unit: &str,
+        number: usize,
+    ) {
         if let Some(millis) = self.retention_ms.get()
             && (0..now.0.saturating_sub(millis)).contains(&timestamp.0)
         {
             self.retention_ms.set(None);
+            let topic = Resource::Topic(self.topic.as_str().into());
+            let unlimited = std::iter::once(("retention.ms".to_owned(), "-1".to_owned())).collect();
+            if self.is_new && alter(&mut client.fork(), &topic, &unlimited, &[]).is_ok() {
+                tell(&format!(
+                    "Set retention.ms=-1 for {}, so that it keeps old records such as {unit} {number}.",
+                    self.topic
+                ));
+                return;
+            }
             warn(&format!(
                 "{unit} {number} is older than the topic's retention.ms={millis}, so the broker may \
                  delete such records at any moment. To keep them: ottla configs --alter --topic {} \
@@ -76,14 +109,15 @@ impl CopyTarget {
             return Ok(());
         };
         let topic = &self.topic;
+        let count = partition.saturating_add(1);
         if self.is_new && (0..MAX_PARTITIONS).contains(&partition) {
-            match self.grow(producer, partition + 1) {
+            match self.grow(producer, count) {
                 Ok(()) => return Ok(()),
                 Err(error) => reason = format!("{reason}, and adding it failed ({error})"),
             }
         }
         Err(format!(
-            "{reason}. `ottla topics alter {topic} --partitions N` adds partitions, and \
+            "{reason}. `ottla topics alter {topic} --partitions {count}` adds partitions, and \
              --repartition lets the key decide"
         ))
     }

@@ -11,7 +11,9 @@ use serde::de::IgnoredAny;
 
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE, highest_partition};
 use super::json_lines::{JsonRecord, MAX_EXPANSION};
-use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, has_cr_lines, write_lines};
+use super::line_writer::{
+    BUFFER_BYTES, LineInput, OnRefusal, Unit, has_cr_lines, is_input_empty, write_lines,
+};
 use super::lines::cut;
 use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
 use crate::client::Client;
@@ -103,8 +105,12 @@ struct Schemas {
 }
 
 /// At once, since the input may never end.
+pub(super) fn tell(text: &str) {
+    let _ = writeln!(Messages(&mut io::stderr()), "{text}");
+}
+
 pub(super) fn warn(text: &str) {
-    let _ = writeln!(Messages(&mut io::stderr()), "Warning: {text}");
+    tell(&format!("Warning: {text}"));
 }
 
 impl Tool for Options {
@@ -128,14 +134,20 @@ impl Tool for Options {
         let copier = self.encoding.copier(topic, &mut config)?.into();
         let schemas = Schemas { encoders, copier, adviser };
         let mut client = self.cluster.client(config, "ottla-produce")?;
-        let is_new = look_up(&mut client, topic, false)?.is_none();
+        let mut is_new = look_up(&mut client, topic, false)?.is_none();
+        if is_new && self.json {
+            // If the source has failed, a topic would be in the way of the next try.
+            if is_input_empty()? {
+                tell(&format!("The input is empty, so topic {topic} was not created."));
+                return Ok(());
+            }
+            // Somebody may have created it during the wait.
+            is_new = look_up(&mut client, topic, false)?.is_none();
+        }
         if is_new && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
         let producer = self.connect(client, settings, is_new)?;
-        if is_new {
-            let _ = writeln!(console.err, "Created topic {topic}.");
-        }
         let target = match self.json {
             true => CopyTarget::look_up(&mut producer.client().fork(), topic, is_new),
             false => CopyTarget::default(),
@@ -165,13 +177,7 @@ impl Tool for Options {
             },
         };
         let written = write_lines(producer, input, console.err);
-        if let Some(number) = self.line_with_seconds.get() {
-            warn(&format!(
-                "the timestamp of {} {number} is in 1970, so retention may soon delete the record. \
-                 Timestamps count milliseconds, not seconds.",
-                self.unit().name()
-            ));
-        }
+        self.warn_of_seconds();
         let count = written?;
         if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
@@ -184,6 +190,16 @@ impl Tool for Options {
 impl Options {
     fn topic(&self) -> &str {
         self.name.as_deref().or(self.topic.as_deref()).unwrap_or_default()
+    }
+
+    fn warn_of_seconds(&self) {
+        if let Some(number) = self.line_with_seconds.get() {
+            warn(&format!(
+                "the timestamp of {} {number} is in 1970, so retention may soon delete the record. \
+                 Timestamps count milliseconds, not seconds.",
+                self.unit().name()
+            ));
+        }
     }
 
     fn keeps_partitions(&self) -> bool {
@@ -208,6 +224,9 @@ impl Options {
             )),
             _ => error.into(),
         })?;
+        if is_new {
+            tell(&format!("Created topic {topic}."));
+        }
         Ok(producer)
     }
 
@@ -289,7 +308,7 @@ impl Options {
             if LIKELY_SECONDS.contains(&timestamp.0) {
                 let _ = self.line_with_seconds.set(number);
             } else {
-                target.check_age(timestamp, now, self.unit().name(), number);
+                target.check_age(producer.client(), timestamp, now, self.unit().name(), number);
             }
             partition = partition.or_else(|| parsed.partition.filter(|_| !self.repartition));
             origin = parsed.topic.as_str();
@@ -303,6 +322,9 @@ impl Options {
         };
         if let Some(partition) = partition {
             target.ensure_partition(producer, partition).map_err(|reason| invalid(&reason))?;
+            if self.keeps_partitions() && record.key.is_some() {
+                target.tell_partitions(producer.partition_count());
+            }
         }
         record.key = self.key.as_deref().map(str::as_bytes).or(record.key);
         let headers = self.header.iter().filter_map(|text| text.split_once('='));
