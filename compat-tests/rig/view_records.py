@@ -57,7 +57,8 @@ class RecordTasks:
 
     def steps(self):
         return [self.filters_match_or_say_why_not, self.a_large_record_again_keeps_its_partition, self.dead_letters, self.a_replay_ends_and_can_be_stopped,
-                self.uploads, self.schema_files, self.samples]
+                self.dead_letters_return_to_their_partitions, self.refused_records_are_named, self.uploads, self.uploads_to_a_topic_with_a_schema,
+                self.schema_files, self.samples]
 
     def look(self, name):
         for size, scheme in (("phone", "dark"), ("desktop", "light")):
@@ -90,7 +91,8 @@ class RecordTasks:
         values = [{"city": "Oslo", "total": 5, "items": [{"sku": "a"}]}, {"city": "Lima", "total": 120}, {"city": "Trinidad and Tobago", "paid": True}]
         self.tasks.write("cities", [{"key": f"k{at}", "value": json.dumps(one), "headers": [{"key": "try", "value": str(at * 5)}]} for at, one in enumerate(values)])
         for field, offsets in [("city=Oslo or total>100", [0, 1]), ("$.city=Oslo", [0]), ("city='Oslo'", [0]), (".items[0]['sku'] == “a” && total<>6", [0]),
-                               ("city=Trinidad and Tobago", [2]), ("paid=True", [2]), ("city=Oslo, total=5", 400), ("(paid)", 400), ("a" * 20000, 400)]:
+                               ("city=Trinidad and Tobago", [2]), ("paid=True", [2]), ("city=Oslo, total=5", 400), ("(paid)", 400), ("a" * 20000, 400),
+                               ("city=Oslo && total", [0]), ("city=Oslo&total>1", 400), ('city="Oslo', 400), ('items=["a","b"]', 400)]:
             same([field, self.found("cities", field=field)], [field, offsets])
         same(self.found("cities", header="try > 6 or try='0'"), [0, 2])
         same(self.found("cities", key='"k1"'), [1])
@@ -98,6 +100,9 @@ class RecordTasks:
         self.search("cities", field=f"city=‘{MARKUP}*’")
         self.page.see("No record matches", f'read as city = "{MARKUP}*"')
         self.look("no-match")
+        for header, note in [("try=0,b=2", "Join conditions with"), ("try: 0", "a header named “try: 0”")]:
+            self.search("cities", header=header)
+            self.page.see(note)
 
     def a_large_record_again_keeps_its_partition(self):
         self.tasks.write("placed", [{"key": "k", "value": binary(b"\xff" * 990_000), "partition": 0}, {"key": "k", "value": '"' * 137_000, "partition": 1}], "--partitions 2")
@@ -135,6 +140,40 @@ class RecordTasks:
         page.see("Copied.")
         same(json.loads(page.browser.run("navigator.clipboard.readText()")), values[0])
 
+    def dead_letters_return_to_their_partitions(self):
+        page = self.page
+        origins = [("kafka_dlt-original-", struct.pack(">i", 1).decode()), ("__connect.errors.", "2")]
+        headers = [[{"key": f"{prefix}topic", "value": "origin"}, {"key": f"{prefix}partition", "value": value}] for prefix, value in origins]
+        letters = [{"key": "k", "value": "v", "headers": one} for one in headers]
+        self.tasks.write("origin", [], "--partitions 3")
+        self.tasks.write("origin-dlt", letters)
+        page.go("topics/origin-dlt", "2 records")
+        self.click("Send all again")
+        page.confirm("return to their original partitions")
+        page.see("Wrote 2 records")
+        for offset, letter in enumerate(letters):
+            page.go(f"topics/origin-dlt/record/0/{offset}")
+            page.act("Send again", f"It returns to partition {offset + 1}.", name="origin")
+            same(self.tasks.read(f"origin -p {offset + 1}"), [letter, letter])
+
+    def refused_records_are_named(self):
+        page = self.page
+        records = [{"key": None if n in (500, 501, 700) else str(n), "value": "v"} for n in range(1500)]
+        self.tasks.write("keyless", records)
+        self.tasks.write("keyed", [], "--partitions 1 --config cleanup.policy=compact")
+        page.go("topics/keyless")
+        self.click("Send all again")
+        page.fill(name="keyed")
+        page.confirm("1,500 records will be written to keyed")
+        page.see("Wrote 997 of 1,500 records to keyed. Failed: offset 500–501, 700 (", "It stopped before offset 1000 of partition 0.")
+        self.look("refused")
+        same(len(self.tasks.read("keyed")), 997)
+        page.go("topics/keyed")
+        self.click("Upload")
+        self.pick({"records.json": json.dumps(records, indent=2).encode()})
+        page.confirm('The first: {"key":"0","value":"v"}')
+        page.see("Wrote 997 of 1,500 records to keyed. Failed: record 501–502, 701 (", "It stopped before record 1001.")
+
     def a_replay_ends_and_can_be_stopped(self):
         page = self.page
         self.tasks.write("loop", [{"value": str(n)} for n in range(2500)])
@@ -146,7 +185,7 @@ class RecordTasks:
         page.see("4,800 records will be written")
         # In one script, so that the stop comes while the first request is in flight.
         page.browser.run("[...document.querySelectorAll('dialog .bar button')].reverse().forEach(one => one.click())")
-        page.see("Stopped. Wrote 1,000 of 4,800 records")
+        page.see("Wrote 1,000 of 4,800 records to loop. It stopped before offset 1100 of partition 0.")
         same([int(one["value"]) for one in self.tasks.read("loop")], [*range(2500), *range(100, 2500), *range(100, 1100)])
 
     def uploads(self):
@@ -169,13 +208,33 @@ class RecordTasks:
         first, *others = self.tasks.read(topic)
         same([first, *(one["value"] for one in others)], [record, "Zoë", "b", '{"n":9007199254740993}', '["]"]', binary(b"\x89\0\n")])
 
+    def uploads_to_a_topic_with_a_schema(self):
+        page = self.page
+        schema = json.dumps({"type": "record", "name": "U", "fields": [{"name": "id", "type": "int"}]})
+        post(page.address, "register-schema", name="typed-value", schema=json.dumps({"schema": schema}))
+        self.tasks.write("typed", [])
+        page.go("topics/typed")
+        self.click("Upload")
+        self.pick({"typed.jsonl": b'{"key": "k", "value": {"id": 8}}'})
+        page.see("Subject of the value", "1 record will be written")
+        self.look("upload-typed")
+        page.confirm()
+        page.expect("dialog", [])
+        same([(one["key"], one["value"][5:]) for one in self.tasks.read("typed")], [("k", "\x10")])
+        self.click("Schema file")
+        self.pick({"typed.avsc": schema.encode()})
+        page.confirm('"id": 0')
+        self.click("Produce")
+        page.see("a schema file writes no schema id")
+        post(page.address, "delete-schema", name="typed-value")
+
     def schema_files(self):
         page = self.page
         topic = f"{LONG}parcels"
         self.tasks.write(topic, [{"value": "\x08\x07"}, {"value": "\x08\x08\x10\x01"}])
         page.go(f"topics/{topic}")
         self.click("Schema file")
-        self.pick({"parcel.proto": PARCEL.encode("utf-8-sig"), "place.proto": PLACE.encode()})
+        self.pick({"place.proto": PLACE.encode(), "parcel.proto": PARCEL.encode("utf-8-sig")})
         page.see('"city": ""')
         self.look("schema-file")
         page.confirm()

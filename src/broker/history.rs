@@ -23,7 +23,7 @@ use super::faults::recent::cut;
 use super::hints::Finding;
 use crate::config::{Config, keys};
 use crate::sys::hash::{HashMap, HashSet};
-use crate::types::{Sort as _, SortedMap, Timestamp};
+use crate::types::{Sort as _, SortedMap, SortedSet, Timestamp};
 
 /// The tagged field of DescribeCluster with a [`Query`] or a [`Report`] as JSON. Kafka ignores it.
 pub const TAG: u32 = 10_000;
@@ -69,6 +69,8 @@ pub struct Sample {
     pub end: Duration,
     /// NaN is unknown. A missing rate is 0.
     pub values: Vec<(Key, f64)>,
+    /// The lags that are only upper bounds. Only the newest sample keeps them.
+    pub bounds: SortedSet<Key>,
 }
 
 /// Without a topic or a group, all count.
@@ -87,6 +89,9 @@ pub struct Flow {
     pub topic: String,
     pub name: String,
     pub value: Option<f64>,
+    /// The true value can be lower.
+    #[serde(default)]
+    pub is_bound: bool,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -96,6 +101,8 @@ pub struct Report {
     pub has_history: bool,
     /// The newest point first. The lag means something only for a group.
     pub series: HashMap<Measure, Vec<Option<f64>>>,
+    /// The newest lag is only an upper bound.
+    pub is_lag_bound: bool,
     /// Several nodes can have a part of the same flow.
     pub flows: Vec<Flow>,
     pub omitted_flows: usize,
@@ -153,6 +160,7 @@ impl History {
                 .values
                 .retain(|(key, value)| *value != 0.0 || known.insert(Arc::clone(&key.2)));
             previous.values.shrink_to_fit();
+            previous.bounds = SortedSet::default();
         }
         sample.values.truncate(MAX_VALUES);
         let (oldest, mut values) = (sample.end.saturating_sub(STEP * STEPS), 0);
@@ -186,6 +194,7 @@ impl History {
             let mut sums = MEASURES.map(|it| (it != Measure::Lag).then_some(0.0));
             for (key, value) in sample.values.iter().filter(is_wanted) {
                 *sums[key.0 as usize].get_or_insert(0.0) += value;
+                report.is_lag_bound |= sample.bounds.contains(key);
                 let share = match key.0 {
                     _ if !query.flows => continue,
                     Measure::Lag if sample.end == now => 1.0,
@@ -209,9 +218,16 @@ impl History {
         let mut flows = Vec::from_iter(flows);
         flows.order_by(|a, b| b.1.total_cmp(&a.1));
         report.omitted_flows = flows.len().saturating_sub(MAX_FLOWS);
-        for ((measure, topic, name), value) in flows.into_iter().take(MAX_FLOWS) {
+        for (key @ (measure, topic, name), value) in flows.into_iter().take(MAX_FLOWS) {
+            let is_bound = samples.front().is_some_and(|it| it.bounds.contains(key));
             let (topic, name) = (topic.to_string(), name.to_string());
-            report.flows.push(Flow { measure: *measure, topic, name, value: known(value) });
+            report.flows.push(Flow {
+                measure: *measure,
+                topic,
+                name,
+                value: known(value),
+                is_bound,
+            });
         }
         report
     }
@@ -258,6 +274,7 @@ impl Report {
                 *sum = sum.iter().copied().chain(point).reduce(both);
             }
         }
+        self.is_lag_bound |= other.is_lag_bound;
         self.flows.extend(other.flows);
         self.omitted_flows += other.omitted_flows;
         self.notices.extend(other.notices);
@@ -273,7 +290,7 @@ mod tests {
     fn add(history: &History, seconds: [u64; 2], values: &[(Measure, &str, &str, f64)]) {
         let [start, end] = seconds.map(Duration::from_secs);
         let values = values.iter().map(|it| ((it.0, it.1.into(), it.2.into()), it.3)).collect();
-        history.add_sample(Sample { start, end, values });
+        history.add_sample(Sample { start, end, values, bounds: SortedSet::default() });
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::broker::history::{Key, Measure, STEP, Sample};
 use crate::broker::{Broadcast, BrokerParts};
 use crate::sys::clock::sleep;
 use crate::sys::hash::HashMap;
-use crate::types::SortedMap;
+use crate::types::{SortedMap, SortedSet};
 
 /// The pause after a sample is at least so many times as long as it took. That matters only with
 /// many thousands of groups, or a leader that does not respond.
@@ -32,7 +32,11 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         history.take_writes().for_each(|(key, records)| add(key, records / seconds));
         let image = Arc::clone(&parts.image.borrow());
         let groups = Groups::collect(parts, &image, leaders).await;
+        let mut bounds = SortedSet::default();
         for (key, lag) in uncommitted::lags(parts, &image, leaders, &groups).await {
+            if lag > 0.0 {
+                bounds.insert(key.clone());
+            }
             add(key, lag);
         }
         let offsets = groups.offsets.iter().map(|it| {
@@ -54,7 +58,7 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
                 add(key.clone(), growth as f64 / seconds);
             }
         }
-        history.add_sample(Sample { start, end, values: values.into_iter().collect() });
+        history.add_sample(Sample { start, end, values: values.into_iter().collect(), bounds });
         let took = parts.clock.monotonic().saturating_sub(end);
         pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
         (before, start) = (totals, end);

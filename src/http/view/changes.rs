@@ -72,7 +72,7 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "check-schema" => return schemas::check(source, &parsed(form)?),
         // POST /api/register-schema name schema: adds a version to a subject; `schema` is the JSON that the registry takes
         "register-schema" => return schemas::register(source, &parsed(form)?),
-        // POST /api/resend name topic partition start end [repartition]: writes the records that `/api/count` counts with the same fields to the topic `name`
+        // POST /api/resend name topic partition start end [repartition] [original]: writes the records that `/api/count` counts with the same fields to the topic `name`, and lists the offsets that `failed`; with `original=true`, its dead letters return to their partitions
         "resend" => return super::resend::send(source, form),
         // POST /api/delete-schema name [version]: deletes a subject or a version; records can still be read with it
         "delete-schema" => schemas::delete(source, &parsed(form)?),
@@ -88,12 +88,16 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "delete-user" => users::delete(&mut source.client, &parsed(form)?),
         // POST /api/set-quota [user] [client] [ip] key [value]: sets or removes a quota; an empty name stands for the default
         "set-quota" => quotas::set(&mut source.client, parsed(form)?),
-        _ => apply_to_resource(source, change, form),
+        _ => return apply_to_resource(source, change, form),
     };
     done.map(|()| json!({}))
 }
 
-fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Result<(), Refusal> {
+fn apply_to_resource(
+    source: &mut Source<'_>,
+    change: &str,
+    fields: &str,
+) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     if let Some(id) = &form.id
         && *id != uuid_text(source.topic(Operation::Describe, &form.name)?.id)
@@ -113,7 +117,7 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
             set(&mut source.client, ResourceType::Broker, form)?;
         }
         _ if is_internal(source, &form.name) => {
-            return forbidden("Internal topics cannot be changed.");
+            forbidden("Internal topics cannot be changed.")?;
         }
         // POST /api/empty-topic name before [id]: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
         "empty-topic" => empty_topic(source, &form)?,
@@ -127,10 +131,10 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
         // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`, and `records` has several; `check=true` writes nothing
-        "produce" => produce(source, fields)?,
+        "produce" => return produce(source, fields),
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
-    Ok(())
+    Ok(json!({}))
 }
 
 /// Without the registry's topic, no record with a schema could be read again.

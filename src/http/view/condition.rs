@@ -12,6 +12,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 
+use serde::de::IgnoredAny;
+
 const MAX_CONDITIONS: usize = 16;
 /// Spellings and their meanings. Longer ones first, as `<=` begins with `<`.
 const OPERATORS: [(&str, &str); 7] =
@@ -136,16 +138,21 @@ fn take_condition(text: &str) -> Result<(Condition, &str), &'static str> {
 fn take_value(text: &str) -> Result<(String, &str), &'static str> {
     if let Some(quoted) = take_quoted(text.trim_start()) {
         return Ok(quoted);
+    } else if QUOTES.iter().any(|(open, _)| text.trim_start().starts_with(*open)) {
+        return Err("A closing quote is missing");
     }
     let compares = |text: &str| text.contains(['<', '>', '=']);
     let (value, rest) = text.split_at(joint_position(text));
-    let (value, rest) = match compares(rest) {
+    let (value, rest) = match compares(rest) || rest.contains("&&") || rest.contains("||") {
+        true if rest.trim_start().starts_with(['&', '|']) => (value.trim(), rest),
         true if joint_follows_word(rest) => return Err("Put a value with “and” or “or” in quotes"),
         true => (value.trim(), rest),
         false => (text.trim(), ""),
     };
-    if value.split_once([' ', ',', ';']).is_some_and(|(_, after)| compares(after)) {
+    if value.split_once([' ', ',', ';', '&', '|']).is_some_and(|(_, after)| compares(after)) {
         return Err("Join conditions with “and” or “or”, or put the value in quotes");
+    } else if serde_json::from_str::<Vec<IgnoredAny>>(value).is_ok_and(|list| !list.is_empty()) {
+        return Err("Compare the elements of a list, as in tags=a and tags=b");
     }
     Ok((value.to_owned(), rest))
 }

@@ -57,6 +57,20 @@ impl<'q> Filter<'q> {
         Ok(Self { query, text: SearchText::new(&query.text), header, field, unseen })
     }
 
+    /// How the filter for headers was understood, for the case that nothing matches.
+    pub fn header_note(&self) -> Option<String> {
+        Some(match Expression::parse(self.query.header.as_ref()?) {
+            Ok(header) => {
+                let names = Vec::from_iter(header.conditions().map(|it| unquoted(&it.path)));
+                format!(
+                    "Looked for a header named “{}”. Write name or name=value.",
+                    names.join("”, “")
+                )
+            }
+            Err(reason) => format!("“Header” was taken as one name and value. {reason}."),
+        })
+    }
+
     pub fn is_empty(&self) -> bool {
         let FilterQuery { key, header, field, .. } = self.query;
         self.text.is_empty() && key.is_none() && header.is_none() && field.is_none()

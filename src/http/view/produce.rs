@@ -3,13 +3,14 @@
 use hyper::StatusCode;
 use ottla_tools::JsonRecord;
 use ottla_tools::schemas::{Encoder, Part};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::records::BATCH;
 use super::schemas::parse_files;
 use super::{Refusal, Source, TIMEOUT, parsed};
 use crate::broker::authorizer::Operation;
+use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 
 const MAX_RECORDS: usize = 1000;
@@ -118,8 +119,12 @@ impl Form {
         Ok(Some(records))
     }
 
+    fn line_in_file(&self, number: usize) -> usize {
+        number - 1 + self.first_line.unwrap_or(1) as usize
+    }
+
     fn invalid_line(&self, number: usize, reason: &str) -> Refusal {
-        let number = number - 1 + self.first_line.unwrap_or(1) as usize;
+        let number = self.line_in_file(number);
         match self.lines || self.records.is_some() {
             true => invalid(format!("in line {number}, {reason}")),
             false => invalid(reason),
@@ -170,7 +175,7 @@ pub fn check_partition(
 }
 
 /// Checks and encodes all records before it sends the first.
-pub fn produce(source: &Source<'_>, fields: &str) -> Result<(), Refusal> {
+pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     let topic = source.topic(Operation::Write, &form.name)?;
     let encoders = parsed::<Schemas>(fields)?.encoders(source)?;
@@ -200,17 +205,33 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<(), Refusal> {
         }
     }
     if form.check {
-        return Ok(());
+        return Ok(json!({}));
     }
     let mut producer = producer(source, &topic.name)?;
-    for (index, (_, record)) in records.iter().enumerate() {
-        producer.send_to(partition(index), record, clock.wall(), ())?;
+    for (index, (number, record)) in records.iter().enumerate() {
+        producer.send_to(
+            partition(index),
+            record,
+            clock.wall(),
+            form.line_in_file(*number) as i64,
+        )?;
     }
-    flush(producer)
+    let delivery = flush(producer)?;
+    // The parts of a file are added up by the page.
+    if form.records.is_some() {
+        return Ok(json!(delivery));
+    }
+    let Some(error) = delivery.error else { return Ok(json!({})) };
+    let mut refusal = Refusal::from(error);
+    if delivery.count > 0 {
+        refusal.reason =
+            format!("Only {} of the records were written: {}", delivery.count, refusal.reason);
+    }
+    Err(refusal)
 }
 
 /// The caller checks the user's right to write.
-pub fn producer(source: &Source<'_>, topic: &str) -> Result<Producer<()>, Refusal> {
+pub fn producer(source: &Source<'_>, topic: &str) -> Result<Producer<i64>, Refusal> {
     let settings = ProducerSettings {
         // Whatever the page can read; the topic has its own limit.
         max_request_size: BATCH,
@@ -222,16 +243,31 @@ pub fn producer(source: &Source<'_>, topic: &str) -> Result<Producer<()>, Refusa
     Ok(Producer::new(source.client.fork(), topic, settings)?)
 }
 
-/// Fails unless all records are written.
-pub fn flush(mut producer: Producer<()>) -> Result<(), Refusal> {
+/// What became of records that were tagged with their offsets or lines.
+#[derive(Default, Serialize)]
+pub struct Delivery {
+    /// Of those that were written.
+    count: usize,
+    /// The tags of the others.
+    failed: Vec<i64>,
+    /// The text of `error`, which is the first.
+    reason: Option<String>,
+    #[serde(skip)]
+    error: Option<ClientError>,
+}
+
+pub fn flush(mut producer: Producer<i64>) -> Result<Delivery, Refusal> {
     producer.flush()?;
-    let outcomes = producer.outcomes();
-    let written: usize =
-        outcomes.iter().filter(|it| it.offset.is_ok()).map(|it| it.tags.len()).sum();
-    let Some(error) = outcomes.into_iter().find_map(|it| it.offset.err()) else { return Ok(()) };
-    let mut refusal = Refusal::from(error);
-    if written > 0 {
-        refusal.reason = format!("Only {written} of the records were written: {}", refusal.reason);
+    let mut delivery = Delivery::default();
+    for outcome in producer.outcomes() {
+        match outcome.offset {
+            Ok(_) => delivery.count += outcome.tags.len(),
+            Err(error) => {
+                delivery.failed.extend(outcome.tags);
+                delivery.error.get_or_insert(error);
+            }
+        }
     }
-    Err(refusal)
+    delivery.reason = delivery.error.as_ref().map(ToString::to_string);
+    Ok(delivery)
 }

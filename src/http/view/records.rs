@@ -97,6 +97,8 @@ pub struct Page {
     /// Its fields that none of the searched records has.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unseen: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    header_note: Option<String>,
 }
 
 /// One page of records, ordered by time as far as the order in each partition allows.
@@ -148,6 +150,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = next.collect::<Vec<_>>().join(",");
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
+    let header_note = reader.rows.filter.header_note();
     let undecoded = reader.rows.undecoded;
     let condition = reader.rows.filter.field.map(|field| field.to_string());
     let unseen = reader.rows.filter.unseen;
@@ -161,6 +164,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
         undecoded,
         condition,
         unseen,
+        header_note,
     })
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::changes::is_internal;
 use super::produce::{check_partition, flush, producer};
 use super::records::{PATIENCE, Reader, each_record};
+use super::row::header_number;
 use super::topics::{Ends, offsets};
 use super::transactions::Status;
 use super::{Refusal, Source, StatusCode, parsed};
@@ -22,6 +23,9 @@ use crate::types::TopicPartition;
 /// A step that writes ends after so many records or bytes, so that a stop takes effect soon.
 const STEP_RECORDS: usize = 1000;
 const STEP_BYTES: usize = 1 << 20;
+/// Spring and Kafka Connect name the origin of a dead letter in headers that begin so, and end in
+/// `topic` and `partition`. resend.js has the same list.
+const ORIGINS: [&str; 3] = ["kafka_dlt-original-", "kafka_original-", "__connect.errors."];
 
 #[derive(Deserialize)]
 struct Range {
@@ -39,6 +43,9 @@ struct Target {
     /// The key decides the partition.
     #[serde(default)]
     repartition: bool,
+    /// Dead letters of this topic return to their partitions, whatever `repartition` says.
+    #[serde(default)]
+    original: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -62,27 +69,49 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     if is_internal(source, &target.name) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "Internal topics cannot be changed."));
     }
-    source.topic(Operation::Write, &target.name)?;
+    let partitions = source.topic(Operation::Write, &target.name)?.partitions.len() as i32;
     let partition = (!target.repartition).then_some(range.partition);
     check_partition(source, &target.name, partition)?;
     let mut producer = producer(source, &target.name)?;
     let now = source.broker.parts.clock.wall();
     let mut count = 0;
     let mut bytes = 0;
+    let mut after_sent = None;
     let step = scan(source, fields, &mut |record| {
         let headers = record.headers.iter().collect();
         let copy = NewRecord { key: record.key, value: record.value, headers };
-        producer.send_to(partition, &copy, now, ())?;
+        let original = original_partition(record, &target.name)
+            .filter(|index| target.original && (0..partitions).contains(index));
+        producer.send_to(original.or(partition), &copy, now, record.offset.0)?;
+        after_sent = Some(record.offset.0 + 1);
         count += 1;
         bytes += record.body_len;
         Ok(count < STEP_RECORDS && bytes < STEP_BYTES)
     });
-    flush(producer)?;
-    step.map(|step| json!(step)).map_err(|mut refusal| {
-        if count > 0 {
-            refusal.reason += &format!(" {count} further records were written before that.");
+    let mut response = json!(flush(producer)?);
+    response["next"] = match step {
+        Ok(step) => step.next.into(),
+        // What was written must be counted. The next step meets the error again.
+        Err(refusal) => after_sent.ok_or(refusal)?.into(),
+    };
+    Ok(response)
+}
+
+/// The partition of `topic` in which a dead letter was. Each retry topic can add a pair of headers.
+fn original_partition(record: &Record<'_>, topic: &str) -> Option<i32> {
+    ORIGINS.iter().find_map(|prefix| {
+        let named = |end: &'static str| {
+            let headers = record.headers.iter();
+            headers.filter(move |(name, _)| {
+                name.strip_prefix(prefix.as_bytes()) == Some(end.as_bytes())
+            })
+        };
+        let position = named("topic").position(|(_, value)| value == Some(topic.as_bytes()))?;
+        let (name, value) = named("partition").nth(position)?;
+        match header_number(name, value?) {
+            Some((_, number)) => number.parse().ok(),
+            None => str::from_utf8(value?).ok()?.parse().ok(),
         }
-        refusal
     })
 }
 

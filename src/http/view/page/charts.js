@@ -12,7 +12,7 @@ const MEASURES = {
 
 // The newest point comes first, and an unknown one leaves a gap.
 /** @type {(measure: string, history: Minutes) => HTMLElement} */
-function chart(measure, { series, step }) {
+function chart(measure, { series, step, is_lag_bound: isBound }) {
   const [name, format] = MEASURES[measure];
   const points = series[measure] ?? [];
   const top = Math.max(...points, 0);
@@ -25,7 +25,7 @@ function chart(measure, { series, step }) {
   const peak = points.some(value => value !== null) ? `at most ${format(top)}` : 'unknown';
   const summary = points.length ? `${peak} in ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
   return element('figure', { class: 'card' },
-    element('figcaption', {}, small(name), element('b', {}, format(points[0])), small(summary)),
+    element('figcaption', {}, small(name), element('b', {}, measure === 'lag' && isBound && points[0] > 0 && '≤ ', format(points[0])), small(summary)),
     element('svg', { viewBox: `0 0 ${width} 40`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
       element('path', { class: 'fill', d: fill }), element('path', { d: line.join('') })));
 }
@@ -35,6 +35,13 @@ function chart(measure, { series, step }) {
 export function partialSum(value, missing, format = number) {
   if (!missing || value == null) return format(value);
   return value > 0 ? `≥ ${format(value)}` : 'unknown';
+}
+
+// Without the lag of some partitions, the sum is a lower bound; without a commit in some, an upper one.
+/** @type {(lag: number, missing: number, uncommitted: number) => string} */
+export function lagSum(lag, missing, uncommitted) {
+  if (!uncommitted) return partialSum(lag, missing);
+  return missing > 0 ? 'unknown' : `≤ ${number(lag)}`;
 }
 
 /** @type {(history: Minutes) => Content} */

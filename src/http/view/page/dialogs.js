@@ -41,7 +41,8 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
   const cancel = button('Cancel', () => {
     // The event of closing comes only with the next frame.
     running.abort();
-    box.close();
+    // Work that is stopped tells how far it has come.
+    if (!inputs.inert) box.close();
   });
   const inputs = element('div', { class: 'fields' }, fields);
   const form = element('form', { oninput: () => changed(TYPING), onsubmit },
@@ -114,6 +115,7 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       // The broker that describes metadata may learn of a change a moment later.
       setTimeout(redraw, 500);
     } catch (error) {
+      if (inputs.inert) effect.replaceChildren();
       if (box.open) failure.replaceChildren(problem(explain(error)));
       else announce(explain(error));
     } finally {

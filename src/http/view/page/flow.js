@@ -1,7 +1,7 @@
 // Who talks to whom: clients, the topics that they write, and the groups that read them.
 import { encoded, link, setQuery } from './address.js';
 import { getHistory } from './api.js';
-import { hints, partialSum, uncounted } from './charts.js';
+import { hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
 import { search, sorted, table } from './tables.js';
 import { count, number, rate, sum } from './values.js';
@@ -62,7 +62,7 @@ function flowTable(edges, query) {
       ['Does', 'reads', '', one => one.reads ? 'reads' : 'writes'],
       ['Topic', 'topic', '', one => anchor(link('topics', one.topic), one.topic)],
       ['Records / s', 'rate', 'number wide', one => rate(one.rate)],
-      ['Lag', 'lag', 'number', one => one.reads && number(one.lag)],
+      ['Lag', 'lag', 'number', one => one.reads && lagOf([one])],
     ], rows),
     rows.length < edges.length && bar(small(`${rows.length} of ${count(edges.length, 'flow')}`), !query.more && button('Show more', () => setQuery({ more: true }))),
   ];
@@ -72,11 +72,11 @@ function flowTable(edges, query) {
 /** @type {(flows: Flow[]) => Edge[]} */
 function merged(flows) {
   const edges = new Map();
-  for (const { measure, topic, name, value } of flows) {
+  for (const { measure, topic, name, value, is_bound: isBound } of flows) {
     const reads = measure !== 'writes';
     const id = `${topic} ${reads} ${name}`;
     const edge = edges.get(id) ?? { id, topic, name, reads, rate: 0, lag: null };
-    edges.set(id, measure === 'lag' ? { ...edge, lag: value } : { ...edge, rate: edge.rate + value });
+    edges.set(id, measure === 'lag' ? { ...edge, lag: value, isBound } : { ...edge, rate: edge.rate + value });
   }
   return [...edges.values()].sort((a, b) => a.id < b.id ? -1 : 1);
 }
@@ -135,13 +135,15 @@ function fitted(text, font) {
   return shown;
 }
 
+/** @type {(edges: Edge[]) => string} */
+const lagOf = edges => lagSum(sum(edges, one => one.lag), sum(edges, one => one.lag === null), sum(edges, one => one.isBound));
+
 /** @type {(kind: Kind, edges: Edge[]) => string} */
 function figures(kind, edges) {
   const written = rate(sum(edges, one => !one.reads && one.rate));
   // What a group reads without committing it is not known.
   const committed = rate(sum(edges, one => one.reads && one.rate));
-  const lag = partialSum(sum(edges, one => one.lag), sum(edges, one => one.lag === null));
-  return { client: `writes ${written} / s`, topic: `in ${written} / s · committed ${committed} / s`, group: `commits ${committed} / s · lag ${lag}` }[kind];
+  return { client: `writes ${written} / s`, topic: `in ${written} / s · committed ${committed} / s`, group: `commits ${committed} / s · lag ${lagOf(edges)}` }[kind];
 }
 
 // It has as many of `edges` as fit the window. The figures of a box are from `all`, so they do not depend on what is drawn.

@@ -1,7 +1,7 @@
 // The list of groups, the page of one, and the reset of its offsets.
 import { link } from './address.js';
 import { get, getHistory, getOnce, post } from './api.js';
-import { charts, hints, partialSum } from './charts.js';
+import { charts, hints, lagSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
@@ -13,12 +13,9 @@ const OTHER_TOPIC = '*'; // no topic has this name
 /** @type {(group: { state: string }) => HTMLElement} */
 const stateOf = ({ state }) => badge(state, { Stable: 'good', Empty: '' }[state] ?? 'warning');
 
-// Without the lag of some partitions, the sum is a lower bound; without a commit in some, an upper one.
 /** @type {(lag: Lag) => string} */
 function lagText({ lag, unknown, uncommitted, beyond, topics }) {
-  const missing = unknown + beyond;
-  if (topics === 0 || (missing > 0 && uncommitted > 0)) return 'unknown';
-  return uncommitted > 0 ? `≤ ${number(lag)}` : partialSum(lag, missing);
+  return topics === 0 ? 'unknown' : lagSum(lag, unknown + beyond, uncommitted);
 }
 
 /** @type {(lag: Lag) => Content} */

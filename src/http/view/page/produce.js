@@ -5,6 +5,7 @@ import { area, button, element, input, problem, select, small, suggestions, valu
 import { jsonHeaders } from './export.js';
 import { exactText, indented, isCut } from './fields.js';
 import { reloadRecords } from './records.js';
+import { originsOf } from './resend.js';
 import { fileName, schemaFiles } from './schema-files.js';
 import { count } from './values.js';
 
@@ -32,6 +33,8 @@ export function schemaFields(topic, values, isUsed) {
   const withFile = FILE_FIELDS.filter(([, name]) => schemaFiles(topic)[name]);
   return [
     withFile.map(([part, name]) => input(null, `Schema of the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
+    withFile.some(([part]) => values[part === 'key' ? 'key-subject' : 'subject'])
+      && problem('The registry has a schema for this topic, but a schema file writes no schema id, so consumers may fail.'),
     session.overview.schemas && subjectFields(values, (all, part) => isUsed(all, part) && !withFile.some(([other]) => other === part)),
   ];
 }
@@ -117,7 +120,7 @@ function headerLines(text) {
 // What is not edited is sent as the same bytes.
 /** @type {(topic: string, record: TopicRecord) => Promise<void>} */
 export async function sendAgain(topic, record) {
-  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be edited here. “Send all again” can send it.');
+  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be edited here. “Send all again” can send it, if the topic takes it uncompressed.');
   const { topics } = await getOnce('topics');
   /** @type {(header: [Field, Field]) => unknown} */
   const isPlain = ([name, value]) => editable(name)?.includes('=') === false && editable(value);
@@ -136,8 +139,14 @@ export async function sendAgain(topic, record) {
   });
   const [subject, version] = record.value?.schema?.version ?? [];
   // Clients hash keys in different ways, so only its partition keeps a key with its earlier records.
-  /** @type {(values: Values) => boolean} */
-  const keepsPartition = values => values.name === topic && !isEdited(values, 'key');
+  /** @type {(values: Values) => Promise<number | undefined>} */
+  async function automaticPartition(values) {
+    if (isEdited(values, 'key') || !values.name) return undefined;
+    const [source, target] = await Promise.all([topic, values.name].map(name => getOnce('topic', { name })));
+    const origin = originsOf(record).find(one => one.topic === values.name && target.partitions[one.partition]);
+    if (origin) return origin.partition;
+    return target.partitions.length === source.partitions.length ? record.partition : undefined;
+  }
   dialog('Send this record again', {
     fields: [
       input('name', 'To topic', { value: topic, required: true, list: 'topics' }), suggestions('topics', topics.map(one => one.name)),
@@ -146,7 +155,12 @@ export async function sendAgain(topic, record) {
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
       schemaFields(topic, { 'key-subject': record.key?.schema?.version?.[0], subject, version, message: record.value?.schema?.message }, isEdited),
     ],
-    preview: values => !values.partition && small(keepsPartition(values) ? `It stays in partition ${record.partition}.` : 'The key decides the partition, as in Java’s producer.'),
+    preview: async values => {
+      if (values.partition) return null;
+      const partition = await automaticPartition(values);
+      if (partition === undefined) return small('The key decides the partition, as in Java’s producer.');
+      return small(`It ${partition === record.partition ? 'stays in' : 'returns to'} partition ${partition}.`);
+    },
     confirm: 'Send',
     send: async values => {
       const { key, value, headers, ...rest } = values;
@@ -162,7 +176,7 @@ export async function sendAgain(topic, record) {
       };
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
-      if (keepsPartition(values)) rest.partition ||= String(record.partition);
+      rest.partition ||= String(await automaticPartition(values) ?? '');
       await post('produce', { ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
       if (rest.name === topic) reloadRecords();
       return `Wrote 1 record to ${rest.name}.`;

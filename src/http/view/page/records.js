@@ -14,7 +14,7 @@ import { ZONE, count, millisOf, number, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
 const MOST = 1000; // records that stay on the page while new ones arrive
-const MAX_PARTITIONS = 100; // that the broker reads at a time
+export const MAX_PARTITIONS = 100; // that the broker reads at a time
 const MAX_COLUMNS = 12;
 const FILTERS = ['text', 'key', 'header', 'field'];
 const READINGS = [['', 'Automatic'], ['text', 'Text'], ['hex', 'Hex'], ['integer', 'Integer'], ['float', 'Float']];
@@ -175,7 +175,7 @@ class RecordList {
   }
 
   report() {
-    const { more, left = 0, offline = [], condition } = this.page ?? {};
+    const { more, left = 0, offline = [], condition, header_note: headerNote } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const isFiltered = FILTERS.some(name => this.asked[name]);
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing yet' : isFiltered ? 'No record matches' : 'No records';
@@ -192,6 +192,7 @@ class RecordList {
         this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
       !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
         : condition && !this.rows.length && quiet('The filter was read as ', element('code', {}, condition), '. It compares whole values, and case counts; “Search” finds parts.')),
+      !isBusy && !this.rows.length && headerNote && quiet(headerNote),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
       this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),

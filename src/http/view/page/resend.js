@@ -3,18 +3,36 @@ import { explain, get, getOnce, post } from './api.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, select, suggestions } from './elements.js';
 import { textOf } from './fields.js';
-import { reloadRecords } from './records.js';
+import { MAX_PARTITIONS as LISTED_PARTITIONS, reloadRecords } from './records.js';
 import { count, number, sum } from './values.js';
 
 /** @typedef {{ partition: number, start: number, end: number, since?: number }} OffsetRange */
 /** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, undecoded?: string }} Matches */
 
-// The headers in which Spring and Kafka Connect name the topic of a dead letter.
-const ORIGINS = ['kafka_dlt-original-topic', 'kafka_original-topic', '__connect.errors.topic'];
+// The headers with the topic and the partition of a dead letter begin so, as in resend.rs.
+const ORIGINS = ['kafka_dlt-original-', 'kafka_original-', '__connect.errors.'];
 const MAX_PARTITIONS = 5000; // that the broker describes
 
-/** @type {(records: TopicRecord[]) => string[]} */
-const originsOf = records => [...new Set(records.map(({ headers }) => textOf(headers.find(([name]) => ORIGINS.includes(textOf(name)))?.[1])))];
+/** @type {(record: TopicRecord) => { topic: string, partition: number }[]} */
+export function originsOf({ headers }) {
+  /** @type {(wanted: string) => string[]} */
+  const named = wanted => headers.filter(([name]) => textOf(name) === wanted).map(([, value]) => textOf(value?.decoded?.[1] ?? value));
+  return ORIGINS.flatMap(prefix => named(`${prefix}topic`).map((topic, at) => ({ topic, partition: Number(named(`${prefix}partition`)[at] || NaN) })));
+}
+
+// Such as "3, 7–9".
+/** @type {(numbers: number[]) => string} */
+function spans(numbers) {
+  const ordered = numbers.toSorted((a, b) => a - b);
+  const firsts = ordered.filter((one, at) => ordered[at - 1] !== one - 1);
+  const lasts = ordered.filter((one, at) => ordered[at + 1] !== one + 1);
+  return firsts.map((first, at) => first === lasts[at] ? first : `${first}–${lasts[at]}`).join(', ');
+}
+
+/** @type {(step: Partial<Step>, unit: string) => void} */
+export function checkDelivery({ failed, reason }, unit) {
+  if (failed.length > 0) throw new Error(`Failed: ${unit} ${spans(failed)} (${reason}).`);
+}
 
 // They end where the partitions end now, so nothing that is written later is sent.
 /** @type {(partitions: Partition[], query: Query) => OffsetRange[]} */
@@ -59,24 +77,30 @@ async function countMatches(ranges, query, { signal, progress }) {
   return matches;
 }
 
-// Runs `write`, which tells of each part that it has written, and returns the text for the result.
-/** @type {(topic: string, total: number, task: Task, write: (wrote: (records: number) => void) => Promise<void>) => Promise<string>} */
+// Runs `write`, which tells of each part that it has written and of the place after it, and returns the text for the result.
+/** @type {(topic: string, total: number, task: Task, write: (wrote: (records: number, next: string) => void) => Promise<void>) => Promise<string>} */
 export async function withProgress(topic, total, { signal, progress }, write) {
   let written = 0;
+  let place = 'the first record';
   /** @type {() => string} */
   const state = () => `Wrote ${written === total ? '' : `${number(written)} of `}${count(total, 'record')} to ${topic}.`;
   progress(state(), 0, total);
   try {
-    await write(records => {
+    await write((records, next) => {
+      place = next;
       written += records;
       progress(state(), written, total);
     });
   } catch (error) {
-    throw new Error(`${state()} The next part failed. ${explain(error)}`, { cause: error });
+    const isUnanswered = error instanceof TypeError || error instanceof SyntaxError;
+    const end = isUnanswered ? `More may have been written, beginning with ${place}.` : `It stopped before ${place}.`;
+    throw new Error(`${state()} ${explain(error)} ${end}`, { cause: error });
   } finally {
     reloadRecords();
   }
-  return signal.aborted && written < total ? `Stopped. ${state()}` : state();
+  // As an error, it stays on the screen.
+  if (signal.aborted && written < total) throw new Error(`${state()} It stopped before ${place}.`);
+  return state();
 }
 
 /** @type {(topic: string, query: Query, loaded: TopicRecord[]) => Promise<void>} */
@@ -84,7 +108,7 @@ export async function sendAllAgain(topic, query, loaded) {
   const { topics } = await getOnce('topics');
   const { partitions } = await getOnce('topic', { name: topic });
   const ranges = rangesOf(partitions, query);
-  const origins = originsOf(loaded);
+  const origins = [...new Set(loaded.map(record => originsOf(record)[0]?.topic))];
   /** @type {Matches} */
   let matches;
   dialog('Send all matching records again', {
@@ -102,9 +126,12 @@ export async function sendAllAgain(topic, query, loaded) {
       const lacking = keeps && matches.ranges.find(range => range.partition >= target.partitions.length);
       if (lacking) throw new Error(`${name} has no partition ${lacking.partition}.`);
       shown.repartition = String(!keeps);
+      const returns = !placing && loaded.flatMap(originsOf).some(one => one.topic === name && target.partitions[one.partition]);
+      const rule = keeps ? 'Each keeps its partition.' : 'The key decides the partition, as in Java’s producer.';
       return [
         element('p', {}, element('b', {}, count(matches.total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
-          keeps ? 'Each keeps its partition.' : 'The key decides the partition, as in Java’s producer.', ' The originals stay.'),
+          returns ? `Its dead letters return to their original partitions; other records ${keeps ? 'keep theirs' : 'go by key'}.` : rule, ' The originals stay.'),
+        !query.partition && partitions.length > LISTED_PARTITIONS && problem(`This covers all ${partitions.length} partitions, also those that the list leaves out.`),
         matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
         origins.filter(Boolean).length > 1 && problem('These dead letters come from several topics. “Header” can choose those of one.'),
         matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
@@ -112,9 +139,11 @@ export async function sendAllAgain(topic, query, loaded) {
     },
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
-    send: ({ name }, { repartition }, task) => withProgress(name, matches.total, task, wrote => walk(matches.ranges, task.signal, async range => {
-      const step = await post('resend', { ...query, ...range, name, repartition });
-      wrote(step.count);
+    send: ({ name, placing }, { repartition }, task) => withProgress(name, matches.total, task, wrote => walk(matches.ranges, task.signal, async range => {
+      const step = await post('resend', { ...query, ...range, name, repartition, original: !placing });
+      const hasOthers = matches.ranges.some(one => one.partition !== range.partition);
+      wrote(step.count, `offset ${step.next} of partition ${range.partition}${hasOthers ? '; lower partitions are done, and higher ones not begun' : ''}`);
+      checkDelivery(step, 'offset');
       return step.next;
     })),
   });

@@ -29,10 +29,24 @@ export async function readText(file) {
   }
 }
 
+// The position of the first file that no other imports.
+/** @type {(files: File[]) => Promise<number>} */
+async function outermost(files) {
+  // The preview tells what is wrong with a file.
+  const texts = await Promise.all(files.map(file => file.size > MAX_BYTES ? '' : readText(file).catch(() => '')));
+  const imported = [...texts.join('\n').matchAll(/\bimport\s+(?:\w+\s+)?["']([^"']+)/g)].map(([, path]) => path.split('/').at(-1));
+  return Math.max(0, files.findIndex(file => !imported.includes(file.name)));
+}
+
 /** @type {(topic: string) => void} */
 export function chooseSchemaFile(topic) {
   const picker = input('files', 'A .proto or .avsc file, and those that it uses', { type: 'file', multiple: true, accept: '.proto,.avsc,.json', wide: true,
-    oninput: () => update(main.querySelector('select'), picked().map((file, value) => element('option', { value }, file.name))) });
+    oninput: async () => {
+      const choice = main.querySelector('select');
+      update(choice, picked().map((file, value) => element('option', { value }, file.name)));
+      choice.selectedIndex = await outermost(picked());
+      choice.dispatchEvent(new Event('input', { bubbles: true }));
+    } });
   /** @type {() => File[]} */
   const picked = () => [...picker.querySelector('input').files];
   const main = select('main', 'File with the type of the records', [], { when: () => picked().length > 1 });

@@ -23,11 +23,12 @@ type Overview = {
   underReplicated: number; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
   brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
 };
-type Flow = { measure: string; topic: string; name: string; value: number };
-type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number };
+type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean };
+type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean };
 type Hint = { text: string; topic: string; group: string; time_ms: number; count: number };
 type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
+  is_lag_bound: boolean;
 };
 type Setting = { name: string; value: string; secret: boolean; origin: string; description: string };
 type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number; unknownRecords: number; unknownSizes: number };
@@ -48,7 +49,7 @@ type TopicRecord = {
   partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];
   error: string; transaction: string;
 };
-type Step = { count: number; uncommitted: number; next: number; undecoded: string };
+type Step = { count: number; uncommitted: number; next: number; undecoded: string; failed?: number[]; reason?: string };
 type SchemaFiles = { files: { name: string; text: string }[]; message?: string };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
@@ -63,7 +64,7 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; unseen?: string[] };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; unseen?: string[] };
   count: Step;
   sample: { sample: string };
   subject: { versions: number[]; compatibility: string; shown: Version };
