@@ -140,7 +140,6 @@ def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
 def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
     old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
     with local_broker(binary) as broker:
-        expect("was not created", broker.run("produce copy --json").stderr)
         told = broker.run("produce copy --json", old).stderr
         expect(r"\ACreated.*\nSet retention.ms=-1 .*\n.* 5 so far.*keys will move.\n\Z", told)
         expect("PartitionCount: 5.*retention.ms=-1", broker.run("topics describe copy").stdout)

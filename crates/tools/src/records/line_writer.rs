@@ -102,16 +102,6 @@ pub fn write_lines(
     done
 }
 
-/// Waits for the first byte of a pipe, and leaves it to be read. A terminal needs its prompt first.
-pub fn is_input_empty() -> io::Result<bool> {
-    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?).metadata()?;
-    // A file is read twice, so its position must stay.
-    if io::stdin().is_terminal() || input.is_file() && input.len() > 0 {
-        return Ok(false);
-    }
-    Ok(io::stdin().lock().fill_buf()?.is_empty())
-}
-
 /// True if CR may be meant to end lines: in text with several, or with one at its end.
 pub fn has_cr_lines(all: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(all) else { return false };

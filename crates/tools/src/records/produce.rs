@@ -11,9 +11,7 @@ use serde::de::IgnoredAny;
 
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE, highest_partition};
 use super::json_lines::{JsonRecord, MAX_EXPANSION};
-use super::line_writer::{
-    BUFFER_BYTES, LineInput, OnRefusal, Unit, has_cr_lines, is_input_empty, write_lines,
-};
+use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, has_cr_lines, write_lines};
 use super::lines::cut;
 use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
 use crate::client::Client;
@@ -134,16 +132,7 @@ impl Tool for Options {
         let copier = self.encoding.copier(topic, &mut config)?.into();
         let schemas = Schemas { encoders, copier, adviser };
         let mut client = self.cluster.client(config, "ottla-produce")?;
-        let mut is_new = look_up(&mut client, topic, false)?.is_none();
-        if is_new && self.json {
-            // If the source has failed, a topic would be in the way of the next try.
-            if is_input_empty()? {
-                tell(&format!("The input is empty, so topic {topic} was not created."));
-                return Ok(());
-            }
-            // Somebody may have created it during the wait.
-            is_new = look_up(&mut client, topic, false)?.is_none();
-        }
+        let is_new = look_up(&mut client, topic, false)?.is_none();
         if is_new && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
