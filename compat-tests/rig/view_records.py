@@ -94,6 +94,10 @@ class RecordTasks:
                                ("city=Trinidad and Tobago", [2]), ("paid=True", [2]), ("city=Oslo, total=5", 400), ("(paid)", 400), ("a" * 20000, 400),
                                ("city=Oslo && total", [0]), ("city=Oslo&total>1", 400), ('city="Oslo', 400), ('items=["a","b"]', 400)]:
             same([field, self.found("cities", field=field)], [field, offsets])
+        texts = ["/a?b=1&c=2", "CN=a,O=b", "a b=c", "x or y=1", "'quoted'", "[1]"]
+        self.tasks.write("notes", [{"value": json.dumps({"note": text})} for text in texts])
+        for offset, text in enumerate(texts):
+            same([text, self.found("notes", field=f"note={text}")], [text, [offset]])
         same(self.found("cities", header="try > 6 or try='0'"), [0, 2])
         same(self.found("cities", key='"k1"'), [1])
         self.page.go("topics/cities?field=city:Oslo", "None of these records has a field named “city:Oslo”")

@@ -60,6 +60,15 @@ impl Expression {
         Err("There are more than 16 conditions")
     }
 
+    /// The whole text as one `PATH=VALUE`, as in `url=/a?b=1&c=2`. Only with `=`, where a text that
+    /// was meant otherwise matches nothing.
+    pub fn literal(text: &str) -> Option<Self> {
+        let (path, rest) = text.split_at(text.find(OPERATOR_STARTS)?);
+        let path = Some(path.trim()).filter(|it| !it.is_empty())?.to_owned();
+        let value = rest.strip_prefix('=')?.trim_start_matches('=').trim().to_owned();
+        Some(Self(vec![vec![Condition { path, operator: "=", value }]]))
+    }
+
     pub fn conditions(&self) -> impl Iterator<Item = &Condition> {
         self.0.iter().flatten()
     }

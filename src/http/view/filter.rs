@@ -35,6 +35,10 @@ pub struct Filter<'q> {
     text: SearchText,
     header: Option<Expression>,
     pub field: Option<Expression>,
+    /// Another reading of that text, which matches too.
+    literal: Option<Expression>,
+    /// Why `field` is only the literal reading. It is the response if that finds nothing.
+    pub syntax_error: Option<Refusal>,
     /// The paths of `field` that no record has had so far.
     pub unseen: Vec<String>,
 }
@@ -45,16 +49,34 @@ impl<'q> Filter<'q> {
         if texts.chain([&query.text]).any(|text| text.len() > MAX_QUERY_BYTES) {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "A filter has more than 16 KiB."));
         }
-        let field =
-            query.field.as_deref().map(Expression::parse).transpose().map_err(|reason| {
+        let mut literal = query.field.as_deref().and_then(Expression::literal);
+        let mut syntax_error = None;
+        let field = match query.field.as_deref().map(Expression::parse).transpose() {
+            Ok(field) => field,
+            Err(reason) => {
                 let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-                Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"))
-            })?;
+                let refusal = Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"));
+                if literal.is_none() {
+                    return Err(refusal);
+                }
+                syntax_error = Some(refusal);
+                literal.take()
+            }
+        };
+        let literal = literal.filter(|it| Some(it) != field.as_ref());
         // Any other text can still be the name and the value of a header.
         let header = query.header.as_deref().and_then(|text| Expression::parse(text).ok());
         let conditions = field.iter().flat_map(Expression::conditions);
         let unseen = conditions.map(|condition| condition.path.clone()).collect();
-        Ok(Self { query, text: SearchText::new(&query.text), header, field, unseen })
+        Ok(Self {
+            query,
+            text: SearchText::new(&query.text),
+            header,
+            field,
+            literal,
+            syntax_error,
+            unseen,
+        })
     }
 
     /// How the filter for headers was understood, for the case that nothing matches.
@@ -104,7 +126,8 @@ impl<'q> Filter<'q> {
             && (self.text.is_empty()
                 || all.any(|bytes| self.text.is_in(bytes))
                 || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
-            && self.field.as_ref().is_none_or(|field| field.holds(&has_field))
+            && (self.field.is_none()
+                || self.field.iter().chain(&self.literal).any(|it| it.holds(&has_field)))
     }
 
     fn has_header(&self, record: &Record<'_>, text: &str) -> bool {

@@ -150,6 +150,9 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = next.collect::<Vec<_>>().join(",");
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
+    if records.is_empty() && query.next.is_none() && searched > 0 && left == 0 {
+        reader.rows.filter.syntax_error.take().map_or(Ok(()), Err)?;
+    }
     let header_note = reader.rows.filter.header_note();
     let undecoded = reader.rows.undecoded;
     let condition = reader.rows.filter.field.map(|field| field.to_string());
