@@ -3,9 +3,7 @@
 use std::pin::pin;
 use std::process::ExitCode;
 
-use rustix::process::{WaitOptions, getpid, wait};
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
@@ -13,7 +11,8 @@ use crate::config::Config;
 use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
 use crate::sys::descriptors;
-use crate::sys::signals::Signals;
+use crate::sys::os::{process, terminal};
+use crate::sys::signals::{Quit, Signals};
 
 const END_OF_INPUT: &str = "the end of the standard input";
 
@@ -42,22 +41,8 @@ pub(crate) fn run_until(
         Ok(runtime) => runtime,
         Err(error) => return failed(&StartError::Thread(error), ""),
     };
-    if getpid().is_init() {
-        runtime.spawn(reap_orphans());
-    }
+    runtime.spawn(process::reap_orphans());
     runtime.block_on(serve(config, is_of_library, stdin_closed, on_ready))
-}
-
-/// The first process of a container inherits what its health checks leave behind, such as the timer
-/// of busybox's `timeout`. Each would keep its process id for ever.
-pub(crate) async fn reap_orphans() {
-    let Ok(mut ended) = signal(SignalKind::child()) else { return };
-    loop {
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-        if ended.recv().await.is_none() {
-            return;
-        }
-    }
 }
 
 async fn serve(
@@ -67,7 +52,7 @@ async fn serve(
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
     // Before the start, so that a signal during it is not lost.
-    let listening = Signals::listen().and_then(|stop| Ok((stop, signal(SignalKind::quit())?)));
+    let listening = Signals::listen().and_then(|stop| Ok((stop, Quit::listen()?)));
     let (mut signals, mut quit) = match listening {
         Ok(signals) => signals,
         Err(error) => return failed(&StartError::Thread(error), ""),
@@ -109,8 +94,7 @@ async fn serve(
                 error!("The broker failed: {reason}");
                 break Err(reason);
             }
-            // Kafka prints its threads and continues.
-            _ = quit.recv() => info!("{}", broker.summary()),
+            () = quit.wait() => info!("{}", broker.summary()),
         }
     };
     broker.stop().await;
@@ -133,11 +117,7 @@ fn announce(broker: &Broker) {
 /// This program as a word of a shell. After `cargo run`, it is not on the path.
 fn program() -> String {
     let called = std::env::args_os().next().and_then(|it| it.into_string().ok());
-    let called = called.unwrap_or_else(|| "ottla".to_owned());
-    match called.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
-        true => called,
-        false => format!("'{}'", called.replace('\'', r"'\''")),
-    }
+    terminal::command_word(called.as_deref().unwrap_or("ottla"))
 }
 
 /// True if another process has a port for Kafka's protocol, or a directory.

@@ -3,6 +3,8 @@
 use std::env::var_os;
 use std::io::{self, IsTerminal as _};
 
+use crate::sys::os::terminal;
+
 #[derive(Clone, Copy, Debug)]
 pub enum Style {
     Heading,
@@ -18,7 +20,7 @@ impl Style {
     pub fn paint(self, text: &str) -> String {
         let has_colours = io::stdout().is_terminal()
             && var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-            && var_os("TERM").is_some_and(|name| name != "dumb");
+            && terminal::has_escapes().unwrap_or(false);
         let code = match self {
             Self::Heading => "1;32",
             Self::Literal => "36",

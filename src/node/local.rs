@@ -1,14 +1,13 @@
 //! Ports, directories and settings for nodes that run on this computer, for development and tests.
 
-use std::fs::Permissions;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 
 use socket2::{Domain, Socket, Type};
-use tempfile::TempDir;
 
 use crate::config::{Config, ConfigError, keys};
+use crate::sys::os::{self, files};
 
 /// Settings that differ between the nodes of a cluster or tie them together.
 pub const OWN_KEYS: [&str; 8] = [
@@ -63,7 +62,7 @@ impl ReservedPorts {
     pub fn reserve(&mut self) -> io::Result<u16> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-        socket.set_reuse_address(true)?;
+        os::sockets::allow_rebinding(&socket)?;
         let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
         self.0.push(socket);
         Ok(address.port())
@@ -71,15 +70,37 @@ impl ReservedPorts {
 
     /// Call this before the nodes start. Only Linux lets them bind beside a reservation.
     pub fn hand_over(&mut self) {
-        if !cfg!(target_os = "linux") {
+        if !os::BINDS_BESIDE_RESERVATION {
             self.0.clear();
         }
     }
 }
 
+/// A directory that is removed when this is dropped.
+#[derive(Debug)]
+pub struct TempDir(PathBuf);
+
+impl TempDir {
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        let _ = files::remove_dir_all(&self.0);
+    }
+}
+
 /// A new directory that other users cannot read.
 pub fn temporary_directory() -> io::Result<TempDir> {
-    tempfile::Builder::new().prefix("ottla-").permissions(Permissions::from_mode(0o700)).tempdir()
+    let create = |path: &Path| {
+        let named =
+            |error: io::Error| io::Error::new(error.kind(), format!("{error} at path {path:?}"));
+        files::create_private_dir(path).map_err(named)
+    };
+    let made = tempfile::Builder::new().prefix("ottla-").disable_cleanup(true).make(create)?;
+    Ok(TempDir(made.path().to_owned()))
 }
 
 /// Where this computer reaches a socket that is bound to this address.

@@ -3,21 +3,19 @@
 //! Other images run as other users: Bitnami's as 1001, wurstmeister's as root. On a computer, one
 //! start with `sudo` leaves files of root.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
 
 use super::StartError;
 use crate::config::{Config, keys};
+use crate::sys::os::{OtherOwner, files};
 
 /// Adds the cure to an error of the log directories, if their owner is its cause.
 pub fn explain(config: &Config, error: StartError) -> StartError {
     let node = config.node();
     let mut dirs = node.log_dirs.iter().chain([&node.metadata_log_dir]);
-    let Some(owner) = dirs.find_map(|dir| other_owner(dir)) else { return error };
-    let user = rustix::process::geteuid().as_raw();
+    let Some(OtherOwner { user, owner }) = dirs.find_map(|dir| other_owner(dir)) else {
+        return error;
+    };
     if config.container().is_none() {
         // Programs that embed a broker name its directory, and may match on the error.
         if !config.is_implied(keys::LOG_DIRS.name) {
@@ -36,9 +34,8 @@ pub fn explain(config: &Config, error: StartError) -> StartError {
 
 /// The owner of what this process cannot write: the directory's lock, or else the directory, or the
 /// one in which it would be created.
-fn other_owner(dir: &Path) -> Option<u32> {
+fn other_owner(dir: &Path) -> Option<OtherOwner> {
     let lock = std::path::absolute(dir).ok()?.join(".lock");
     let existing = lock.ancestors().find(|path| path.exists())?;
-    let is_denied = access(existing, Access::WRITE_OK) == Err(Errno::ACCESS);
-    Some(existing.metadata().ok().filter(|_| is_denied)?.uid())
+    files::other_owner(existing)
 }

@@ -519,7 +519,7 @@ impl Config {
 /// The computer's name, which may not resolve.
 #[doc(hidden)]
 pub fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
+    sys::os::process::host_name()
 }
 
 #[cfg(test)]

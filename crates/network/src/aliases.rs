@@ -4,13 +4,13 @@
 //! address. A connection belongs to an alias `NAME@HOST` by where it came from, and responses name that
 //! host. Only `NAME@LOCALHOST` is registered, since networks come and go while the broker runs.
 
-use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use super::ListenerInfo;
 use super::routes::Routes;
+use crate::sys::os::process::open_proc;
 
 /// Addresses from which Docker Desktop and Podman's virtual machine forward published ports. With the
 /// host's network, they are on one of the container's own.
@@ -92,7 +92,8 @@ pub struct Aliases {
 
 impl Aliases {
     pub fn new(listener: &ListenerInfo, placement: Placement) -> Self {
-        let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let kernel =
+            open_proc("sys/kernel/osrelease").and_then(io::read_to_string).unwrap_or_default();
         let is_on_docker_desktop = DESKTOP_KERNELS.iter().any(|name| kernel.contains(name));
         Self {
             placement,
@@ -158,7 +159,7 @@ fn alias(listener: &ListenerInfo, host: &str) -> Arc<ListenerInfo> {
 
 fn read_routes() -> io::Result<Routes> {
     let mut table = Vec::new();
-    File::open("/proc/net/route")?.take(MAX_TABLE_BYTES).read_to_end(&mut table)?;
+    open_proc("net/route")?.take(MAX_TABLE_BYTES).read_to_end(&mut table)?;
     Ok(Routes::parse(&String::from_utf8_lossy(&table)))
 }
 

@@ -130,13 +130,13 @@ fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<TcpLis
         // All addresses include IPv4.
         socket.set_only_v6(!address.ip().is_unspecified())?;
     }
-    socket.set_reuse_address(true)?;
+    os::sockets::allow_rebinding(&socket)?;
     if let Some(bytes) = settings.receive_buffer {
         // Before `listen`, so that accepted sockets have the size during the handshake.
         os::set_buffer_size(bytes, |bytes| socket.set_recv_buffer_size(bytes))?;
     }
     socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
+    os::sockets::bind(&socket, address)?;
     Ok(socket.into())
 }
 

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::sys::watch;
-use rustix::io::Errno;
 use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -353,8 +352,7 @@ impl Accepting {
     /// Ignores connections that failed before they were accepted. When descriptors are exhausted,
     /// connections must wait in the backlog.
     async fn accept_failed(&mut self, error: &io::Error) {
-        let exhausted = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM];
-        if !exhausted.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())) {
+        if !os::is_out_of_sockets(error) {
             debug!("A connection to listener {} failed: {error}", self.info.name);
             return;
         }

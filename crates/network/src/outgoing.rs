@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -81,7 +80,7 @@ impl Outgoing {
         let (1, Some(Chunk::Bytes(bytes))) = (self.chunks.len(), self.chunks.front()) else {
             return Ok(());
         };
-        let send = || os::send(socket.as_fd(), &[IoSlice::new(bytes)], false);
+        let send = || os::send(socket, &[IoSlice::new(bytes)], false);
         match socket.try_io(Interest::WRITABLE, send) {
             Ok(sent) => self.advance(sent),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -110,7 +109,7 @@ impl Outgoing {
             }
             // `sendfile` would end with a packet of its own, and wake the receiver for it.
             if !is_corked && self.chunks.len() > 1 && matches!(self.chunks[0], Chunk::Region(_)) {
-                os::set_cork(socket.as_fd(), true)?;
+                os::set_cork(socket, true)?;
                 is_corked = true;
             }
             match self.send_some(socket) {
@@ -128,14 +127,14 @@ impl Outgoing {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     // A small buffer can be full of less than a packet.
                     if std::mem::take(&mut is_corked) {
-                        os::set_cork(socket.as_fd(), false)?;
+                        os::set_cork(socket, false)?;
                     }
                     within(timeout, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
                 }
                 Err(error) => return Err(error),
             }
         }
-        if is_corked { os::set_cork(socket.as_fd(), false) } else { Ok(()) }
+        if is_corked { os::set_cork(socket, false) } else { Ok(()) }
     }
 
     async fn flush_encrypted(&mut self, tls: &mut TlsStream, timeout: Duration) -> io::Result<()> {
@@ -184,7 +183,7 @@ impl Outgoing {
         let turn = turns::length(self.id());
         // A slightly larger rest is sent at once.
         let len = if self.warm > 2 * turn { turn } else { self.warm };
-        let send = |file: BorrowedFd<'_>| os::send_file(socket.as_fd(), file, region.position, len);
+        let send = |file: &std::fs::File| os::send_file(socket, file, region.position, len);
         let sent = || region.file.with_descriptor(&send).ok_or(io::ErrorKind::Unsupported)?;
         socket.try_io(Interest::WRITABLE, sent)
     }
@@ -254,7 +253,7 @@ impl Outgoing {
             count += 1;
         }
         let more = count < self.chunks.len();
-        socket.try_io(Interest::WRITABLE, || os::send(socket.as_fd(), &slices[..count], more))
+        socket.try_io(Interest::WRITABLE, || os::send(socket, &slices[..count], more))
     }
 
     /// Tells the connections of a thread apart. Each stays in the memory of its task.

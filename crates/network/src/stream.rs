@@ -6,7 +6,6 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::AsFd as _;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -42,7 +41,7 @@ pub enum Stream {
 
 /// Takes an accepted, non-blocking socket. Call it on the runtime that will serve it.
 pub fn register(socket: std::net::TcpStream) -> io::Result<TcpStream> {
-    os::prepare_socket(socket.as_fd())?;
+    os::prepare_socket(&socket)?;
     TcpStream::from_std(socket)
 }
 
@@ -123,7 +122,7 @@ impl Stream {
         loop {
             sleep(CHECK_INTERVAL).await;
             let ready = self.socket().ready(Interest::READABLE).await?;
-            let unread = rustix::io::ioctl_fionread(self.socket()).unwrap_or(u64::MAX);
+            let unread = os::unread_bytes(self.socket()).unwrap_or(u64::MAX);
             if ready.is_read_closed() && unread < missing as u64 {
                 return Ok(());
             }

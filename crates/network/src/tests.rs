@@ -1,7 +1,6 @@
 //! Connections over real sockets, with a dispatcher that repeats frames.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -139,7 +138,7 @@ impl RegionFile for Stored {
     }
     fn with_descriptor(
         &self,
-        send: &dyn Fn(BorrowedFd<'_>) -> std::io::Result<usize>,
+        send: &dyn Fn(&std::fs::File) -> std::io::Result<usize>,
     ) -> Option<std::io::Result<usize>> {
         self.0.descriptor().map(send)
     }

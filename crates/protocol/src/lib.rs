@@ -16,6 +16,7 @@ mod error_code;
 mod error_response;
 pub mod json;
 mod reader;
+mod region;
 pub mod request;
 pub mod response;
 mod subjects;
@@ -27,10 +28,11 @@ pub use codec::{DecodeError, EncodeError, Field, Message, Nullable};
 pub use error_code::ErrorCode;
 pub use error_response::ErrorResponse;
 pub use reader::Reader;
+pub use region::{Region, RegionFile};
 pub use request::Request;
 pub use response::Response;
 pub use subjects::{ItemError, Subject};
-pub use values::{RawTaggedField, Records, Region, RegionFile, Str};
+pub use values::{RawTaggedField, Records, Str};
 pub use writer::{Chunk, Writer};
 
 /// The generated messages, one module each.

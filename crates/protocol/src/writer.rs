@@ -3,7 +3,8 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 use crate::codec::EncodeError;
-use crate::values::{RawTaggedField, Records, Region};
+use crate::region::Region;
+use crate::values::{RawTaggedField, Records};
 
 /// Longer byte strings become chunks of their own and are not copied.
 const COPY_BELOW: usize = 1024;

@@ -1,8 +1,7 @@
 //! A directory as a store. The library writes `NAME#NUMBER`, syncs and renames it, and syncs the folders.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use object_store::local::LocalFileSystem;
@@ -10,6 +9,7 @@ use object_store::path::Path as Key;
 use tokio::sync::Mutex;
 
 use crate::backend::unless_missing;
+use crate::sys::os::files;
 use crate::sys::page_cache::run_blocking;
 
 pub struct Directory {
@@ -23,13 +23,13 @@ pub struct Directory {
 }
 
 fn mount_point(root: &Path) -> io::Result<PathBuf> {
-    let device = fs::metadata(root)?.dev();
-    let is_on_device = |path: &&Path| fs::metadata(path).is_ok_and(|it| it.dev() == device);
+    let device = files::id_at(root)?.device;
+    let is_on_device = |path: &&Path| files::id_at(path).is_ok_and(|it| it.device == device);
     Ok(root.ancestors().take_while(is_on_device).last().unwrap_or(root).to_owned())
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    files::sync_dir(path.parent().unwrap_or(path))
 }
 
 fn remove_staged(file: &Path) -> io::Result<()> {

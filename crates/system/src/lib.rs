@@ -3,12 +3,6 @@
 //!
 //! The feature `testing` adds a clock, a disk and tasks that a test controls.
 
-#[cfg(not(unix))]
-compile_error!(
-    "Ottla does not run on Windows. Run these tests in WSL, or leave them out: move the dependency \
-     to [target.'cfg(unix)'.dev-dependencies] in Cargo.toml, and mark the tests with #[cfg(unix)]."
-);
-
 pub mod properties;
 pub mod sys;
 #[cfg(any(test, feature = "testing"))]

@@ -234,22 +234,13 @@ fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) 
 
 /// Lets SIGINT, SIGTERM and SIGHUP ask the client to stop, instead of ending the process.
 fn stop_on_signals(client: &Client) -> io::Result<()> {
-    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-    let hangup = (!sys::signals::ignores_hangup()).then_some(SIGHUP);
-    for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
-        signal_hook::flag::register_usize(signal, client.stop_flag(), signal as usize)?;
-    }
-    Ok(())
+    sys::signals::store_in(&client.stop_flag())
 }
 
 /// Ends the process as the signal in a client's stop flag would have, if there is one.
 fn end_if_signalled(stop: &AtomicUsize) -> io::Result<()> {
     let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) else { return Ok(()) };
-    if std::process::id() == 1 {
-        // The first process of a container cannot end itself with a signal, and would crash.
-        signal_hook::low_level::exit(128 + signal);
-    }
-    signal_hook::low_level::emulate_default_handler(signal)
+    sys::signals::end_as(signal)
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {

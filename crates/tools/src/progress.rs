@@ -1,15 +1,13 @@
 //! A line on the standard error that shows how far long work has come, if that is a terminal.
 
 use std::fmt;
-use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::FileTypeExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::sys::clock::{Clock, SystemClock};
+use crate::sys::os::terminal;
 
 /// Work that ends sooner shows nothing.
 const DELAY: Duration = Duration::from_secs(1);
@@ -30,7 +28,7 @@ pub struct Progress {
 impl Progress {
     pub fn new(is_wanted: bool) -> Self {
         let clock = SystemClock::shared();
-        let can_erase = std::env::var_os("TERM").is_none_or(|name| name != "dumb");
+        let can_erase = terminal::has_escapes().unwrap_or(true);
         let next = (is_wanted && can_erase && io::stderr().is_terminal()).then_some(DELAY);
         Self { start: clock.monotonic(), clock, next }
     }
@@ -38,10 +36,7 @@ impl Progress {
     /// For work that prints as it goes. Output to a pipe usually ends up on the terminal, too,
     /// where the two would mix.
     pub fn beside_output() -> Self {
-        let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
-        let kind = output.and_then(|file| file.metadata()).map(|metadata| metadata.file_type());
-        let is_file = kind.is_ok_and(|kind| kind.is_file() || kind.is_char_device());
-        Self::new(is_file && !io::stdout().is_terminal())
+        Self::new(terminal::is_output_file_or_device() && !io::stdout().is_terminal())
     }
 
     /// Draws the line if that is due. The text must be short: a wrapped line cannot be erased.

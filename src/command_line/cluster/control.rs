@@ -16,7 +16,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use rustix::process::Signal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -30,6 +29,7 @@ use crate::broker::report::MAX_TIMEOUT;
 use crate::http;
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
 use crate::sys::clock::{sleep, within};
+use crate::sys::os::ChildSignal;
 use crate::types::Sort as _;
 
 const NODE_ACTIONS: [&str; 4] = ["kill-node", "pause-node", "resume-node", "restart-node"];
@@ -287,11 +287,11 @@ impl Control {
                 ledger.sync_node(processes, caller, id).await?;
             }
             ("kill-node", State::Running | State::Paused) => {
-                processes.tell_to_end(id, Signal::KILL);
+                processes.tell_to_end(id, ChildSignal::Kill);
                 processes.ended(id, STOP_TIMEOUT).await;
             }
             ("restart-node", _) => {
-                processes.tell_to_end(id, Signal::TERM);
+                processes.tell_to_end(id, ChildSignal::Terminate);
                 drop(ledger);
                 self.restart(caller, id).await?;
             }

@@ -1,16 +1,14 @@
 //! The processes of the nodes: starts, pauses and ends them, and tells when they are ready.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
 use std::ops::RangeInclusive;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use ottla_config::flags::TEMPORARY_CLUSTER;
 use parking_lot::{Mutex, MutexGuard};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::{Value, json};
 
 use super::layout::{Addresses, Layout};
@@ -20,6 +18,7 @@ use crate::command_line::CommandError;
 use crate::config::{Config, Sources};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::sys::clock::{sleep, within};
+use crate::sys::os::{ChildSignal, children, files};
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
 use crate::types::uuid_text;
@@ -173,7 +172,7 @@ impl Processes {
             )));
         }
         let (created, other_place) = match self.layout.is_temporary {
-            true => (DirBuilder::new().mode(0o700).create(directory), "TMPDIR"),
+            true => (files::create_private_dir(directory), "TMPDIR"),
             false => (fs::create_dir_all(directory), "--directory"),
         };
         let unwritable = |error: io::Error| {
@@ -231,12 +230,12 @@ impl Processes {
     }
 
     /// Sends a signal that ends a node, even a paused one.
-    pub fn tell_to_end(&self, id: u16, with: Signal) {
+    pub fn tell_to_end(&self, id: u16, with: ChildSignal) {
         let mut table = self.table();
         let node = table.node(id);
         if let Some(process) = &node.process {
             signal(process.id(), with);
-            signal(process.id(), Signal::CONT);
+            signal(process.id(), ChildSignal::Resume);
             (node.state, node.is_told_to_end) = (State::Stopped, true);
         }
     }
@@ -253,35 +252,32 @@ impl Processes {
             }
         };
         if within(patience, wait()).await.is_none() {
-            self.tell_to_end(id, Signal::KILL);
+            self.tell_to_end(id, ChildSignal::Kill);
             wait().await;
         }
     }
 
     /// Pauses a running node, and waits until all of its threads have stopped.
     pub async fn pause(&self, id: u16) {
-        let Some(pid) = self.change(id, State::Running, State::Paused, Signal::STOP) else {
+        let Some(pid) = self.change(id, State::Running, State::Paused, ChildSignal::Pause) else {
             return;
         };
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        while self.state(id) == State::Paused
-            && matches!(waitid(WaitId::Pid(pid), options), Ok(None))
-        {
+        while self.state(id) == State::Paused && matches!(children::is_paused(pid), Ok(false)) {
             sleep(PROCESS_POLL).await;
         }
     }
 
     pub fn resume(&self, id: u16) {
-        self.change(id, State::Paused, State::Running, Signal::CONT);
+        self.change(id, State::Paused, State::Running, ChildSignal::Resume);
     }
 
-    fn change(&self, id: u16, from: State, to: State, with: Signal) -> Option<Pid> {
+    fn change(&self, id: u16, from: State, to: State, with: ChildSignal) -> Option<u32> {
         let mut table = self.table();
         let node = table.node(id);
         let process = node.process.as_ref().filter(|_| node.state == from)?;
         signal(process.id(), with);
         node.state = to;
-        Some(Pid::from_child(process))
+        Some(process.id())
     }
 
     /// Ends all nodes, and removes a temporary directory.
@@ -289,7 +285,10 @@ impl Processes {
         self.table().is_closed = true;
         let Layout { is_temporary, directory, .. } = &self.layout;
         for id in self.ids() {
-            self.tell_to_end(id, if *is_temporary { Signal::KILL } else { Signal::TERM });
+            self.tell_to_end(
+                id,
+                if *is_temporary { ChildSignal::Kill } else { ChildSignal::Terminate },
+            );
         }
         for id in self.ids() {
             self.ended(id, Duration::MAX).await;

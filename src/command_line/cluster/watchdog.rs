@@ -4,16 +4,15 @@
 //! ends with the supervisor, and each line tells it anew what would be left behind.
 
 use std::io::{self, Write as _};
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::layout::TEMPORARY_PREFIX;
 use crate::sys::clock::sleep;
+use crate::sys::os::{ChildSignal, children};
 
 /// A killed node may still create a file, so the removal is tried so often, with this pause.
 const REMOVAL_ATTEMPTS: usize = 50;
@@ -35,7 +34,7 @@ impl Watchdog {
         command.args(["cluster", "--watchdog"]);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         // A signal to the supervisor's whole group must not reach it.
-        command.process_group(0).spawn().map(Self)
+        children::spawn_in_own_group(&mut command).map(Self)
     }
 
     pub fn tell(&mut self, leftovers: &Leftovers) {
@@ -52,10 +51,8 @@ impl Watchdog {
 }
 
 /// Sends a signal to a process, which may have ended meanwhile.
-pub fn signal(process: u32, signal: Signal) {
-    if let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) {
-        let _ = kill_process(pid, signal);
-    }
+pub fn signal(process: u32, signal: ChildSignal) {
+    let _ = children::signal(process, signal);
 }
 
 /// The watchdog's side.
@@ -64,8 +61,11 @@ pub fn run() {
     let last = lines.filter_map(|line| serde_json::from_str::<Leftovers>(&line).ok()).last();
     let Leftovers { processes, temporary_directory } = last.unwrap_or_default();
     for process in processes {
-        signal(process, if temporary_directory.is_some() { Signal::KILL } else { Signal::TERM });
-        signal(process, Signal::CONT);
+        signal(
+            process,
+            if temporary_directory.is_some() { ChildSignal::Kill } else { ChildSignal::Terminate },
+        );
+        signal(process, ChildSignal::Resume);
     }
     let is_ours = |path: &PathBuf| {
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY_PREFIX))

@@ -13,11 +13,12 @@ pub use self::settings::Settings;
 use super::{CommandError, key_and_value};
 use crate::config::Sources;
 use crate::http::registry::{Access, Server};
+use crate::logging;
 use crate::node::registry::bind_port;
 use crate::sys::clock::SystemClock;
+use crate::sys::os::process::reap_orphans;
 use crate::sys::signals::Signals;
 use crate::sys::{descriptors, tasks};
-use crate::{logging, server};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -35,9 +36,7 @@ pub fn run(Arguments { file, overrides }: Arguments) -> Result<u8, CommandError>
     let settings = settings.map_err(CommandError::Refused)?;
     let _log = logging::init()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    if rustix::process::getpid().is_init() {
-        runtime.spawn(server::reap_orphans());
-    }
+    runtime.spawn(reap_orphans());
     let result = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let server = tokio::select! {

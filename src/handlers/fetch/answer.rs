@@ -1,7 +1,6 @@
 //! The response to a Fetch.
 
 use std::io;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use crate::broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
@@ -217,7 +216,7 @@ impl RegionFile for LogFile {
 
     fn with_descriptor(
         &self,
-        send: &dyn Fn(BorrowedFd<'_>) -> io::Result<usize>,
+        send: &dyn Fn(&std::fs::File) -> io::Result<usize>,
     ) -> Option<io::Result<usize>> {
         self.0.open().and_then(|file| file.descriptor().map(send).transpose()).transpose()
     }

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::{Arc, mpsc};
 
 use ottla_config::flags::Flags;
-use tempfile::TempDir;
 
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
@@ -31,7 +30,7 @@ pub struct TestCluster {
     bootstrap_servers: String,
     nodes: Vec<Node>,
     _ports: ReservedPorts,
-    _directory: TempDir,
+    _directory: local::TempDir,
 }
 
 #[derive(Debug)]

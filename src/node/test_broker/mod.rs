@@ -11,7 +11,6 @@ use std::io;
 use std::sync::mpsc;
 
 use ottla_config::flags::Flags;
-use tempfile::TempDir;
 
 pub use self::cluster::TestCluster;
 use self::thread::{NodeThread, Running};
@@ -39,7 +38,7 @@ pub struct TestBroker {
     running: Running,
     // In this order, so that the broker stops before its data is removed.
     thread: NodeThread,
-    _directory: TempDir,
+    _directory: local::TempDir,
 }
 
 impl TestBroker {

@@ -166,7 +166,7 @@ impl Files<'_> {
         let entries = std::fs::read_dir(self.root.join("kafka")).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let mut names: Vec<_> = names.filter(|name| name.starts_with("kafka-logs-")).collect();
-        let own = format!("kafka-logs-{}", rustix::system::uname().nodename().to_string_lossy());
+        let own = format!("kafka-logs-{}", crate::host_name());
         if names.contains(&own) {
             names = vec![own];
         }

@@ -3,7 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -12,6 +11,7 @@ use tokio_rustls::client::TlsStream;
 use super::Pending;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::within;
+use crate::sys::os;
 use crate::sys::resolver::lookup;
 
 /// Number of bytes for one read from a socket with TLS. rustls alone reads at most one record.
@@ -45,7 +45,7 @@ pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Tcp
     let found = within(timeout, lookup(host, port)).await.ok_or(io::ErrorKind::TimedOut)?;
     let mut failure = None;
     for address in found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))? {
-        let error = match within(timeout, TcpStream::connect(address)).await {
+        let error = match within(timeout, os::sockets::connect(address)).await {
             Some(Ok(socket)) => return socket.set_nodelay(true).map(|()| socket),
             Some(Err(error)) => error,
             None => io::ErrorKind::TimedOut.into(),
@@ -61,9 +61,9 @@ pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Tcp
 /// Which error stands for all addresses of a host. A refusal is evidence that a process has ended,
 /// so it counts only if each address refuses for whose family this computer has a route.
 fn precedence(error: &io::Error) -> u8 {
-    match Errno::from_io_error(error) {
-        Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL | Errno::NETUNREACH) => 0,
-        Some(Errno::CONNREFUSED) => 1,
+    match error.kind() {
+        _ if os::lacks_route(error) => 0,
+        io::ErrorKind::ConnectionRefused => 1,
         _ => 2,
     }
 }
@@ -85,6 +85,8 @@ pub fn encrypt<'a>(
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
 
     #[test]

@@ -12,7 +12,6 @@ use std::cell::RefCell;
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -104,7 +103,7 @@ impl TlsStream {
             return Ok(());
         }
         let is_in_time = self.wait_for(missing).await?;
-        if rustix::io::ioctl_fionread(&self.socket)? >= BATCH_BYTES as u64 {
+        if os::unread_bytes(&self.socket)? >= BATCH_BYTES as u64 {
             // Its buffer is large, so a later timeout is likely just a pause of a busy client.
             self.next_backoff = RECORD_BYTES;
         } else if !is_in_time {
@@ -201,7 +200,7 @@ impl Drop for TlsStream {
         if self.is_flushed()
             && let Some(len) = self.session.close(&mut record)
         {
-            let _ = os::send(self.socket.as_fd(), &[IoSlice::new(&record[..len])], false);
+            let _ = os::send(&self.socket, &[IoSlice::new(&record[..len])], false);
         }
     }
 }
@@ -217,13 +216,13 @@ struct LowWaterMark<'a>(&'a TcpStream);
 
 impl<'a> LowWaterMark<'a> {
     fn set(socket: &'a TcpStream, bytes: usize) -> Option<Self> {
-        os::set_low_water_mark(socket.as_fd(), bytes).then(|| Self(socket))
+        os::set_low_water_mark(socket, bytes).then(|| Self(socket))
     }
 }
 
 impl Drop for LowWaterMark<'_> {
     fn drop(&mut self) {
-        os::set_low_water_mark(self.0.as_fd(), 1);
+        os::set_low_water_mark(self.0, 1);
     }
 }
 
@@ -239,7 +238,7 @@ async fn flush(socket: &TcpStream, unsent: &mut BytesMut, timeout: Duration) -> 
 
 /// 0 if the socket is full.
 fn try_send(socket: &TcpStream, bytes: &[u8], more: bool) -> io::Result<usize> {
-    let send = || os::send(socket.as_fd(), &[IoSlice::new(bytes)], more);
+    let send = || os::send(socket, &[IoSlice::new(bytes)], more);
     match socket.try_io(Interest::WRITABLE, send) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
         Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(0),

@@ -216,7 +216,7 @@ async fn gathering_ends_when_the_client_pauses_and_hides_nothing() {
 #[tokio::test]
 async fn a_client_that_sends_only_after_a_read_is_waited_for_ever_more_rarely() {
     let (mut stream, mut peer) = pair("TLSv1.3").await;
-    let is_supported = os::set_low_water_mark(peer.get_ref().0.as_fd(), 1);
+    let is_supported = os::set_low_water_mark(peer.get_ref().0, 1);
     tokio::time::pause();
     let mut into = vec![0; 1 << 20];
     let mut timeouts = 0;
@@ -240,21 +240,21 @@ async fn a_client_that_sends_only_after_a_read_is_waited_for_ever_more_rarely() 
 #[tokio::test]
 async fn pauses_of_a_client_with_a_large_buffer_do_not_end_the_gathering() {
     let (mut stream, mut peer) = pair("TLSv1.3").await;
-    let is_supported = os::set_low_water_mark(peer.get_ref().0.as_fd(), 1);
+    let is_supported = os::set_low_water_mark(peer.get_ref().0, 1);
     let sent = pattern(0..BATCH_BYTES);
     let mut into = vec![0; sent.len()];
     assert!(within(Duration::ZERO, stream.read(&mut into)).await.is_none());
     let Stream::Tls(tls) = &mut stream else { unreachable!() };
     tls.next_backoff = MAX_BACKOFF_BYTES;
     {
-        let socket = tls.socket().as_fd().try_clone_to_owned().unwrap();
+        let socket = socket2::SockRef::from(tls.socket()).try_clone().unwrap();
         let mut gather = std::pin::pin!(tls.gather(GATHERED_BYTES));
         if poll_fn(|cx| Poll::Ready(gather.as_mut().poll(cx).is_ready())).await {
             return assert!(!is_supported);
         }
         peer.write_all(&sent).await.and(peer.flush().await).unwrap();
         let arrived = async {
-            while rustix::io::ioctl_fionread(&socket).unwrap() < BATCH_BYTES as u64 {
+            while os::unread_bytes(&socket).unwrap() < BATCH_BYTES as u64 {
                 tokio::task::yield_now().await;
             }
         };
@@ -267,7 +267,7 @@ async fn pauses_of_a_client_with_a_large_buffer_do_not_end_the_gathering() {
 #[tokio::test]
 async fn records_that_come_one_by_one_are_read_together() {
     let ((mut stream, mut peer), sent) = (pair("TLSv1.3").await, pattern(0..30 << 14));
-    let is_supported = os::set_low_water_mark(peer.get_ref().0.as_fd(), 1);
+    let is_supported = os::set_low_water_mark(peer.get_ref().0, 1);
     tokio::time::pause();
     let (mut into, mut len, mut reads) = (vec![0; sent.len()], 0, 0);
     let read = async {

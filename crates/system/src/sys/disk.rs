@@ -6,10 +6,10 @@
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::os::files;
 use super::removal::Order;
 
 /// How a file is opened.
@@ -110,7 +110,7 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// Makes the file read-only; this handle can still write.
     fn set_read_only(&self) -> io::Result<()>;
     /// The descriptor for sendfile; `None` for a file in memory.
-    fn descriptor(&self) -> Option<BorrowedFd<'_>>;
+    fn descriptor(&self) -> Option<&std::fs::File>;
 
     /// Loads the start of a range into the page cache, as far as that is possible without a copy, and
     /// returns the number of bytes. A read of the rest reports any error.
@@ -152,17 +152,14 @@ impl dyn DiskFile {
 
 /// True if descriptors or memory are exhausted, which is temporary and not a failure of the disk.
 pub fn is_exhaustion(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    let out_of = [Errno::MFILE, Errno::NFILE, Errno::NOMEM];
-    error.raw_os_error().is_some_and(|code| out_of.iter().any(|e| e.raw_os_error() == code))
+    error.raw_os_error().is_some_and(|code| files::EXHAUSTED.contains(&code))
 }
 
-/// True if a rename may have failed only because a file is open. Windows' sharing violations reach
-/// Linux under several codes. A directory that is not writable fails at its next checkpoint.
+/// True if a rename may have failed only because a file is open. A directory that is not writable
+/// fails at its next checkpoint.
 pub fn is_busy(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    let code = Errno::from_io_error(error);
-    matches!(code, Some(Errno::ACCESS | Errno::PERM | Errno::BUSY | Errno::TXTBSY))
+    error.kind() == io::ErrorKind::ResourceBusy
+        || error.raw_os_error().is_some_and(|code| files::BUSY.contains(&code))
 }
 
 /// Replaces a small file atomically, so that a crash leaves either the old contents or the new:

@@ -21,7 +21,8 @@ pub mod real_disk;
 mod recent_pages;
 pub mod removal;
 pub mod resolver;
-pub mod signals;
 pub mod tasks;
 pub mod thread;
 pub mod watch;
+
+pub use os::signals;

@@ -1,6 +1,9 @@
 //! What the operating system has counted for this process.
 
-use std::fs;
+use std::io::read_to_string;
+
+pub use super::os::descriptors::open_descriptors;
+use super::os::process::open_proc;
 
 /// Bytes that this process has caused to be read from storage and written to it. Reads from the
 /// page cache do not count.
@@ -14,19 +17,12 @@ pub struct DiskBytes {
 
 /// `None` without Linux's `/proc/self/io`.
 pub fn disk_bytes() -> Option<DiskBytes> {
-    parse_disk_bytes(&fs::read_to_string("/proc/self/io").ok()?)
+    parse_disk_bytes(&open_proc("self/io").and_then(read_to_string).ok()?)
 }
 
 fn parse_disk_bytes(text: &str) -> Option<DiskBytes> {
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok();
     Some(DiskBytes { read: field("read_bytes:")?, written: field("write_bytes:")? })
-}
-
-/// The number of open files and sockets; `None` if the system does not list them.
-pub fn open_descriptors() -> Option<usize> {
-    let listing = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd")).ok()?;
-    // One is that of the listing.
-    Some(listing.count().saturating_sub(1))
 }
 
 #[cfg(test)]

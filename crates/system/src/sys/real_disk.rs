@@ -3,19 +3,15 @@
 use crate::sys::hash::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::fd::{AsFd as _, BorrowedFd};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use rustix::fs::FlockOperation;
-use rustix::io::Errno;
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
-use super::os;
+use super::os::{self, FileId, files};
 use super::predecessor::once_free;
 use super::recent_pages::{self, FileKey};
 use super::removal::Order;
@@ -82,7 +78,11 @@ impl Disk for RealDisk {
             } else {
                 // Only the whole path follows a link, but it takes longer to look up.
                 let is_file = kind.is_some_and(|kind| kind.is_file());
-                let metadata = if is_file { entry.metadata() } else { fs::metadata(entry.path()) };
+                let metadata = if is_file {
+                    files::listed_metadata(&entry)
+                } else {
+                    fs::metadata(entry.path())
+                };
                 // Files that have been removed meanwhile are left out.
                 let Ok(metadata) = metadata else { continue };
                 (metadata.is_dir(), if metadata.is_dir() { 0 } else { metadata.len() })
@@ -98,27 +98,25 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        files::rename(from, to)
     }
 
     fn delete_file(&self, path: &Path, _: Order) -> io::Result<()> {
-        fs::remove_file(path)
+        files::remove_file(path)
     }
 
     fn delete_dir(&self, path: &Path, _: Order) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        files::remove_dir_all(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // The parent of a relative path with one component is empty.
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        self.syncs.run(|| File::open(path)?.sync_all())
+        self.syncs.run(|| files::sync_dir(path))
     }
 
     fn space(&self, path: &Path) -> io::Result<(u64, u64)> {
-        let volume = rustix::fs::statvfs(path)?;
-        let unit = volume.f_frsize;
-        Ok((volume.f_blocks.saturating_mul(unit), volume.f_bavail.saturating_mul(unit)))
+        files::space(path)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
@@ -126,19 +124,13 @@ impl Disk for RealDisk {
         let held = held.get_or_insert_default();
         // Checked before the file is opened, because closing any descriptor of the file would
         // release the lock of this process.
-        if fs::metadata(path).is_ok_and(|at| held.contains(&(at.dev(), at.ino()))) {
+        if files::id_at(path).is_ok_and(|id| held.contains(&id)) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        let lock =
-            || rustix::fs::fcntl_lock(file.as_fd(), FlockOperation::NonBlockingLockExclusive);
-        once_free(|| match lock() {
-            Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-            locked => Ok(locked?),
-        })?;
-        let metadata = file.metadata()?;
-        let inode = (metadata.dev(), metadata.ino());
+        once_free(|| files::try_lock(&file))?;
+        let inode = files::id(&file)?;
         held.insert(inode);
         Ok(Box::new(RealLock { file, inode, syncs: self.syncs.clone() }))
     }
@@ -150,13 +142,13 @@ impl Disk for RealDisk {
 
 /// Files that this process has locked. POSIX locks, which Java uses, exclude only other processes,
 /// but a second broker in this process must be excluded, too.
-static HELD: Mutex<Option<HashSet<(u64, u64)>>> = Mutex::new(None);
+static HELD: Mutex<Option<HashSet<FileId>>> = Mutex::new(None);
 
 /// The lock is released when its file closes.
 #[derive(Debug)]
 struct RealLock {
     file: File,
-    inode: (u64, u64),
+    inode: FileId,
     syncs: Syncs,
 }
 
@@ -172,7 +164,7 @@ impl DiskLock for RealLock {
 
 impl Drop for RealLock {
     fn drop(&mut self) {
-        let _ = rustix::fs::fcntl_lock(self.file.as_fd(), FlockOperation::NonBlockingUnlock);
+        let _ = files::unlock(&self.file);
         if let Some(held) = HELD.lock().as_mut() {
             held.remove(&self.inode);
         }
@@ -220,7 +212,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while let Some(rest) = into.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            match self.file.read_at(rest, position + filled as u64) {
+            match files::read_at(&self.file, rest, position + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -242,7 +234,7 @@ impl DiskFile for RealFile {
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                    let key = recent_pages::key_of(&self.file.metadata()?);
+                    let key = recent_pages::key_of(files::id(&self.file)?);
                     self.key.store(key.get(), Ordering::Relaxed);
                     return self.read_if_recent(key, into, position);
                 }
@@ -257,15 +249,15 @@ impl DiskFile for RealFile {
         let mut position = position;
         IoSlice::advance_slices(&mut rest, 0);
         while !rest.is_empty() {
-            match rustix::io::pwritev(&self.file, rest, position) {
+            match files::write_at(&self.file, rest, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     self.mark_used(position, count);
                     position += count as u64;
                     IoSlice::advance_slices(&mut rest, count);
                 }
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())
@@ -276,7 +268,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.syncs.run(|| self.file.sync_data())
+        self.syncs.run(|| files::sync(&self.file))
     }
 
     fn modified(&self) -> io::Result<i64> {
@@ -296,8 +288,8 @@ impl DiskFile for RealFile {
         self.file.set_permissions(permissions)
     }
 
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.file.as_fd())
+    fn descriptor(&self) -> Option<&File> {
+        Some(&self.file)
     }
 
     fn load_without_copy(&self, position: u64, len: usize) -> usize {
@@ -368,7 +360,7 @@ mod tests {
         let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let path = dir.path().join("a");
         let earlier = File::create_new(&path).unwrap();
-        earlier.write_all_at(b"old", OLD).unwrap();
+        files::write_at(&earlier, &[IoSlice::new(b"old")], OLD).unwrap();
         let open = || RealDisk::default().open(&path, Open::Write).unwrap();
         let read = |file: &Arc<dyn DiskFile>, position| {
             let mut bytes = [0; 3];

@@ -8,15 +8,14 @@
 //! The table belongs to the process and not to an open file, because a file can be closed between
 //! a load and the read that needed it.
 
-use std::fs::Metadata;
 use std::num::NonZeroU32;
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::os::FileId;
 use crate::types::SortedMap;
 
 /// The smallest page size of the supported systems.
@@ -38,8 +37,8 @@ static SHARDS: LazyLock<[Mutex<Shard>; 16]> = LazyLock::new(Default::default);
 pub type FileKey = NonZeroU32;
 
 /// The same for all descriptors of a file.
-pub fn key_of(file: &Metadata) -> FileKey {
-    let hash = (file.ino() ^ file.dev().rotate_left(32)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+pub fn key_of(file: FileId) -> FileKey {
+    let hash = (file.inode ^ file.device.rotate_left(32)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     FileKey::new((hash >> 32) as u32).unwrap_or(FileKey::MIN)
 }
 

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Seek as _, SeekFrom, Write};
-use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -14,6 +13,7 @@ use crate::client::producer::{Producer, too_large};
 use crate::client::{ClientError, Waker};
 use crate::progress::Progress;
 use crate::protocol::ErrorCode;
+use crate::sys::os::terminal;
 use crate::sys::thread::{Priority, spawn};
 use crate::types::Timestamp;
 use crate::{Failure, end_if_signalled, stop_on_signals};
@@ -173,8 +173,7 @@ impl LineWriter<'_> {
     }
 
     fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
-        let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-        if file.metadata()?.is_file()
+        if let Some(mut file) = terminal::input_file()?
             && let Some(prepare) = self.input.prepare.take()
         {
             let position = file.stream_position()?;

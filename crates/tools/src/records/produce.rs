@@ -23,6 +23,7 @@ use crate::protocol::ErrorCode;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::{EncodingOptions, Registry};
 use crate::schemas::{Encoder, Part};
+use crate::sys::os::terminal::END_OF_INPUT;
 use crate::types::Timestamp;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
@@ -145,7 +146,10 @@ impl Tool for Options {
             check_partition(partition, producer.partition_count()).map_err(Failure::Usage)?;
         }
         if io::stdin().is_terminal() && self.file.is_empty() {
-            let _ = writeln!(console.err, "Type one record on each line. Ctrl-D ends the input.");
+            let _ = writeln!(
+                console.err,
+                "Type one record on each line. {END_OF_INPUT} ends the input."
+            );
         }
         let prepare = |producer: &mut Producer<usize>, input: &mut dyn io::BufRead| {
             let highest =

@@ -17,7 +17,6 @@ mod orders;
 mod tests;
 
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -447,7 +446,7 @@ impl Disk for MemoryDisk {
         volume.look(&path)?;
         let open = volume.open.clone();
         if volume.most_open.is_some_and(|most| Arc::strong_count(&open) - 2 >= most) {
-            return Err(rustix::io::Errno::MFILE.into());
+            return Err(io::Error::from_raw_os_error(super::os::files::EXHAUSTED[0]));
         }
         let contents = match (volume.file(&path), how) {
             (Ok(_), Open::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
@@ -749,7 +748,7 @@ impl DiskFile for MemoryFile {
         Ok(())
     }
 
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+    fn descriptor(&self) -> Option<&std::fs::File> {
         None
     }
 }

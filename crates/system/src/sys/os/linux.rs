@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::FileTypeExt as _;
 use std::sync::LazyLock;
 
@@ -15,12 +15,12 @@ use rustix::process::Signal;
 /// Kafka's processes have a niceness of 0; background threads have a lower priority.
 const BACKGROUND_NICENESS: i32 = 10;
 
-pub fn prepare_socket(_: BorrowedFd<'_>) -> io::Result<()> {
+pub fn prepare_socket(_: &impl AsFd) -> io::Result<()> {
     Ok(())
 }
 
 #[inline]
-pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
+pub fn send(socket: &impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
     let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
     Ok(match slices {
         // Spares the kernel two copies of descriptions.
@@ -29,12 +29,12 @@ pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::R
     })
 }
 
-pub fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
+pub fn set_cork(socket: &impl AsFd, is_corked: bool) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
 }
 
 #[expect(unsafe_code, reason = "neither rustix nor socket2 has SO_RCVLOWAT")]
-pub fn set_low_water_mark(socket: BorrowedFd<'_>, bytes: usize) -> bool {
+pub fn set_low_water_mark(socket: &impl AsFd, bytes: usize) -> bool {
     // With older kernels a socket can be full, and never become readable.
     static IS_RELIABLE: LazyLock<bool> = LazyLock::new(|| {
         is_at_least(&rustix::system::uname().release().to_string_lossy(), [5, 12])
@@ -43,7 +43,13 @@ pub fn set_low_water_mark(socket: BorrowedFd<'_>, bytes: usize) -> bool {
     let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
     // SAFETY: the descriptor is borrowed, and the kernel only reads the `len` bytes of `bytes`.
     let set = || unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, len)
+        libc::setsockopt(
+            socket.as_fd().as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_RCVLOWAT,
+            value,
+            len,
+        )
     };
     *IS_RELIABLE && set() == 0
 }
@@ -59,8 +65,8 @@ pub fn can_send_file() -> bool {
 }
 
 pub fn send_file(
-    socket: BorrowedFd<'_>,
-    file: BorrowedFd<'_>,
+    socket: &impl AsFd,
+    file: &File,
     mut position: u64,
     len: usize,
 ) -> io::Result<usize> {
@@ -100,11 +106,11 @@ pub fn load_into_cache(file: &File, position: u64, len: usize) -> io::Result<usi
         return Err(io::ErrorKind::Unsupported.into());
     }
     let null = File::options().write(true).open(NULL)?;
-    send_file(null.as_fd(), file.as_fd(), position, len)
+    send_file(&null, file, position, len)
 }
 
 /// `O_DIRECT` needs a buffer, a position and a length that are multiples of the disk's blocks.
-pub fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize> {
+pub fn read_direct(file: &File, into: &mut [u8], position: u64) -> io::Result<usize> {
     const BLOCK: usize = 4096;
     let before = (position % BLOCK as u64) as usize;
     let mut blocks = MmapMut::map_anon((before + into.len()).next_multiple_of(BLOCK).max(BLOCK))?;

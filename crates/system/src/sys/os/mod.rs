@@ -1,5 +1,7 @@
-//! System calls that differ between systems: `linux.rs` has Linux's, `portable.rs` what every Unix
-//! has. The portable form may be slower, but gives the same guarantees.
+//! All that depends on the operating system. `testing/tidy.rs` of the broker keeps it here.
+//!
+//! `unix/` has a module for each subject. Where Linux offers more, `linux.rs` has its calls, and
+//! `portable.rs` does without. The portable form may be slower, but gives the same guarantees.
 //!
 //! On Linux, a build with debug assertions uses the portable form if `OTTLA_PORTABLE=1` is in its
 //! environment, so that one build tests both. Other builds choose at compile time.
@@ -10,14 +12,63 @@
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
-#[cfg(test)]
-mod tests;
+mod unix;
 
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 
 use memmap2::MmapMut;
+use rustix::fd::AsFd;
+use rustix::io::Errno;
+
+use self::unix as family;
+pub use family::{children, descriptors, files, process, resolver, signals, sockets, terminal};
+
+pub const IS_WINDOWS: bool = cfg!(windows);
+
+/// True if a listener can bind the port of a socket that only reserves it.
+pub const BINDS_BESIDE_RESERVATION: bool = cfg!(target_os = "linux");
+
+/// The same for all names and descriptors of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FileId {
+    pub device: u64,
+    pub inode: u64,
+}
+
+/// The ids of this process's user, and of the owner of a file that it may not write.
+#[derive(Clone, Copy, Debug)]
+pub struct OtherOwner {
+    pub user: u32,
+    pub owner: u32,
+}
+
+/// SIGTERM, SIGKILL, SIGSTOP and SIGCONT.
+#[derive(Clone, Copy, Debug)]
+pub enum ChildSignal {
+    Terminate,
+    Kill,
+    Pause,
+    Resume,
+}
+
+/// The number of bytes that a socket has received, and nobody has read.
+pub fn unread_bytes(socket: &impl AsFd) -> io::Result<u64> {
+    Ok(rustix::io::ioctl_fionread(socket)?)
+}
+
+/// True if a socket could not be had for lack of descriptors or memory.
+pub fn is_out_of_sockets(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NOBUFS))
+        || super::disk::is_exhaustion(error)
+}
+
+/// True if this computer has no route for the family of the address that it connects to.
+pub fn lacks_route(error: &io::Error) -> bool {
+    use io::ErrorKind::{AddrNotAvailable, NetworkUnreachable};
+    matches!(error.kind(), AddrNotAvailable | NetworkUnreachable)
+        || Errno::from_io_error(error) == Some(Errno::AFNOSUPPORT)
+}
 
 #[cfg(target_os = "linux")]
 #[inline]
@@ -45,24 +96,24 @@ macro_rules! per_system {
 
 per_system! {
     /// Prepares an accepted socket for [`send`].
-    fn prepare_socket(socket: BorrowedFd<'_>) -> io::Result<()>;
+    fn prepare_socket(socket: &impl AsFd) -> io::Result<()>;
 
     /// Writes to a socket without raising SIGPIPE, which a program that embeds the broker may not
     /// ignore. `more` is a hint that further bytes follow at once and can share a packet.
-    fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
+    fn send(socket: &impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
 
     /// While a socket is corked, it sends only full packets. Uncorking sends the rest.
-    fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()>;
+    fn set_cork(socket: &impl AsFd, is_corked: bool) -> io::Result<()>;
 
     /// Keeps a TCP socket from becoming readable before it has so many bytes, is full or has ended.
     /// A lower number takes effect at once. False if the system cannot do that.
-    fn set_low_water_mark(socket: BorrowedFd<'_>, bytes: usize) -> bool;
+    fn set_low_water_mark(socket: &impl AsFd, bytes: usize) -> bool;
 
     /// False if [`send_file`] is `Unsupported`.
     fn can_send_file() -> bool;
 
     /// Sends up to `len` bytes from the page cache without copying them.
-    fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, position: u64, len: usize)
+    fn send_file(socket: &impl AsFd, file: &File, position: u64, len: usize)
         -> io::Result<usize>;
 
     /// Calls `set` so that a socket's buffer gets `bytes`, or less if the system's limit is lower.
@@ -81,7 +132,7 @@ per_system! {
 
     /// Reads up to the end of the file without the page cache; `Unsupported` if the system or the
     /// file system cannot.
-    fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize>;
+    fn read_direct(file: &File, into: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// False if [`sync_file_system`] is `Unsupported`.
     fn can_sync_file_system() -> bool;

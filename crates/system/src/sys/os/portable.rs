@@ -1,42 +1,21 @@
-//! The form for macOS and other Unix systems. The parent module documents the functions.
+//! The form for all systems but Linux. The parent module documents the functions.
 
 use std::fs::File;
-use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
-use std::process::Command;
+use std::io;
 
 use memmap2::MmapMut;
+use rustix::fd::AsFd;
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-/// macOS reports no hard limit of descriptors, but enforces `kern.maxfilesperproc`. Its manual
-/// tells programs to ask for this constant.
-const OPEN_MAX: u64 = 10_240;
+use super::descriptors::OPEN_MAX;
+pub(super) use super::signals::ignores_hangup;
+pub(super) use super::sockets::{prepare_socket, send};
 
-/// Apple's systems suppress SIGPIPE for a socket, the others for a call.
-#[cfg(target_vendor = "apple")]
-pub fn prepare_socket(socket: BorrowedFd<'_>) -> io::Result<()> {
-    socket2::SockRef::from(&socket).set_nosigpipe(true)
-}
-
-#[cfg(not(target_vendor = "apple"))]
-pub fn prepare_socket(_: BorrowedFd<'_>) -> io::Result<()> {
+pub fn set_cork(_: &impl AsFd, _: bool) -> io::Result<()> {
     Ok(())
 }
 
-pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], _more: bool) -> io::Result<usize> {
-    #[cfg(target_vendor = "apple")]
-    let flags = SendFlags::empty();
-    #[cfg(not(target_vendor = "apple"))]
-    let flags = SendFlags::NOSIGNAL;
-    Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
-}
-
-pub fn set_cork(_: BorrowedFd<'_>, _: bool) -> io::Result<()> {
-    Ok(())
-}
-
-pub fn set_low_water_mark(_: BorrowedFd<'_>, _: usize) -> bool {
+pub fn set_low_water_mark(_: &impl AsFd, _: usize) -> bool {
     false
 }
 
@@ -44,7 +23,7 @@ pub fn can_send_file() -> bool {
     false
 }
 
-pub fn send_file(_: BorrowedFd<'_>, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<usize> {
+pub fn send_file(_: &impl AsFd, _: &File, _: u64, _: usize) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -77,11 +56,11 @@ pub fn load_into_cache(_: &File, _: u64, _: usize) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// `sync` is no substitute: it may return early, and reports no errors.
-pub fn read_direct(_: BorrowedFd<'_>, _: &mut [u8], _: u64) -> io::Result<usize> {
+pub fn read_direct(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// `sync` is no substitute: it may return early, and reports no errors.
 pub fn can_sync_file_system() -> bool {
     false
 }
@@ -95,13 +74,6 @@ pub fn avoid_huge_pages(_: &MmapMut) {}
 
 /// `setpriority` would slow down the whole process.
 pub fn lower_thread_priority() {}
-
-/// A child inherits ignored signals, so it survives its own SIGHUP only if this process would.
-/// `sigaction` needs unsafe code.
-pub fn ignores_hangup() -> bool {
-    let child = Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).env_clear().output();
-    child.is_ok_and(|child| child.status.success())
-}
 
 pub fn max_descriptors() -> u64 {
     OPEN_MAX

@@ -1,6 +1,5 @@
 //! What both forms promise. The tests use the form that is selected.
 
-use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::sync::Arc;
@@ -10,8 +9,8 @@ use rustix::io::Errno;
 use rustix::process::getpriority_process;
 use signal_hook::consts::{SIGHUP, SIGPIPE};
 
-use super::*;
 use crate::sys::descriptors;
+use crate::sys::os::*;
 use crate::sys::thread::{self, Priority};
 
 /// Runs the calling test in a process of its own, after the shell command `setup`.
@@ -52,9 +51,9 @@ fn sending_to_a_closed_socket_raises_no_signal() {
         let raised = Arc::new(AtomicBool::new(false));
         signal_hook::flag::register(SIGPIPE, raised.clone()).unwrap();
         let (socket, peer) = UnixStream::pair().unwrap();
-        prepare_socket(socket.as_fd()).unwrap();
+        prepare_socket(&socket).unwrap();
         drop(peer);
-        let error = send(socket.as_fd(), &[IoSlice::new(b"late")], false).unwrap_err();
+        let error = send(&socket, &[IoSlice::new(b"late")], false).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
         assert!(!raised.load(Ordering::SeqCst));
     });

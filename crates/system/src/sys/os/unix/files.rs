@@ -1,0 +1,102 @@
+//! Files and directories.
+
+use std::fs::{self, DirBuilder, DirEntry, File, Metadata};
+use std::io::{self, IoSlice};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
+use std::path::Path;
+
+use rustix::fs::{Access, FlockOperation, access, fcntl_lock};
+use rustix::io::Errno;
+
+use crate::sys::os::{FileId, OtherOwner};
+
+pub use std::fs::{remove_dir_all, remove_file, rename};
+
+/// The codes for exhausted descriptors, in this process and in the system, and for exhausted memory.
+pub const EXHAUSTED: &[i32] =
+    &[Errno::MFILE.raw_os_error(), Errno::NFILE.raw_os_error(), Errno::NOMEM.raw_os_error()];
+
+/// The codes that can mean only that a file is open. On mounts of Windows, its sharing violations
+/// arrive under several.
+pub const BUSY: &[i32] = &[
+    Errno::ACCESS.raw_os_error(),
+    Errno::PERM.raw_os_error(),
+    Errno::BUSY.raw_os_error(),
+    Errno::TXTBSY.raw_os_error(),
+];
+
+#[inline]
+pub fn read_at(file: &File, into: &mut [u8], position: u64) -> io::Result<usize> {
+    file.read_at(into, position)
+}
+
+/// One write, which can be short.
+#[inline]
+pub fn write_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+    Ok(rustix::io::pwritev(file, slices, position)?)
+}
+
+/// Makes the contents durable, also of a file that is open only for reading.
+pub fn sync(file: &File) -> io::Result<()> {
+    file.sync_data()
+}
+
+pub fn sync_dir(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Fails while another program keeps the file from being renamed or deleted, which none can here.
+pub fn check_deletable(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+/// The present metadata of a listed file that is no link.
+pub fn listed_metadata(entry: &DirEntry) -> io::Result<Metadata> {
+    entry.metadata()
+}
+
+pub fn id(file: &File) -> io::Result<FileId> {
+    file.metadata().map(id_in)
+}
+
+/// Unlike opening and closing the file, this releases no lock.
+pub fn id_at(path: &Path) -> io::Result<FileId> {
+    fs::metadata(path).map(id_in)
+}
+
+fn id_in(metadata: Metadata) -> FileId {
+    FileId { device: metadata.dev(), inode: metadata.ino() }
+}
+
+/// Total and usable bytes of a directory's volume.
+pub fn space(path: &Path) -> io::Result<(u64, u64)> {
+    let volume = rustix::fs::statvfs(path)?;
+    let unit = volume.f_frsize;
+    Ok((volume.f_blocks.saturating_mul(unit), volume.f_bavail.saturating_mul(unit)))
+}
+
+/// Takes the kind of lock that Java uses. `WouldBlock` if another process has it.
+pub fn try_lock(file: &File) -> io::Result<()> {
+    match fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+        locked => Ok(locked?),
+    }
+}
+
+pub fn unlock(file: &File) -> io::Result<()> {
+    Ok(fcntl_lock(file, FlockOperation::NonBlockingUnlock)?)
+}
+
+/// Creates a temporary directory that other users cannot read.
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)
+}
+
+/// `Some` if this process may not write to the path.
+pub fn other_owner(path: &Path) -> Option<OtherOwner> {
+    if access(path, Access::WRITE_OK) != Err(Errno::ACCESS) {
+        return None;
+    }
+    let user = rustix::process::geteuid().as_raw();
+    Some(OtherOwner { user, owner: path.metadata().ok()?.uid() })
+}

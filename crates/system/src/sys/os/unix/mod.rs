@@ -1,0 +1,12 @@
+//! What Linux and macOS have in common.
+
+pub mod children;
+pub mod descriptors;
+pub mod files;
+pub mod process;
+pub mod resolver;
+pub mod signals;
+pub mod sockets;
+pub mod terminal;
+#[cfg(test)]
+mod tests;

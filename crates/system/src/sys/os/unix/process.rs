@@ -1,0 +1,41 @@
+//! This process and its computer.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+
+use rustix::process::{WaitOptions, getpid, wait};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Runs the program, after the preparations that a library must leave to its host.
+pub fn run_program(main: fn() -> ExitCode) -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+    super::resolver::static_glibc::avoid_modules();
+    main()
+}
+
+/// The computer's name, which may not resolve.
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Opens a file below Linux's `/proc`.
+pub fn open_proc(name: &str) -> io::Result<File> {
+    File::open(Path::new("/proc").join(name))
+}
+
+/// The first process of a container inherits what its health checks leave behind, such as the timer
+/// of busybox's `timeout`. Each would keep its process id for ever. Returns in any other process.
+pub async fn reap_orphans() {
+    if !getpid().is_init() {
+        return;
+    }
+    let Ok(mut ended) = signal(SignalKind::child()) else { return };
+    loop {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        if ended.recv().await.is_none() {
+            return;
+        }
+    }
+}
