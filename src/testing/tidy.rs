@@ -213,6 +213,39 @@ fn layers_use_only_what_the_architecture_allows() {
 }
 
 #[test]
+fn only_sys_os_depends_on_the_operating_system() {
+    const INTERFACES: [&str; 13] = [
+        "std::os::",
+        "rustix",
+        "libc::",
+        "signal_hook",
+        "tokio::signal",
+        "winapi",
+        "windows_sys",
+        "set_reuse_address",
+        "target_os",
+        "target_env",
+        "target_family",
+        "\"/proc/",
+        "\"/dev/",
+    ];
+    // It chooses a library, which on macOS would need Apple's SDK. Its layer may not use `sys`.
+    const TRUSTED_CERTIFICATES: &str = "security/tls/stores.rs";
+    let mut found = Vec::new();
+    for source in sources(false).iter().filter(|it| !it.path.starts_with("sys/os")) {
+        for (number, line) in source.code() {
+            let is_conditional =
+                line.contains("cfg") && (line.contains("unix") || line.contains("windows"));
+            let is_allowed = source.path.ends_with(TRUSTED_CERTIFICATES) && line.contains("macos");
+            if !is_allowed && (is_conditional || INTERFACES.iter().any(|it| line.contains(it))) {
+                found.push(format!("{}:{number}: {}", source.path.display(), line.trim()));
+            }
+        }
+    }
+    assert_none("lines that belong in sys/os/", &found);
+}
+
+#[test]
 fn the_dist_profile_inherits_no_lower_level() {
     let levels = |profile: &str| -> BTreeMap<_, _> {
         let manifest = include_str!("../../Cargo.toml");
