@@ -55,7 +55,7 @@ pub fn hint(arguments: &[OsString]) -> Option<String> {
     if given.starts_with('-') || Path::new(given).exists() || is_command() {
         return None;
     }
-    let word = given.trim_start_matches("kafka-").trim_end_matches(".sh");
+    let word = given.trim_start_matches("kafka-").trim_end_matches(".sh").trim_end_matches(".bat");
     let advice = if START_WORDS.contains(&word) {
         "To start a broker, run `ottla` alone, or `ottla server.properties`.".to_owned()
     } else if word.contains(['/', '.']) {

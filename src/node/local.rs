@@ -8,6 +8,8 @@ use socket2::{Domain, Socket, Type};
 
 use crate::config::{Config, ConfigError, keys};
 use crate::sys::os::{self, files};
+use crate::sys::real_disk::RealDisk;
+use crate::sys::removal::Order;
 
 /// Settings that differ between the nodes of a cluster or tie them together.
 pub const OWN_KEYS: [&str; 8] = [
@@ -88,7 +90,8 @@ impl TempDir {
 
 impl Drop for TempDir {
     fn drop(&mut self) {
-        let _ = files::remove_dir_all(&self.0);
+        // On Windows, this disk waits for a scanner that holds a file.
+        let _ = RealDisk::shared().delete_dir(&self.0, Order::Operator);
     }
 }
 

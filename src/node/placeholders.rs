@@ -33,6 +33,7 @@ pub fn remove(log_dirs: &[PathBuf], root: &Path) {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 

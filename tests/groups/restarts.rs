@@ -22,7 +22,6 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::client::Client;
 use crate::requests::{self, make_topic};
@@ -190,10 +189,7 @@ fn state(client: &mut Client, group: &str) -> (String, usize) {
 fn a_thousand_members_share_a_group() {
     const MEMBERS: usize = 1000;
     // Both ends of each connection are in this process.
-    let limit = getrlimit(Resource::Nofile);
-    // On macOS the hard limit is infinite, which the soft one cannot be.
-    let current = limit.maximum.or(Some(10_240));
-    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
+    ottla_system::sys::descriptors::raise_limit().unwrap();
     let dir = tempfile::tempdir().unwrap();
     with_broker_in(dir.path(), |address| {
         let mut other = wait_until_served(address);

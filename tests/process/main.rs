@@ -2,26 +2,26 @@
 
 #![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests of a real process")]
 
-use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_protocol as protocol;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 #[path = "../../src/testing/client.rs"]
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
+#[cfg(unix)]
 mod cluster;
 mod records;
 mod registry;
 mod schemas;
+#[cfg(unix)]
+mod signals;
 mod single_node;
 mod test_broker;
 mod tools;
@@ -91,23 +91,6 @@ impl Server {
         assert!(done.status.success(), "{name} {arguments}: {errors}");
         String::from_utf8(done.stdout).unwrap()
     }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
-    }
-
-    /// Waits for the end of the process; true if it has marked its directory as clean.
-    fn ends(mut self) -> (ExitStatus, bool) {
-        let begun = Instant::now();
-        let status = loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                break status;
-            }
-            assert!(begun.elapsed() < PATIENCE, "the broker does not end");
-            std::thread::sleep(Duration::from_millis(5));
-        };
-        (status, self.data.path().join(".kafka_cleanshutdown").exists())
-    }
 }
 
 impl Drop for Server {
@@ -115,74 +98,6 @@ impl Drop for Server {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// If the log cannot be written, the broker still works and stops cleanly.
-fn serves_and_stops(server: Server) {
-    for number in 0..3 {
-        // Causes a log line.
-        assert!(sends_rubbish(server.address));
-        assert_eq!(server.create_topic(&format!("topic-{number}")), 0);
-    }
-    server.signal(Signal::TERM);
-    let (status, is_clean) = server.ends();
-    assert_eq!((status.code(), is_clean), (Some(0), true));
-}
-
-/// True if the broker closes the connection.
-fn sends_rubbish(address: SocketAddr) -> bool {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.write_all(&[0, 0, 0, 4, 0xff, 0xff, 0xff, 0xff]).unwrap();
-    matches!(stream.read(&mut [0; 1]), Ok(0) | Err(_))
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn a_full_disk_for_log_output_does_not_affect_the_broker() {
-    let full = || std::fs::File::options().write(true).open("/dev/full").unwrap();
-    serves_and_stops(Server::start(full(), full()));
-}
-
-#[test]
-fn a_closed_log_output_does_not_affect_the_broker() {
-    let (reader, writer) = std::io::pipe().unwrap();
-    let server = Server::start(writer.try_clone().unwrap(), writer);
-    drop(reader);
-    serves_and_stops(server);
-}
-
-#[test]
-fn a_blocked_log_output_does_not_affect_the_broker() {
-    let (_reader, writer) = UnixStream::pair().unwrap();
-    writer.set_nonblocking(true).unwrap();
-    let filled = loop {
-        if let Err(error) = (&writer).write(&[b'.'; 1000]) {
-            break error.kind();
-        }
-    };
-    assert_eq!(filled, ErrorKind::WouldBlock);
-    writer.set_nonblocking(false).unwrap();
-    let writer = OwnedFd::from(writer);
-    serves_and_stops(Server::start(writer.try_clone().unwrap(), writer));
-}
-
-#[test]
-fn sigquit_logs_the_state_and_sighup_stops_cleanly() {
-    // If the tests run under `nohup`, the broker would inherit its "ignore"; a handler is not inherited.
-    signal_hook::flag::register(signal_hook::consts::SIGHUP, Default::default()).unwrap();
-    let mut server = Server::start(Stdio::piped(), Stdio::null());
-    let lines = BufReader::new(server.process.stdout.take().unwrap()).lines();
-    let mut lines = lines.map(Result::unwrap);
-    assert!(lines.any(|line| line.contains("Kafka Server started")));
-    assert_eq!(server.create_topic("topic"), 0);
-    server.signal(Signal::QUIT);
-    let state = lines.find(|line| line.contains("state RUNNING")).unwrap();
-    assert!(state.contains("1 partitions online, 0 partitions offline"), "{state}");
-    server.signal(Signal::HUP);
-    let (status, is_clean) = server.ends();
-    assert_eq!((status.code(), is_clean), (Some(0), true));
-    let last = lines.last().unwrap();
-    assert!(last.contains("shut down completed"), "{last}");
 }
 
 #[test]

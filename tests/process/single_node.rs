@@ -9,6 +9,9 @@ use serde_json::Value;
 
 const FIXTURE: [&str; 4] = ["--port=0", "--temporary", "--json", "--stop-with-stdin"];
 
+/// Those that start nodes.
+const COMMANDS: &[&[&str]] = if cfg!(windows) { &[&[]] } else { &[&[], &["cluster", "--nodes=1"]] };
+
 /// What an application under test can have.
 const VARIABLES: [(&str, &str); 4] = [
     ("KAFKA_COMPRESSION_TYPE", "none"),
@@ -49,7 +52,7 @@ fn describe_topics(servers: &str) -> String {
 #[test]
 fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
     let settings = ["--override=ottla.create.topics=t", "--override=ottla.faults.enable=true"];
-    for command in [&[][..], &["cluster", "--nodes=1"]] {
+    for command in COMMANDS {
         let mut process =
             ottla(command).args(FIXTURE).args(settings).envs(VARIABLES).spawn().unwrap();
         let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
@@ -71,10 +74,11 @@ fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
 #[test]
 fn a_failed_start_gives_its_reason_and_leaves_no_data() {
     let temporary = tempfile::tempdir().unwrap();
-    for command in [&[][..], &["cluster", "--nodes=1"]] {
+    for command in COMMANDS {
         let mut command = ottla(command);
         command.args(FIXTURE).arg("--override=ottla.create.topics=orders:1:5");
-        let (code, out, errors) = ended(command.envs(VARIABLES).env("TMPDIR", temporary.path()));
+        command.env("TMPDIR", temporary.path()).env("TMP", temporary.path());
+        let (code, out, errors) = ended(command.envs(VARIABLES));
         assert_eq!((code, &*out), (Some(1), ""));
         assert!(errors.contains("topic orders cannot"), "{errors}");
         assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
@@ -132,6 +136,7 @@ fn a_start_waits_for_the_port_and_the_lock_of_a_process_that_is_ending() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_cluster_ends_if_a_port_is_taken_or_one_node_does_not_start() {
     let data = tempfile::tempdir().unwrap();
     let directory = data.path().to_str().unwrap();
@@ -154,7 +159,7 @@ fn a_directory_of_something_else_is_refused_unchanged() {
     for (command, file, reason) in [
         (&[][..], "node-1.properties", "ottla cluster"),
         (&[], "notes", "empty directory"),
-        (&["cluster"], "meta.properties", "single broker"),
+        (&["cluster"], "meta.properties", if cfg!(unix) { "single broker" } else { "Windows" }),
     ] {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("photos-2024")).unwrap();
@@ -194,7 +199,7 @@ fn a_test_can_refer_to_a_variable_and_learns_of_misspelt_keys() {
         "--override=ottla.create.topics=${env:KAFKA_TOPIC}",
         "--override=num.partitons=3",
     ];
-    for command in [&[][..], &["cluster", "--nodes=1"]] {
+    for command in COMMANDS {
         let mut process = ottla(command)
             .args(FIXTURE)
             .args(settings)

@@ -1,6 +1,7 @@
 //! `ottla produce` and `ottla consume`, `--json`, and the variables of the tools.
 
 use std::io::{BufRead as _, BufReader, Seek as _, Write as _};
+#[cfg(unix)]
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -163,7 +164,10 @@ fn reading_begins_at_an_offset_a_time_or_the_last_records() {
     }
     tools.run("consume t -o 4", "").fails(1, "after the end, which is 3");
     let deletion = r#"{"partitions": [{"topic": "t", "partition": 1, "offset": 2}]}"#;
-    tools.run("delete-records --offset-json-file /dev/stdin", deletion).ok();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, deletion).unwrap();
+    let path = if cfg!(unix) { "/dev/stdin".as_ref() } else { file.path() };
+    finish(tools.command("delete-records --offset-json-file").arg(path), deletion).ok();
     let rest = tools.run("consume t -e -o 0", "");
     assert_eq!((&*rest.out, &*rest.err), ("c\n", "Warning: t-1 no longer has offsets 0 to 1.\n"));
 }
@@ -345,6 +349,7 @@ fn a_secured_cluster_needs_no_flags() {
     ] {
         run(&mut ottla(line), "good").ok();
     }
+    #[cfg(unix)]
     assert_eq!(run(ottla("--list").arg0("kafka-topics.sh"), "good").ok(), "t\n");
     for line in ["consume t -e", "console-consumer --topic t --from-beginning --max-messages 1"] {
         let with = |flags: &str, servers: &str, file: &str| {
@@ -376,10 +381,13 @@ fn help_names_a_tool_as_it_was_called() {
             assert!(help.contains(&format!("Usage: ottla {name} ")), "{help}");
         }
     }
+    #[cfg(unix)]
     assert!(text(ottla("--help").arg0("/bin/kafka-topics.sh")).contains("Usage: kafka-topics.sh "));
+    #[cfg(unix)]
     assert!(text(ottla("info -h").arg0("kafka-storage")).contains("Usage: kafka-storage info "));
     for (name, flag) in [("produce", "--repartition"), ("consume", "--stop-at-end")] {
         assert!(listed.lines().all(|line| line != name));
+        #[cfg(unix)]
         assert!(!text(ottla("--help").arg0(format!("kafka-{name}"))).contains(flag));
         assert!(text(&mut ottla("help")).contains(&format!("  {name} ")));
         assert!(text(&mut ottla("completions bash")).contains(flag));

@@ -16,7 +16,7 @@ fn broker(id: i32, zookeeper: &str) -> Server {
     let settings = format!(
         "broker.id={id}\nzookeeper.connect={zookeeper}\nlisteners=PLAINTEXT://{address}\n\
          zookeeper.connection.timeout.ms=60000\noffsets.topic.num.partitions=1\nlog.dirs={}/logs",
-        data.path().display()
+        data.path().to_str().unwrap().replace('\\', "/")
     );
     std::fs::write(data.path().join("server.properties"), settings).unwrap();
     Server { process: spawn(&data), address, data }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, is_separator};
 
 use regex_lite::Regex;
 
@@ -111,7 +111,10 @@ impl Provider {
                 let line = lines.rfind(|line| line.key == key);
                 line.map(|line| line.value).ok_or_else(|| "the file has no such key".to_owned())
             }
-            Self::Directory(_) if key.contains('/') => {
+            // On Windows, `C:name` would leave the directory, too.
+            Self::Directory(_)
+                if key.contains(is_separator) || Path::new(key).iter().count() > 1 =>
+            {
                 Err("a key is the name of a file".to_owned())
             }
             Self::Directory(allowed) => read(allowed.check(path)?.join(key)),
@@ -143,11 +146,20 @@ fn references(text: &str) -> impl Iterator<Item = Reference<'_>> {
             let start = end + text[end..].find("${")?;
             end = start + text[start..].find('}')? + 1;
             if let Some((provider, rest)) = text[start + 2..end - 1].split_once(':') {
-                let (path, key) = rest.split_once(':').unwrap_or(("", rest));
+                let (path, key) = path_and_key(rest);
                 return Some(Reference { range: start..end, provider, path, key });
             }
         }
     })
+}
+
+/// Splits at the first colon that is not that of a drive on Windows.
+fn path_and_key(text: &str) -> (&str, &str) {
+    let has_drive = text.starts_with(char::is_alphabetic) && Path::new(text).is_absolute();
+    match text.match_indices(':').nth(has_drive.into()) {
+        Some((at, _)) => (&text[..at], &text[at + 1..]),
+        None => ("", text),
+    }
 }
 
 /// True if the value refers to one of the providers in this value of `config.providers`.
@@ -223,6 +235,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
+        #[cfg(unix)]
         std::os::unix::fs::symlink("../closed", root.path().join("open/link")).unwrap();
         root
     }
@@ -239,7 +252,8 @@ mod tests {
              {PREFIX}env.param.allowlist.pattern=OPEN|UNSET\n\
              {PREFIX}vault.class=com.example.Vault\n"
         );
-        let lines = properties::parse(&text.replace('@', root.to_str().unwrap()));
+        let lines =
+            properties::parse(&text.replace('@', &root.to_str().unwrap().replace('\\', "/")));
         let mut all: BTreeMap<_, _> = lines.into_iter().map(|it| (it.key, it.value)).collect();
         let env = [("OPEN", "b"), ("OPENER", "secret")].map(|(a, b)| (a.into(), b.into()));
         resolve_properties(&mut all, &env).map_err(|error| error.to_string())?;
@@ -266,8 +280,13 @@ mod tests {
         for (value, reason) in [
             ("${file:@/closed/password:secret}", "allowed.paths"),
             ("${dir:@/open/../closed:password}", "allowed.paths"),
+            #[cfg(unix)]
             ("${dir:@/open/link:password}", "allowed.paths"),
             ("${dir:@/open:../closed/password}", "name of a file"),
+            #[cfg(windows)]
+            (r"${dir:@/open:..\\closed\\password}", "name of a file"),
+            #[cfg(windows)]
+            ("${dir:@/open:C:password}", "name of a file"),
             ("${env:OPENER}", "allowlist.pattern"),
             ("${env:UNSET}", "not set"),
             ("${file:@/open/users.properties:bob}", "no such key"),
@@ -279,6 +298,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "a path can begin with a drive")]
     fn references_are_those_of_kafkas_pattern() {
         let pattern = Regex::new(r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}").unwrap();
         fuzz(1000, &["a${b:c}${d}é${e:f:g:h}${${i:}}".into()], |bytes| {

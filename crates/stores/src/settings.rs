@@ -7,6 +7,7 @@ use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use crate::types::SortedMap;
+use crate::types::file_url::file_of_url;
 
 const CHUNK_BYTES: u64 = 4 << 20;
 /// The smallest part that S3 and GCS accept. Each upload holds one part in memory.
@@ -197,7 +198,7 @@ fn split_url(url: &str) -> Option<[String; 3]> {
         let root = percent_encoding::percent_decode_str(rest).decode_utf8().ok()?;
         return rest
             .starts_with('/')
-            .then(|| [class_name(names), root.into_owned(), String::new()]);
+            .then(|| [class_name(names), file_of_url(&root).to_owned(), String::new()]);
     }
     let folder = format!("{}/", rest.trim_end_matches('/'));
     let (bucket, prefix) = folder.split_once('/').filter(|_| !rest.contains('@'))?;

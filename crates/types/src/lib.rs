@@ -4,6 +4,7 @@
 //! in place of an epoch.
 
 mod date;
+pub mod file_url;
 pub mod pace;
 pub mod sorted;
 pub mod text;

@@ -20,6 +20,10 @@ use crate::types::BrokerId;
 use crate::volume::{self, Contents, OldData, Staging};
 use crate::{Environment, Presence, START_AFRESH, settings};
 
+const NOT_ON_WINDOWS: &str = "The log directories have the data of a broker with ZooKeeper, and its \
+    import is not available on Windows. Nothing was changed. Import it on Linux or macOS, or set \
+    log.dirs to an empty directory";
+
 /// Imports and formats the log directories if that is due, and completes the configuration. `None`
 /// for a node that has nothing to do with ZooKeeper.
 ///
@@ -33,6 +37,9 @@ pub async fn prepare(
     let dirs = config.node().log_dirs.clone();
     let names_zookeeper = config.uses_zookeeper();
     let contents = volume::contents(&*env.disk, &dirs, names_zookeeper);
+    if contents == Contents::Old && crate::sys::os::IS_WINDOWS {
+        return Err(NOT_ON_WINDOWS.to_owned());
+    }
     let ensemble = if names_zookeeper { settings::ensemble(config) } else { Ok(None) };
     // Earlier releases started with any text there.
     let ensemble = match contents {

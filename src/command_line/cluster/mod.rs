@@ -28,7 +28,11 @@ use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
 use crate::node::local::{OWN_KEYS, check_replicas};
 use crate::sys::clock::{sleep, within};
+use crate::sys::os::IS_WINDOWS;
 use crate::sys::signals::Signals;
+
+const NOT_ON_WINDOWS: &str = "`ottla cluster` is not available on Windows. Start one node with \
+                              `ottla`, or run the cluster in WSL or Docker.";
 
 /// Interval between checks whether all nodes run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -83,6 +87,9 @@ fn setting(text: &str) -> Result<(String, String), String> {
 
 /// Starts the nodes and waits until a signal ends them.
 pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
+    if IS_WINDOWS {
+        return Err(CommandError::Refused(NOT_ON_WINDOWS.to_owned()));
+    }
     if arguments.watchdog {
         watchdog::run();
         return Ok(0);

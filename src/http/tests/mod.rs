@@ -4,7 +4,6 @@ pub mod faults;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -267,7 +266,7 @@ fn only_unexpected_errors_count_as_failed_requests() {
     assert_eq!(fetch(9), ErrorCode::OffsetOutOfRange.code());
     let segment = directory.path().join("orders-0/00000000000000000000.log");
     let segment = std::fs::File::options().write(true).open(segment).unwrap();
-    segment.write_all_at(&[0xff; 20], 0).unwrap();
+    std::io::Write::write_all(&mut &segment, &[0xff; 20]).unwrap();
     // The error is retriable until the broker knows that there is no other copy.
     let retries = attempts().position(|()| fetch(0) == ErrorCode::CorruptMessage.code()).unwrap();
     let failed = 1.0 + retries as f64;

@@ -4,6 +4,8 @@ use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 
+use ottla_types::file_url::file_of_url;
+
 use super::login_modules::Options;
 use super::{Settings, SettingsError, entries, text};
 
@@ -62,7 +64,7 @@ impl Endpoint {
     /// Reads the file of a `file:` URL.
     pub fn read_file(&self) -> Result<Vec<u8>, String> {
         let path = self.url.split_once(':').map_or("", |(_, path)| path);
-        read_file(path.strip_prefix("//localhost").unwrap_or(path))
+        read_file(file_of_url(path.strip_prefix("//localhost").unwrap_or(path)))
     }
 
     fn scheme(&self) -> String {

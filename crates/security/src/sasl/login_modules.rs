@@ -1,5 +1,7 @@
 //! Finds the JAAS entries of a client or listener: in its settings, or in the JAAS file.
 
+use ottla_types::file_url::file_of_url;
+
 use super::endpoint::read_file;
 use super::jaas::{self, Entry};
 use super::{Mechanism, PACKAGE, Settings, SettingsError, class, text};
@@ -51,7 +53,7 @@ impl LoginModules {
         let path = text(java, FILE_PROPERTY);
         // With `==`, Java uses only this file.
         let path = path.as_deref().map(|path| path.trim_start_matches('='));
-        let path = path.map(|path| path.strip_prefix("file:").unwrap_or(path));
+        let path = path.map(|path| path.strip_prefix("file:").map_or(path, file_of_url));
         advice += &path
             .map_or_else(|| format!("a file given by -D{FILE_PROPERTY} in KAFKA_OPTS"), Into::into);
         let entries = match (text(settings, "sasl.jaas.config"), path) {

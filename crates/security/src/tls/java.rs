@@ -5,6 +5,8 @@
 
 use ottla_types::JavaTrim as _;
 
+use ottla_types::file_url::file_of_url;
+
 use super::stores::read_file;
 use super::{Lookup, TlsError, non_blank};
 
@@ -111,7 +113,7 @@ pub fn check(lookup: Lookup<'_>) -> Result<(), TlsError> {
     }
     let Some(path) = non_blank(lookup, SECURITY_FILE) else { return Ok(()) };
     // A second `=` tells Java to read no other file.
-    let path = path.trim_start_matches('=').trim_start_matches("file:");
+    let path = file_of_url(path.trim_start_matches('=').trim_start_matches("file:"));
     let place = format!("{SECURITY_FILE} {path:?}");
     let bytes = read_file(path).map_err(|error| error.within(&place))?;
     let text = String::from_utf8_lossy(&bytes);

@@ -283,9 +283,7 @@ impl DiskFile for RealFile {
     }
 
     fn set_read_only(&self) -> io::Result<()> {
-        let mut permissions = self.file.metadata()?.permissions();
-        permissions.set_readonly(true);
-        self.file.set_permissions(permissions)
+        files::set_read_only(&self.file)
     }
 
     fn descriptor(&self) -> Option<&File> {
@@ -390,6 +388,16 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_is_open_for_reading_can_be_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a");
+        fs::write(&path, "1").unwrap();
+        RealDisk::default().open(&path, Open::Read).unwrap().sync().unwrap();
+        RealDisk::default().sync_dir(dir.path()).unwrap();
+        RealDisk::default().sync_dir(&dir.path().join("gone")).unwrap_err();
+    }
+
+    #[test]
     fn a_lock_excludes_a_second_one_until_it_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(".lock");
@@ -406,7 +414,7 @@ mod tests {
         let file = RealDisk::default().open(&path, Open::Create).unwrap();
         file.write_at(b"1", 0).unwrap();
         file.set_read_only().unwrap();
-        assert!(fs::metadata(&path).unwrap().permissions().readonly());
+        assert_eq!(fs::metadata(&path).unwrap().permissions().readonly(), !os::IS_WINDOWS);
         file.set_modified(1_700_000_000_123).unwrap();
         assert_eq!(file.modified().unwrap(), 1_700_000_000_123);
         RealDisk::default().remove_file(&path).unwrap();

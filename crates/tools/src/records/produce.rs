@@ -52,7 +52,7 @@ pub struct Options {
     /// Each JSON document of the input is a record, however many lines it has.
     #[arg(long, group = "framing", conflicts_with = "key_separator")]
     documents: bool,
-    /// Each of these files is a record, byte for byte; /dev/stdin is the input.
+    /// Each of these files is a record, byte for byte; on Unix, /dev/stdin is the input.
     #[arg(long, group = "framing", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
     /// Each line is a record, without a warning about CR or parts of a JSON document.

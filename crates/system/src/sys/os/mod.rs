@@ -1,7 +1,8 @@
 //! All that depends on the operating system. `testing/tidy.rs` of the broker keeps it here.
 //!
-//! `unix/` has a module for each subject. Where Linux offers more, `linux.rs` has its calls, and
-//! `portable.rs` does without. The portable form may be slower, but gives the same guarantees.
+//! `unix/` and `windows/` have the same modules with the same items. Where Linux offers more,
+//! `linux.rs` has its calls, and `portable.rs` does without. The portable form may be slower, but
+//! gives the same guarantees.
 //!
 //! On Linux, a build with debug assertions uses the portable form if `OTTLA_PORTABLE=1` is in its
 //! environment, so that one build tests both. Other builds choose at compile time.
@@ -12,7 +13,10 @@
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
+#[cfg(unix)]
 mod unix;
+#[cfg(windows)]
+mod windows;
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -21,7 +25,10 @@ use memmap2::MmapMut;
 use rustix::fd::AsFd;
 use rustix::io::Errno;
 
+#[cfg(unix)]
 use self::unix as family;
+#[cfg(windows)]
+use self::windows as family;
 pub use family::{children, descriptors, files, process, resolver, signals, sockets, terminal};
 
 pub const IS_WINDOWS: bool = cfg!(windows);
@@ -54,7 +61,7 @@ pub enum ChildSignal {
 
 /// The number of bytes that a socket has received, and nobody has read.
 pub fn unread_bytes(socket: &impl AsFd) -> io::Result<u64> {
-    Ok(rustix::io::ioctl_fionread(socket)?)
+    Ok(rustix::io::ioctl_fionread(socket.as_fd())?)
 }
 
 /// True if a socket could not be had for lack of descriptors or memory.

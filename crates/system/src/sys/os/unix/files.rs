@@ -45,6 +45,13 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Protects a finished file from writes through later descriptors.
+pub fn set_read_only(file: &File) -> io::Result<()> {
+    let mut permissions = file.metadata()?.permissions();
+    permissions.set_readonly(true);
+    file.set_permissions(permissions)
+}
+
 /// Fails while another program keeps the file from being renamed or deleted, which none can here.
 pub fn check_deletable(_: &Path) -> io::Result<()> {
     Ok(())
