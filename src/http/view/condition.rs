@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A value without quotes can have blanks, as in `title=War and Peace`: there, `and` and `or` join only
-//! if a comparison follows. What looks like another query language is refused, and not taken as text.
+//! if a comparison follows. What looks like another query language is an error of the parser.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -60,13 +60,21 @@ impl Expression {
         Err("There are more than 16 conditions")
     }
 
-    /// The whole text as one `PATH=VALUE`, as in `url=/a?b=1&c=2`. Only with `=`, where a text that
-    /// was meant otherwise matches nothing.
+    /// The whole text as one condition, as in `url!=/a?b=1&c=2`.
     pub fn literal(text: &str) -> Option<Self> {
-        let (path, rest) = text.split_at(text.find(OPERATOR_STARTS)?);
+        let (path, rest) = text.split_at(text.find(OPERATOR_STARTS).unwrap_or(text.len()));
         let path = Some(path.trim()).filter(|it| !it.is_empty())?.to_owned();
-        let value = rest.strip_prefix('=')?.trim_start_matches('=').trim().to_owned();
-        Some(Self(vec![vec![Condition { path, operator: "=", value }]]))
+        let (spelling, operator) = match rest {
+            "" => ("", ""),
+            _ => OPERATORS.into_iter().find(|(spelling, _)| rest.starts_with(spelling))?,
+        };
+        let value = rest[spelling.len()..].trim_start_matches('=').trim().to_owned();
+        Some(Self(vec![vec![Condition { path, operator, value }]]))
+    }
+
+    /// With any other operator, a text that was meant otherwise can match many records.
+    pub fn is_equality(&self) -> bool {
+        self.conditions().all(|it| it.operator == "=")
     }
 
     pub fn conditions(&self) -> impl Iterator<Item = &Condition> {

@@ -37,8 +37,8 @@ pub struct Filter<'q> {
     pub field: Option<Expression>,
     /// Another reading of that text, which matches too.
     literal: Option<Expression>,
-    /// Why `field` is only the literal reading. It is the response if that finds nothing.
-    pub syntax_error: Option<Refusal>,
+    /// Why `field` is only the literal reading.
+    pub field_note: Option<String>,
     /// The paths of `field` that no record has had so far.
     pub unseen: Vec<String>,
 }
@@ -50,20 +50,22 @@ impl<'q> Filter<'q> {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "A filter has more than 16 KiB."));
         }
         let mut literal = query.field.as_deref().and_then(Expression::literal);
-        let mut syntax_error = None;
+        let mut field_note = None;
         let field = match query.field.as_deref().map(Expression::parse).transpose() {
             Ok(field) => field,
             Err(reason) => {
                 let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-                let refusal = Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"));
                 if literal.is_none() {
-                    return Err(refusal);
+                    return Err(Refusal::new(
+                        StatusCode::BAD_REQUEST,
+                        format!("{reason}. {advice}"),
+                    ));
                 }
-                syntax_error = Some(refusal);
+                field_note = Some(format!("“Field” was taken as one condition. {reason}."));
                 literal.take()
             }
         };
-        let literal = literal.filter(|it| Some(it) != field.as_ref());
+        let literal = literal.filter(|it| it.is_equality() && Some(it) != field.as_ref());
         // Any other text can still be the name and the value of a header.
         let header = query.header.as_deref().and_then(|text| Expression::parse(text).ok());
         let conditions = field.iter().flat_map(Expression::conditions);
@@ -74,7 +76,7 @@ impl<'q> Filter<'q> {
             header,
             field,
             literal,
-            syntax_error,
+            field_note,
             unseen,
         })
     }

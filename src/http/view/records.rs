@@ -99,6 +99,8 @@ pub struct Page {
     unseen: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     header_note: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field_note: Option<String>,
 }
 
 /// One page of records, ordered by time as far as the order in each partition allows.
@@ -150,9 +152,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = next.collect::<Vec<_>>().join(",");
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
-    if records.is_empty() && query.next.is_none() && searched > 0 && left == 0 {
-        reader.rows.filter.syntax_error.take().map_or(Ok(()), Err)?;
-    }
+    let field_note = reader.rows.filter.field_note.take();
     let header_note = reader.rows.filter.header_note();
     let undecoded = reader.rows.undecoded;
     let condition = reader.rows.filter.field.map(|field| field.to_string());
@@ -168,6 +168,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
         condition,
         unseen,
         header_note,
+        field_note,
     })
 }
 

@@ -175,7 +175,7 @@ class RecordList {
   }
 
   report() {
-    const { more, left = 0, offline = [], condition, header_note: headerNote } = this.page ?? {};
+    const { more, left = 0, offline = [], condition, header_note: headerNote, field_note: fieldNote } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const isFiltered = FILTERS.some(name => this.asked[name]);
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing yet' : isFiltered ? 'No record matches' : 'No records';
@@ -192,6 +192,7 @@ class RecordList {
         this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
       !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
         : condition && !this.rows.length && quiet('The filter was read as ', element('code', {}, condition), '. It compares whole values, and case counts; “Search” finds parts.')),
+      fieldNote && problem(fieldNote),
       !isBusy && !this.rows.length && headerNote && quiet(headerNote),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),

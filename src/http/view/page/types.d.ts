@@ -64,7 +64,7 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; unseen?: string[] };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; field_note?: string; unseen?: string[] };
   count: Step;
   sample: { sample: string };
   subject: { versions: number[]; compatibility: string; shown: Version };
