@@ -9,8 +9,10 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+use super::file_rules::FileRules;
 use super::os::files;
 use super::removal::Order;
+use super::windows_disk::is_held;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,16 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
     /// A disk for temporary data makes its syncs real from now on.
     fn require_syncs(&self) {}
+
+    /// Whose rules it has for names and open files.
+    fn rules(&self) -> FileRules {
+        FileRules::Unix
+    }
+
+    /// Fails if another program holds a file so that it cannot be renamed, which only Windows allows.
+    fn check_not_held(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Shows the order for a file or directory that is renamed now, and deleted later as
     /// [`Order::Earlier`]. Only the disk of tests checks it.
@@ -160,6 +172,11 @@ pub fn is_exhaustion(error: &io::Error) -> bool {
 pub fn is_busy(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ResourceBusy
         || error.raw_os_error().is_some_and(|code| files::BUSY.contains(&code))
+}
+
+/// True if an operation can succeed later, and the disk has not failed.
+pub fn is_transient(error: &io::Error) -> bool {
+    is_exhaustion(error) || is_held(error)
 }
 
 /// Replaces a small file atomically, so that a crash leaves either the old contents or the new:

@@ -8,6 +8,7 @@ pub mod clock;
 mod coroutine;
 pub mod descriptors;
 pub mod disk;
+pub mod file_rules;
 pub mod hash;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_disk;
@@ -24,5 +25,6 @@ pub mod resolver;
 pub mod tasks;
 pub mod thread;
 pub mod watch;
+pub mod windows_disk;
 
 pub use os::signals;

@@ -13,8 +13,10 @@ use parking_lot::Mutex;
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::os::{self, FileId, files};
 use super::predecessor::once_free;
+use super::random::Random;
 use super::recent_pages::{self, FileKey};
 use super::removal::Order;
+use super::windows_disk::WindowsDisk;
 
 /// The operating system's file system.
 #[derive(Clone, Debug, Default)]
@@ -35,12 +37,20 @@ impl Syncs {
 impl RealDisk {
     /// The operating system's file system, shared.
     pub fn shared() -> Arc<dyn Disk> {
-        Arc::new(Self::default())
+        Self::default().into_shared()
     }
 
     /// For data that nobody opens after a power failure: see [`Disk::require_syncs`].
     pub fn temporary() -> Arc<dyn Disk> {
-        Arc::new(Self { syncs: Syncs(Some(Arc::default())) })
+        Self { syncs: Syncs(Some(Arc::default())) }.into_shared()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "another program holds a file in real time")]
+    fn into_shared(self) -> Arc<dyn Disk> {
+        if os::IS_WINDOWS {
+            return WindowsDisk::wrap(Arc::new(self), Random::from_system(), std::thread::sleep);
+        }
+        Arc::new(self)
     }
 }
 
@@ -133,6 +143,10 @@ impl Disk for RealDisk {
         let inode = files::id(&file)?;
         held.insert(inode);
         Ok(Box::new(RealLock { file, inode, syncs: self.syncs.clone() }))
+    }
+
+    fn check_not_held(&self, path: &Path) -> io::Result<()> {
+        files::check_deletable(path)
     }
 
     fn require_syncs(&self) {

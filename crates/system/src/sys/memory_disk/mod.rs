@@ -7,7 +7,7 @@
 //! * of the names created, renamed and removed in a directory since its last `sync_dir`, the first
 //!   ones are durable, in order (a rename is one step).
 //!
-//! It also checks the order of each removal: see `orders.rs`.
+//! It also checks the order of each removal: see `orders.rs`. `windows.rs` adds Windows' rules.
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
@@ -15,6 +15,7 @@ mod faults;
 mod orders;
 #[cfg(test)]
 mod tests;
+mod windows;
 
 use std::io::{self, IoSlice};
 use std::path::{Component, Path, PathBuf};
@@ -24,6 +25,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 pub use self::faults::{Capacity, Fault};
+pub use self::windows::{Refusal, WindowsRules};
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::random::Random;
 use super::removal::Order;
