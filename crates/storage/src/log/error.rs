@@ -8,14 +8,15 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::sys::disk::is_exhaustion;
+use crate::sys::disk::is_transient;
 use crate::types::{Offset, SortedMap, TopicId};
 
 /// Why an operation on a log fails.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// Reading or writing failed, and the log directory is offline from now on; unless only
-    /// descriptors or memory were exhausted and nothing was left incomplete, or deleted files stay.
+    /// descriptors or memory were exhausted, or a file was held, and nothing was left incomplete; or
+    /// deleted files stay.
     #[error("{path}: {source}")]
     Storage {
         /// The log's directory.
@@ -43,12 +44,12 @@ pub enum LogError {
         /// The log's former directory.
         path: PathBuf,
     },
-    /// Another log has the directory for now. The disk has not failed.
+    /// The log cannot have its directory, mostly because another has it for now. The disk has not failed.
     #[error("{path}: {reason}")]
     NameTaken {
         /// The log's directory.
         path: PathBuf,
-        /// Which log that is.
+        /// What is in the way.
         reason: String,
     },
     /// The directory belongs to another topic of the same name.
@@ -70,9 +71,9 @@ impl LogError {
         matches!(self, Self::Retired { .. } | Self::Offline { .. })
     }
 
-    /// True if a retry can succeed, because a resource was exhausted.
+    /// True if a retry can succeed, because a resource was exhausted or a file was held.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Storage { source, .. } if is_exhaustion(source))
+        matches!(self, Self::Storage { source, .. } if is_transient(source))
     }
 }
 
@@ -213,7 +214,7 @@ impl DirectoryHealth {
         if source.kind() == io::ErrorKind::InvalidData {
             return LogError::Corrupt { path, source };
         }
-        if !is_exhaustion(&source) {
+        if !is_transient(&source) {
             self.fail(&path, &source);
         }
         LogError::Storage { path, source }

@@ -94,6 +94,7 @@ pub struct Folder {
     /// Shared with each job that writes `.cleaned` files in it. Two would use the same names.
     writers: Arc<()>,
     is_retired: AtomicBool,
+    has_abandoned_file: AtomicBool,
 }
 
 impl Folder {
@@ -106,6 +107,7 @@ impl Folder {
             generations: AtomicU64::new(0),
             writers: Arc::default(),
             is_retired: AtomicBool::new(false),
+            has_abandoned_file: AtomicBool::new(false),
         })
     }
 
@@ -127,6 +129,11 @@ impl Folder {
 
     pub fn has_writer(&self) -> bool {
         Arc::strong_count(&self.writers) > 1
+    }
+
+    /// True if a `.cleaned` file in it could ever not be removed.
+    pub(super) fn has_abandoned_file(&self) -> bool {
+        self.has_abandoned_file.load(Ordering::Acquire)
     }
 
     /// A number that no other segment in it has had.
@@ -311,7 +318,12 @@ impl FileSlot {
     pub fn remove(&self, why: Order) -> io::Result<()> {
         self.give_up();
         match self.folder.changed(self.disk().delete_file(&self.path(), why)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                if self.state.lock().phase == Phase::Cleaned {
+                    self.folder.has_abandoned_file.store(true, Ordering::Release);
+                }
+                Err(error)
+            }
             _ => Ok(()),
         }
     }

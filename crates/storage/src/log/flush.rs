@@ -96,7 +96,7 @@ impl Log {
         self.note_topic_id()?;
         let topic_id = self.topic_id_file == TopicIdFile::Noted;
         if topic_id {
-            files.push(side_files::topic_id_file(&self.folder)?);
+            files.extend(side_files::topic_id_file(&self.folder)?);
         }
         self.epochs.file_to_sync(&mut files)?;
         let changes = self.folder.changes();

@@ -22,6 +22,7 @@ use super::{Log, LogError, LogKind, LogMarks, LogOptions};
 use crate::sys::disk::{Entry, Open};
 use crate::sys::page_cache::OnMiss;
 use crate::sys::removal::Order;
+use crate::sys::windows_disk::is_unlinked;
 use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// A log while it is loaded.
@@ -291,7 +292,7 @@ fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<SortedMap<
     let mut files = segment_files(entries);
     entries
         .iter()
-        .filter(|it| SegmentFile::is_numbered(&it.name))
+        .filter(|it| SegmentFile::is_numbered(&it.name) || is_unlinked(&it.name))
         .for_each(|it| remove_deleted(folder, &it.name));
     let has = |files: &SortedMap<SegmentFile, u64>, phase| files.keys().any(|f| f.phase == phase);
     if [Phase::Deleted, Phase::Cleaned, Phase::Swap].into_iter().all(|phase| !has(&files, phase)) {

@@ -61,6 +61,7 @@ mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
+mod held_files;
 mod loading;
 mod marks;
 pub mod offset_index;

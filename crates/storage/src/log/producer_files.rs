@@ -208,7 +208,7 @@ impl ProducerFiles {
     /// The snapshots that may not be durable.
     pub(super) fn files_to_sync(&self, into: &mut Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
         for offset in &self.unsynced {
-            into.push(self.folder.files.disk().open(&self.path(*offset), Open::Read)?);
+            into.extend(self.folder.open_to_sync(&self.path(*offset))?);
         }
         Ok(())
     }
@@ -244,11 +244,13 @@ impl ProducerFiles {
 
     /// Removes the snapshot at `offset`, if there is one.
     pub(super) fn forget_snapshot(&mut self, offset: Offset) -> io::Result<()> {
-        self.unsynced.remove(&offset);
-        if self.snapshots.remove(&offset) {
+        if self.snapshots.contains(&offset) {
             let removed = self.folder.files.disk().delete_file(&self.path(offset), Order::Derived);
             remove_if_there(self.folder.changed(removed))?;
         }
+        // Only now, since a truncation must still find a file that has stayed.
+        self.snapshots.remove(&offset);
+        self.unsynced.remove(&offset);
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::files::OpenFiles;
 use crate::sys::disk::{Disk, DiskFile, DiskLock, Entry, Open, is_exhaustion};
+use crate::sys::file_rules::FileRules;
 use crate::sys::removal::Order;
 
 /// So many files stay open, and as many descriptors are in reserve.
@@ -87,6 +88,14 @@ impl Disk for ReservingDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         self.disk.lock(path)
+    }
+
+    fn rules(&self) -> FileRules {
+        self.disk.rules()
+    }
+
+    fn check_not_held(&self, path: &Path) -> io::Result<()> {
+        self.disk.check_not_held(path)
     }
 }
 

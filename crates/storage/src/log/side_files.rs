@@ -9,9 +9,8 @@ use super::epochs::Epochs;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_file};
 use super::files::Folder;
 use super::{Log, snapshot};
-use crate::sys::disk::{
-    Disk, DiskFile, Open, read_small_file, replace_file, replace_file_unsynced,
-};
+use crate::sys::disk::{Disk, DiskFile, read_small_file, replace_file, replace_file_unsynced};
+use crate::sys::windows_disk::is_held;
 use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// Maximum size of these files.
@@ -46,6 +45,8 @@ pub struct EpochFile {
     epochs: Epochs,
     /// The file is not up to date.
     stale: bool,
+    /// The file has entries before the log start, which loading removes again.
+    has_old_start: bool,
     /// Number of writes, and how many of them are synced.
     written: u64,
     synced: u64,
@@ -55,7 +56,14 @@ impl EpochFile {
     /// No entries and no file.
     pub fn new(folder: &Arc<Folder>) -> Self {
         let epochs = Epochs::default();
-        Self { folder: folder.clone(), epochs, stale: false, written: 0, synced: 0 }
+        Self {
+            folder: folder.clone(),
+            epochs,
+            stale: false,
+            has_old_start: false,
+            written: 0,
+            synced: 0,
+        }
     }
 
     /// Reads the file; `InvalidData` if it is damaged. The previous process may not have synced it.
@@ -117,7 +125,7 @@ impl EpochFile {
 
     /// Removes entries before `start`.
     pub fn truncate_from_start(&mut self, start: Offset) {
-        self.stale |= self.epochs.truncate_from_start(start);
+        self.has_old_start |= self.epochs.truncate_from_start(start);
     }
 
     /// Replaces all entries.
@@ -134,12 +142,17 @@ impl EpochFile {
 
     /// Writes the file if it is not up to date.
     pub fn write(&mut self) -> io::Result<()> {
-        if self.stale {
+        if self.stale || self.has_old_start {
             let text = self.epochs.encode();
             let disk = self.folder.files.disk();
             let written = replace_file_unsynced(&**disk, &self.path(), text.as_bytes());
-            self.folder.changed(written)?;
+            match self.folder.changed(written) {
+                // Appends need not fail for that.
+                Err(error) if is_held(&error) && !self.stale => return Ok(()),
+                written => written?,
+            }
             self.stale = false;
+            self.has_old_start = false;
             self.written += 1;
         }
         Ok(())
@@ -149,7 +162,7 @@ impl EpochFile {
     pub fn file_to_sync(&mut self, into: &mut Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
         self.write()?;
         if self.written > self.synced {
-            into.push(self.folder.files.disk().open(&self.path(), Open::Read)?);
+            into.extend(self.folder.open_to_sync(&self.path())?);
         }
         Ok(())
     }
@@ -221,8 +234,8 @@ pub fn write_topic_id(folder: &Folder, topic_id: TopicId) -> io::Result<()> {
 }
 
 /// The file `partition.metadata`, to sync it.
-pub fn topic_id_file(folder: &Folder) -> io::Result<Arc<dyn DiskFile>> {
-    folder.files.disk().open(&folder.path.join(PARTITION_METADATA), Open::Read)
+pub fn topic_id_file(folder: &Folder) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    folder.open_to_sync(&folder.path.join(PARTITION_METADATA))
 }
 
 /// Writes what cannot be rebuilt from the batches of a copy: epochs without records, known gaps, and

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::damage::{Damage, Trust};
+use super::file_names::Phase;
 use super::recovery::replay_segment;
 use super::retention::{
     DeletionReason, LogPosition, RetentionPolicy, SegmentSummary, deletable, keep_uncopied,
@@ -309,6 +310,8 @@ impl Log {
         if reasons.len() > self.closed.len() {
             self.roll_to(self.log_end)?;
         }
+        let bases = self.closed.keys().take(reasons.len()).copied();
+        self.folder.check_not_held(bases, &[Phase::Live, Phase::Deleted])?;
         let end = self.segments().nth(reasons.len()).map_or(self.log_start, Segment::base);
         if self.offloading().is_none() {
             self.move_log_start(end);
@@ -336,9 +339,9 @@ impl Log {
     /// Renames a segment that no longer belongs to the log. It is removed later.
     fn delete_later(&mut self, mut segment: Segment, why: Order) -> io::Result<()> {
         segment.mark_deleted(why)?;
-        self.producers.forget_snapshot(segment.base())?;
+        let base = segment.base();
         self.deleted.push(DeletedSegment { segment, due: self.deletion_time() });
-        Ok(())
+        self.producers.forget_snapshot(base)
     }
 
     pub(super) fn deletion_time(&self) -> Timestamp {

@@ -18,6 +18,7 @@ use crate::log::file_names::PARTITION_METADATA;
 use crate::sys::disk::{Open, is_busy};
 use crate::sys::predecessor::retry_while;
 use crate::sys::removal::{Finding, set_aside};
+use crate::sys::windows_disk::is_held;
 use crate::types::{Timestamp, TopicId, TopicPartition};
 
 /// The rename that takes the folder of a log out of use.
@@ -28,6 +29,8 @@ pub(super) struct Rename {
     pub(super) to: PathBuf,
     /// When the folder is removed. `None` sets it aside, as one that the metadata do not have.
     pub(super) removal: Option<Timestamp>,
+    /// The metadata no longer have its topic id, so no start can take it for a log in use.
+    pub(super) is_topic_deleted: bool,
 }
 
 /// A rename that was refused.
@@ -47,12 +50,14 @@ impl LogStore {
         let path = folder.from.display();
         tracing::info!("Renaming {path} was refused, probably for an open file, and is retried");
         let mark = folder.removal.map(|_| self.options.random.uuid());
-        if let Some(mark) = mark
-            && let Err(error) = self.invalidate_topic_id(&folder.from, mark)
-        {
-            folder.directory.health().fail(&folder.from, &error);
-            return Err(error);
-        }
+        let mark = match mark.map_or(Ok(()), |mark| self.invalidate_topic_id(&folder.from, mark)) {
+            Ok(()) => mark,
+            Err(error) if is_held(&error) && folder.is_topic_deleted => None,
+            Err(error) => {
+                folder.directory.health().fail(&folder.from, &error);
+                return Err(error);
+            }
+        };
         busy.push(BusyFolder { rename: folder, mark });
         Ok(())
     }
@@ -61,10 +66,14 @@ impl LogStore {
     /// log that was moved could lead again, without the newer records.
     fn invalidate_topic_id(&self, folder: &Path, mark: TopicId) -> io::Result<()> {
         let disk = &self.options.disk;
-        let text = encode_partition_metadata(mark);
+        let mut text = encode_partition_metadata(mark);
         // In place, since this can be the open file. All ids have the same length.
         let open = || disk.open(&folder.join(PARTITION_METADATA), Open::Create);
-        let file = retry_while(is_busy, open)?;
+        let file = retry_while(|error| is_busy(error) && !is_held(error), open)?;
+        if file.len()? > text.len() as u64 {
+            // Kafka on Windows ends the first line with two bytes, so the old id ends later.
+            text.push('\n');
+        }
         file.write_at(text.as_bytes(), 0)?;
         file.sync()?;
         disk.sync_dir(folder)
@@ -93,6 +102,25 @@ impl LogStore {
     /// Tries all busy folders again.
     pub(super) fn retry_busy_folders(&self) {
         self.busy_folders.lock().retain(|folder| !self.retry(folder));
+        if self.awaits_checkpoint.swap(false, Ordering::AcqRel) {
+            self.freed_name.notify_one();
+        }
+    }
+
+    /// Removes former logs from the checkpoints, before a log is created at `path`. Fails with
+    /// [`LogError::NameTaken`] while another program holds one of them.
+    pub(super) fn free_name_in_checkpoints(
+        &self,
+        directory: &LogDirectory,
+        path: &Path,
+    ) -> Result<(), LogError> {
+        match directory.attempt(|| directory.drop_stale_checkpoints()) {
+            Err(error) if is_held(&error) => {
+                self.awaits_checkpoint.store(true, Ordering::Release);
+                Err(LogError::NameTaken { path: path.to_owned(), reason: error.to_string() })
+            }
+            written => written.map_err(|error| directory.health().explain(path, error)),
+        }
     }
 
     /// True if the old name is free, also after a power failure, or its directory is no longer used.
@@ -137,12 +165,19 @@ impl LogStore {
         }
     }
 
-    /// Fails with [`LogError::NameTaken`] if the folder of another log is in the way.
+    /// Fails with [`LogError::NameTaken`] if the folder of another log, or a device, is in the way.
     pub(super) fn check_name_is_free(
         &self,
         directory: &LogDirectory,
         name: &TopicPartition,
     ) -> Result<(), LogError> {
+        // The controller refuses such a topic, but the metadata can come from another system.
+        if let Some(reason) = self.options.disk.rules().refusal_of_topic(&name.topic) {
+            return Err(LogError::NameTaken {
+                path: directory.path().join(name.to_string()),
+                reason,
+            });
+        }
         // Held to the end, so that no retry frees the name between the check and the note below.
         let mut busy = self.busy_folders.lock();
         let is_in_the_way = |folder: &BusyFolder| {

@@ -11,6 +11,7 @@ use crate::log::damage::Trust;
 use crate::log::damage::check::check_segment;
 use crate::log::segment::Segment;
 use crate::sys::removal::Order;
+use crate::sys::windows_disk::is_held;
 use crate::types::TopicPartition;
 
 impl LogStore {
@@ -176,6 +177,7 @@ impl LogStore {
             match &error {
                 // Files of a log that was deleted or truncated can be missing or shorter.
                 _ if !is_there => {}
+                CleaningError::Storage(source) if is_held(source) => {}
                 CleaningError::Storage(source) if source.kind() != io::ErrorKind::NotFound => {
                     let source = source
                         .raw_os_error()

@@ -41,6 +41,7 @@ impl LogStore {
                 self.options.disk.sync_dir(directory.path())?;
                 directory.write_checkpoints()
             });
+            let written = written.inspect_err(|_| directory.mark_checkpoints_stale());
             let written = written.map_err(|it| directory.health().explain(directory.path(), it));
             result = result.and(written);
         }
@@ -125,6 +126,7 @@ impl LogStore {
             from: path.to_owned(),
             to,
             removal: Some(due),
+            is_topic_deleted: why == Order::TopicDeleted,
         });
         renamed.map_err(|error| directory.health().explain(path, error))
     }
@@ -162,6 +164,7 @@ impl LogStore {
                 from: path.to_owned(),
                 to,
                 removal: None,
+                is_topic_deleted: false,
             })
         } else {
             // This cannot wait: a later start could take the folder for the partition's log.

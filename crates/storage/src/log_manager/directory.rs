@@ -15,7 +15,7 @@ use crate::log::file_names::{
 };
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
-use crate::sys::disk::{Disk, DiskLock, is_exhaustion, read_small_file, replace_file};
+use crate::sys::disk::{Disk, DiskLock, is_transient, read_small_file, replace_file};
 use crate::sys::removal::Order;
 use crate::types::{DirectoryId, Offset, SortedMap, TopicPartition};
 
@@ -149,7 +149,7 @@ impl LogDirectory {
             return Err(io::Error::other("log directory is offline"));
         }
         act().inspect_err(|error| {
-            if !is_exhaustion(error) {
+            if !is_transient(error) {
                 self.health.fail(&self.path, error);
             }
         })

@@ -20,6 +20,7 @@ use crate::sys::disk::Entry;
 use crate::sys::hash::HashSet;
 use crate::sys::removal::Order;
 use crate::sys::tasks::spawn_scoped;
+use crate::sys::windows_disk::{is_held, is_unlinked};
 use crate::types::{
     DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
 };
@@ -139,7 +140,11 @@ impl LogStore {
         self.note_rescued_logs(&mut lists, directory_of);
         let report = Mutex::new(LoadReport::default());
         let readable = lists.iter().filter_map(|(directory, found)| {
-            Some((*directory, found, directory.attempt(|| read_checkpoints(directory)).ok()?))
+            // Even after a transient error: logs that were not loaded would be taken for new ones.
+            let checkpoints = directory
+                .attempt(|| read_checkpoints(directory))
+                .inspect_err(|error| directory.health().fail(directory.path(), error));
+            Some((*directory, found, checkpoints.ok()?))
         });
         let mut readable: Vec<_> = readable.collect();
         forget_superseded_recovery_points(&mut readable);
@@ -173,6 +178,11 @@ impl LogStore {
         let entries = directory.attempt(|| self.options.disk.list(directory.path()));
         let Ok(entries) = entries else { return Ok(None) };
         let mut found = DirectoryContents::default();
+        for entry in entries.iter().filter(|entry| !entry.is_dir && is_unlinked(&entry.name)) {
+            // After an error, the next start tries again.
+            let _ =
+                self.options.disk.delete_file(&directory.path().join(&entry.name), Order::Earlier);
+        }
         for entry in entries.into_iter().filter(|entry| entry.is_dir) {
             if entry.name == METADATA_LOG || entry.name == REMOTE_LOG_INDEX_CACHE {
                 continue;
@@ -209,7 +219,27 @@ impl LogStore {
         }
         // Logs were created in about this order, so their files are neighbours on the disk.
         found.current.order();
+        self.check_names(directory, &found)?;
         Ok(Some(found))
+    }
+
+    /// Fails if a log from another system cannot be opened here. A start without it would drop its entries
+    /// from the checkpoints, so that its deleted records would return.
+    fn check_names(
+        &self,
+        directory: &LogDirectory,
+        found: &DirectoryContents,
+    ) -> Result<(), StoreError> {
+        let rules = self.options.disk.rules();
+        let mut names = found.current.iter().chain(found.futures.iter().map(|(name, _)| name));
+        let Some(reason) = names.find_map(|name| rules.refusal_of_topic(&name.topic)) else {
+            return Ok(());
+        };
+        let text = format!("{reason}. Use this directory on Linux, or delete the topic there");
+        Err(StoreError::Io {
+            path: directory.path().to_owned(),
+            source: std::io::Error::other(text),
+        })
     }
 
     fn load_directory(
@@ -286,6 +316,12 @@ impl LogStore {
             Ok(opened) => opened,
             Err(error) => {
                 tracing::error!(partition = %name, %error, "cannot load the log");
+                if let LogError::Storage { path, source } = &error
+                    && is_held(source)
+                {
+                    // The log is sound, and must keep its entries in the checkpoints for the next start.
+                    directory.health().fail(path, source);
+                }
                 report.lock().unusable.push((name.clone(), error.to_string()));
                 self.unusable.lock().insert(name.clone(), Arc::new(error));
                 // The next start must not take it for recovered.

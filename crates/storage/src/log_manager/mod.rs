@@ -219,6 +219,8 @@ pub struct LogStore {
     busy_folders: Mutex<Vec<BusyFolder>>,
     /// A log has been refused because another one had its folder.
     has_refused_name: AtomicBool,
+    /// A log has been refused because another program held a checkpoint.
+    awaits_checkpoint: AtomicBool,
     freed_name: Notify,
     /// Held during a compaction and during maintenance on demand. True when the logs are closed.
     pub(super) maintenance: Mutex<bool>,
@@ -266,6 +268,7 @@ impl LogStore {
             deleted: Mutex::default(),
             busy_folders: Mutex::default(),
             has_refused_name: AtomicBool::new(false),
+            awaits_checkpoint: AtomicBool::new(false),
             freed_name: Notify::new(),
             maintenance: Mutex::default(),
             is_closing: AtomicBool::new(false),
@@ -414,8 +417,7 @@ impl LogStore {
         let directory = self.place(name, place)?;
         self.check_name_is_free(&directory, name)?;
         let path = directory.path().join(name.to_string());
-        let written = directory.attempt(|| directory.drop_stale_checkpoints());
-        written.map_err(|error| directory.health().explain(&path, error))?;
+        self.free_name_in_checkpoints(&directory, &path)?;
         let options = LogOptions {
             topic_id: Some(topic_id),
             clean: true,

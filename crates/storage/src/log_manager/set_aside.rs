@@ -16,7 +16,8 @@ use crate::log::file_names::{
     SegmentFile,
 };
 use crate::records::batch::{LOG_OVERHEAD, MAGIC_V2};
-use crate::sys::disk::{Disk, Open, read_small_file, replace_file};
+use crate::sys::disk::{Disk, Open, is_busy, read_small_file, replace_file};
+use crate::sys::predecessor::retry_while;
 use crate::sys::random::Random;
 use crate::sys::removal::{DAMAGED_SUFFIX, Finding, Order, copy, set_aside};
 use crate::types::{LeaderEpoch, Offset, Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
@@ -197,7 +198,7 @@ impl SetAside {
         } else if disk.exists(&current) {
             disk.delete_dir(&current, Order::Operator)?;
         }
-        disk.rename(&unfinished, &current)?;
+        retry_while(is_busy, || disk.rename(&unfinished, &current))?;
         disk.sync_dir(dir).map(|()| current)
     }
 

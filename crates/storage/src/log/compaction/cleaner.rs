@@ -61,7 +61,7 @@ pub enum CleaningError {
     /// Reading or writing failed.
     #[error(transparent)]
     Storage(io::Error),
-    /// The swap failed, and the log directory is offline.
+    /// The swap failed. The log directory is offline, unless a file was held.
     #[error(transparent)]
     Log(#[from] LogError),
 }

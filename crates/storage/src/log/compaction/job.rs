@@ -180,6 +180,10 @@ impl Log {
         originals: Range<Offset>,
         aside: Option<&Path>,
     ) -> io::Result<()> {
+        if let Err(error) = self.prepare_swap(&compacted, originals.clone()) {
+            compacted.iter_mut().for_each(|segment| drop(segment.remove(Order::Derived)));
+            return Err(error);
+        }
         for segment in compacted.iter_mut().rev() {
             segment.rename(Phase::Swap)?;
         }
@@ -201,5 +205,14 @@ impl Log {
         self.closed.extend(compacted.into_iter().map(|segment| (segment.base(), segment.into())));
         bases.retain(|base| !self.closed.contains_key(base));
         bases.into_iter().try_for_each(|base| self.producers.forget_snapshot(base))
+    }
+
+    /// After an error, the log is as it was.
+    fn prepare_swap(&self, compacted: &[Segment], originals: Range<Offset>) -> io::Result<()> {
+        let new: Vec<_> = compacted.iter().map(Segment::base).collect();
+        let old = self.closed.range(originals).map(|(base, _)| *base);
+        self.folder.remove_abandoned(&new)?;
+        self.folder.check_not_held(new.into_iter(), &[Phase::Cleaned])?;
+        self.folder.check_not_held(old, &[Phase::Live, Phase::Deleted])
     }
 }

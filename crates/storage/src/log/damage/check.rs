@@ -19,7 +19,7 @@ use crate::log::segment::Segment;
 use crate::log::time_index::TimestampOffset;
 use crate::log::{Log, LogError, Ticket};
 use crate::records::batch::{BatchHeader, BatchView, batches};
-use crate::sys::disk::is_exhaustion;
+use crate::sys::disk::is_transient;
 use crate::types::{Offset, ProducerId, SortedMap, Timestamp};
 
 /// Calls its argument with a log, while holding the log's lock.
@@ -265,7 +265,7 @@ impl Log {
 
     /// Logs that a check has failed, unless the segment has changed.
     pub fn note_unreadable(&self, check: &SegmentCheck, error: &io::Error) {
-        if self.is_current(check) && !is_exhaustion(error) {
+        if self.is_current(check) && !is_transient(error) {
             let file = segment_file(check.base(), FileKind::Log);
             self.health
                 .note_damage(&self.folder.path, format_args!("{file} cannot be read: {error}"));

@@ -106,7 +106,7 @@ pub fn check_folder(
         }
         findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
         if discards && !findings.damage.is_empty() {
-            discard(&folder, &open(), &findings.damage)?;
+            discard(&folder, open(), &findings.damage)?;
         }
     }
     Ok(report)
@@ -134,12 +134,12 @@ fn leave_to_recovery(
 }
 
 /// Replaces a segment by one without its damaged bytes.
-fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::Result<()> {
+fn discard(folder: &Arc<Folder>, original: Segment, damage: &[Damage]) -> io::Result<()> {
     let mut copy = Segment::create_cleaned(folder, original.base(), Timestamp::NONE)?;
     let mut position = 0;
     let end = original.size()..original.size();
     for bytes in damage.iter().map(|damage| &damage.bytes).chain([&end]) {
-        copy.append_from(original, position..bytes.start)?;
+        copy.append_from(&original, position..bytes.start)?;
         original.copy_aside(bytes.clone(), Finding::Damage)?;
         position = bytes.end;
     }
@@ -148,6 +148,8 @@ fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::R
     for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
         folder.delete_derived(&segment_file(original.base(), kind))?;
     }
+    // Windows does not replace an open file.
+    drop(original);
     copy.rename(Phase::Live)?;
     folder.files.disk().sync_dir(&folder.path)
 }
