@@ -190,6 +190,7 @@ pub fn start(
             unclean_interval: settings.millis(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
             local_broker: node.is_broker.then_some(incarnation_id),
             tokens: TokenSettings::read(&settings),
+            file_rules: platform.disk.rules(),
         },
         rules: Arc::new(SettingRules::new(config.clone())),
         snapshots: SnapshotRules {

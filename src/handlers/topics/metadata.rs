@@ -149,6 +149,7 @@ async fn create(
         context.explain(missing, &"it does not exist, and auto.create.topics.enable is false");
         return Vec::new();
     }
+    refuse_impossible_folders(context, unknown);
     context.expect_error(missing);
     let creates_all = context.is_allowed_cluster_wide(Operation::Create);
     let denied = unknown.extract_if(.., |topic| {
@@ -162,6 +163,17 @@ async fn create(
     let legal: Vec<_> = unknown.iter_mut().filter(|it| it.error_code == missing.code()).collect();
     start_creation(context, legal).await;
     denied
+}
+
+/// The controller would refuse these topics too, but the client would only see that they stay unknown.
+fn refuse_impossible_folders(context: &RequestContext<'_>, unknown: &mut [MetadataResponseTopic]) {
+    let rules = context.broker.log_store.disk().rules();
+    for topic in unknown {
+        if let Some(reason) = rules.refusal_of_topic(name_of(topic)) {
+            context.explain(ErrorCode::InvalidTopicException, &reason);
+            topic.error_code = ErrorCode::InvalidTopicException.code();
+        }
+    }
 }
 
 /// Kafka 4 calls the topics unknown until they exist. Kafka 3 tells whether they will.

@@ -27,6 +27,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
+use crate::sys::file_rules::FileRules;
 use crate::sys::random::Random;
 use crate::types::{BrokerId, Offset, ProducerId, SortedMap, SortedSet};
 
@@ -71,6 +72,8 @@ pub struct ControllerOptions {
     pub local_broker: Option<Uuid>,
     /// `delegation.token.*`.
     pub tokens: TokenSettings,
+    /// Those of this node's disk. A topic that could have no folder there is refused.
+    pub file_rules: FileRules,
 }
 
 impl Default for ControllerOptions {
@@ -88,6 +91,7 @@ impl Default for ControllerOptions {
             unclean_interval: Duration::from_secs(300),
             local_broker: None,
             tokens: TokenSettings::default(),
+            file_rules: FileRules::Unix,
         }
     }
 }

@@ -100,6 +100,9 @@ impl ControllerMachine {
             let text = format!("Topic '{name}' already exists.");
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
+        if let Some(reason) = self.options.file_rules.refusal_of_topic(name) {
+            return Err(invalid(format!("Topic name is invalid: {reason}")));
+        }
         let colliding = unify_collision_chars(name)
             .and_then(|unified| self.collisions.get(&unified)?.first().cloned());
         match colliding {
