@@ -101,7 +101,8 @@ const NATIVE_TOOLS: &[Entry] = &[
 /// Runs the tool for the program's name or the first argument; returns its exit code.
 pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {
     let program = Path::new(arguments.first()?).file_name()?.to_str()?;
-    let name = program.strip_suffix(".sh").unwrap_or(program);
+    let name = program.strip_suffix(".sh").or_else(|| program.strip_suffix(".exe"));
+    let name = name.unwrap_or(program);
     let tool = |name: &str| TOOLS.iter().find(|tool| tool.name == name);
     if let Some(tool) = name.strip_prefix("kafka-").and_then(tool) {
         // Under Kafka's names, tools require their servers as the originals do.
