@@ -56,11 +56,13 @@ impl Fixture {
     }
 }
 
-/// Prints the line of `--json`. `control` serves failures on demand.
+/// Prints the line of `--json`. `control` serves failures on demand. `temporary_directory` is what the
+/// caller may remove after it has killed this process.
 pub fn print_ready(
     bootstrap_servers: &str,
     control: Option<SocketAddr>,
     directory: &Path,
+    temporary_directory: Option<&Path>,
     nodes: &[Value],
     warnings: &[String],
     out: &mut dyn Write,
@@ -71,6 +73,7 @@ pub fn print_ready(
         "directory": directory.to_string_lossy(),
         "nodes": nodes,
         "schema_registry": nodes.first().map(|node| &node["schema_registry"]),
+        "temporary_directory": temporary_directory.and_then(Path::to_str),
         "warnings": warnings,
     });
     writeln!(out, "{line}")?;

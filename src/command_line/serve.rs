@@ -1,6 +1,7 @@
 //! `ottla` without a command: a single node, for people or for a test library.
 
 use std::io::Write;
+use std::path::Path;
 
 use clap::Args;
 use ottla_config::flags::Flags;
@@ -54,7 +55,7 @@ pub fn run(
     let mut announce = |broker: &Broker| {
         if fixture.json {
             // If nobody reads it, the parent has ended, which the standard input tells.
-            let _ = print_addresses(broker, out);
+            let _ = print_addresses(broker, temporary_dir, out);
         }
     };
     match server::run_until(config, is_of_library, fixture.watch_stdin()?, &mut announce) {
@@ -65,7 +66,11 @@ pub fn run(
     }
 }
 
-fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> {
+fn print_addresses(
+    broker: &Broker,
+    temporary_dir: Option<&Path>,
+    out: &mut dyn Write,
+) -> std::io::Result<()> {
     let (config, address) = (broker.config(), broker.bootstrap_server());
     let http = broker.http_address().map(local::reachable);
     let node = json!({
@@ -82,6 +87,7 @@ fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> 
         &address,
         control,
         &config.node().metadata_log_dir,
+        temporary_dir,
         &[node],
         config.warnings(),
         out,

@@ -72,6 +72,18 @@ fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
 }
 
 #[test]
+fn a_chosen_directory_is_never_called_temporary() {
+    let data = tempfile::tempdir().unwrap();
+    let chosen = format!("--override=log.dirs={}", data.path().display());
+    for settings in [&[][..], &[&chosen]] {
+        let mut process = ottla(&FIXTURE).args(settings).spawn().unwrap();
+        let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
+        assert_eq!(ready["temporary_directory"] == ready["directory"], settings.is_empty());
+        process.wait().unwrap();
+    }
+}
+
+#[test]
 fn a_failed_start_gives_its_reason_and_leaves_no_data() {
     let temporary = tempfile::tempdir().unwrap();
     for command in COMMANDS {

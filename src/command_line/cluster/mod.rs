@@ -146,6 +146,8 @@ async fn supervise(
             &servers.join(","),
             address,
             directory,
+            // The watchdog removes it.
+            None,
             &processes.describe(),
             config.warnings(),
             out,
