@@ -33,7 +33,8 @@ use crate::protocol::apis::{Api, ListenerKind};
 use crate::simulation::connection::{answer, info, info_of};
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
-use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot};
+use crate::sys::disk::Disk;
+use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot, WindowsRules};
 use crate::sys::random::Random;
 use crate::sys::tasks::simulated::running_task;
 use crate::types::{DirectoryId, Offset, Timestamp};
@@ -191,6 +192,8 @@ impl Process {
 pub struct Host {
     pub id: i32,
     pub disk: MemoryDisk,
+    /// The rules under which processes use the disk, if the computer runs Windows.
+    pub windows: Option<WindowsRules>,
     life: u64,
     has_power: bool,
     /// The disk's refusals before a fault was set in this process's life.
@@ -219,6 +222,7 @@ impl Host {
         Self {
             id,
             disk,
+            windows: None,
             life: 0,
             has_power: true,
             refusals_before_fault: None,
@@ -252,6 +256,15 @@ impl Host {
         self.refusals_before_fault.is_some_and(|before| self.disk.refusals() > before)
     }
 
+    fn disk_for_process(&self) -> Arc<dyn Disk> {
+        let Some(rules) = &self.windows else { return self.disk.shared() };
+        if self.planted == Planted::ExpectsUnix {
+            Arc::new(rules.clone())
+        } else {
+            rules.for_process()
+        }
+    }
+
     /// Starts a process.
     pub fn start(
         &mut self,
@@ -273,6 +286,7 @@ impl Host {
                 .store
                 .clone()
                 .map(|objects| RemoteStore { objects, chunk_size: 256 }),
+            disk: self.disk_for_process(),
             ..platform(&self.disk, timeline.clock.clone(), random)
         };
         let planted = self.planted;
@@ -383,6 +397,7 @@ impl Host {
     pub fn end(&mut self, how: End, network: &Network, random: Option<&Random>) {
         self.note_offsets();
         terminate(self.process.take(), &self.disk, random);
+        self.windows.iter().for_each(WindowsRules::close_files);
         self.has_power = how != End::PowerLost;
         if self.has_power {
             network.disconnect(self.id, self.life);

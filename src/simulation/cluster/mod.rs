@@ -18,7 +18,7 @@
 //!
 //! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
 //! `tiering/` adds tiered topics and a failing store.
-//! `single_node.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
+//! `single_node.rs`, `windows.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
 //! `planted.rs` has the errors that test the simulation itself.
 //!
 //! `SEEDS=1000 cargo test --profile seeds --lib a_cluster_keeps` runs that many seeds, `SEED=17` only one, and
@@ -51,6 +51,7 @@ mod scenarios;
 mod settings;
 mod single_node;
 mod tiering;
+mod windows;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -254,6 +255,7 @@ impl World {
         self.store.iter().for_each(|store| store.advance_to(self.now));
         for at in 0..self.hosts.len() {
             let id = self.hosts[at].id;
+            self.hosts[at].windows.iter().for_each(|rules| rules.pass(quantum));
             self.hosts[at].alarms.was_running = self.process(id).is_some_and(Process::is_running);
             let _in_log_lines = tracing::info_span!("node", id, at = ?self.now).entered();
             if let Some(reason) = self.hosts[at].run_until(self.now, &self.network) {

@@ -48,6 +48,8 @@ pub enum Planted {
     ExpiresEarly,
     /// A full store acknowledges uploads, so local segments are deleted without a copy.
     DeletedWithoutCopy,
+    /// A node uses a disk with Windows' rules as it would use one of Unix.
+    ExpectsUnix,
 }
 
 /// With `PLANTED=1`, the tests also look for the errors that a usual run has no time for.

@@ -35,12 +35,12 @@ use crate::sys::clock::sleep;
 use crate::sys::memory_disk::Fault;
 use crate::testing::fuzz::expect_the_same_in_another_process;
 
-const NODE: i32 = 1;
+pub(super) const NODE: i32 = 1;
 const LIVES: usize = 4;
 /// The longest that a slow disk takes for a step.
 const SLOW_DISK: Duration = Duration::from_secs(3);
 
-const SETTINGS: &[(&str, &str)] = &[
+pub(super) const SETTINGS: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("offsets.retention.minutes", "1"),
@@ -78,7 +78,7 @@ fn run(seed: u64, planted: Planted) -> World {
 }
 
 impl World {
-    fn begin_life(&mut self) {
+    pub(super) fn begin_life(&mut self) {
         self.set_disk_speed(DISK);
         self.start(NODE);
         self.step_until("the node serves clients", |world| {
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Without faults, all clients soon make progress.
-    fn recover_node(&mut self) {
+    pub(super) fn recover_node(&mut self) {
         self.set_disk_speed(DISK);
         self.around.model.lock().progress = Progress::default();
         self.step_until("clients make progress", |world| {
@@ -173,7 +173,10 @@ impl World {
     }
 
     /// Runs a client within the process, until one of them ends.
-    fn administer<F: Future<Output = ()> + Send + 'static>(&mut self, client: fn(Admin) -> F) {
+    pub(super) fn administer<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        client: fn(Admin) -> F,
+    ) {
         let Some(process) = self.process(NODE) else { return };
         let task = process.timeline.runtime.spawn(client(Admin {
             parts: process.parts.clone(),
@@ -191,7 +194,7 @@ impl World {
 
 /// A client that also looks into the broker. It needs no network, so no acknowledgement overtakes what it
 /// has read.
-struct Admin {
+pub(super) struct Admin {
     parts: Arc<BrokerParts>,
     connection: Connection,
     around: Surroundings,
@@ -199,7 +202,7 @@ struct Admin {
 }
 
 impl Admin {
-    async fn delete_records(self) {
+    pub(super) async fn delete_records(self) {
         let Self { parts, connection, around, .. } = self;
         let place = (Kind::Kept, around.random.below(PARTITIONS as u64) as i32);
         let Ok(partition) = parts.partitions.get(place.0.topic(), place.1) else { return };
@@ -220,7 +223,7 @@ impl Admin {
         around.note(&connection, format!("{place:?} is deleted before {offset}: {error:?}"));
     }
 
-    async fn recreate_topic(self) {
+    pub(super) async fn recreate_topic(self) {
         self.around.model.lock().deleting_topic();
         let error = delete(&self.connection, Kind::Recreated.topic()).await;
         self.around.model.lock().topic_deleted(error == Some(ErrorCode::None));
@@ -241,7 +244,7 @@ impl Admin {
     }
 
     /// Reads everything and compares it with what clients know.
-    async fn check(self) {
+    pub(super) async fn check(self) {
         self.check_records().await;
         let Self { parts, connection, around, transactional } = &self;
         for partition in 0..PARTITIONS {

@@ -10,6 +10,7 @@ mod moving;
 mod portable;
 mod power;
 mod set_aside;
+mod windows;
 
 use std::io;
 use std::path::{Path, PathBuf};

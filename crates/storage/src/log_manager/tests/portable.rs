@@ -132,7 +132,7 @@ fn a_log_cannot_move_onto_one_that_differs_in_case() {
 }
 
 /// True if the owner of a refused log is told to try again.
-fn is_name_freed(store: &LogStore) -> bool {
+pub(super) fn is_name_freed(store: &LogStore) -> bool {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     std::pin::pin!(store.name_freed()).poll(&mut context).is_ready()
 }
