@@ -16,6 +16,7 @@ use crate::metadata::{self, Import};
 use crate::network::client::Pending;
 use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::roster::Standing;
+use crate::sys::file_rules::FileRules;
 use crate::types::BrokerId;
 use crate::volume::{self, Contents, OldData, Staging};
 use crate::{Environment, Presence, START_AFRESH, settings};
@@ -37,7 +38,7 @@ pub async fn prepare(
     let dirs = config.node().log_dirs.clone();
     let names_zookeeper = config.uses_zookeeper();
     let contents = volume::contents(&*env.disk, &dirs, names_zookeeper);
-    if contents == Contents::Old && crate::sys::os::IS_WINDOWS {
+    if contents == Contents::Old && env.disk.rules() == FileRules::Windows {
         return Err(NOT_ON_WINDOWS.to_owned());
     }
     let ensemble = if names_zookeeper { settings::ensemble(config) } else { Ok(None) };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::log_manager::meta_properties::MetaProperties;
-use crate::sys::memory_disk::Fault;
+use crate::sys::memory_disk::{Fault, WindowsRules};
 
 #[tokio::test(start_paused = true)]
 async fn a_power_failure_at_any_step_loses_nothing() {
@@ -93,4 +93,13 @@ async fn replicas_that_are_newer_than_zookeeper_are_not_imported() {
     let host = Host::with_old_data(&zookeeper, &[]);
     host.write("/a/orders-0/leader-epoch-checkpoint", "0\n1\n4 0\n");
     assert!(host.error().await.contains("older than the log of orders-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn windows_refuses_the_import_and_changes_nothing() {
+    let mut host = Host::with_old_data(&old_zookeeper(), &[]);
+    host.env.disk = WindowsRules::new(&host.disk, Random::from_seed(0)).for_process();
+    let before = host.disk.operations();
+    assert!(host.error().await.contains("not available on Windows"));
+    assert_eq!(host.disk.operations(), before);
 }
