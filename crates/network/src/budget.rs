@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::frame_buffers::{FrameBuffer, FrameBuffers};
+use crate::sys::os::MAPS_ARE_LAZY;
 
 /// Maximum number of bytes in large frames of all connections.
 #[derive(Debug)]
@@ -123,12 +124,13 @@ impl Lease {
         self.held >= bytes
     }
 
-    /// A buffer for a frame of `size` bytes. If the lease has less, buffer and lease grow as it is
-    /// filled.
-    pub fn room(&self, size: usize, is_paid: bool) -> io::Result<FrameBuffer> {
-        match is_paid {
+    /// A buffer for a frame of `size` bytes. If the lease has `paid` for less, buffer and lease grow as
+    /// it is filled.
+    pub fn room(&self, size: usize, paid: usize) -> io::Result<FrameBuffer> {
+        match paid == size {
             true => self.budget.frame_buffers.take(size),
-            false => self.budget.frame_buffers.promised(size),
+            false if MAPS_ARE_LAZY => self.budget.frame_buffers.promised(size),
+            false => self.budget.frame_buffers.promised(paid),
         }
     }
 
@@ -222,7 +224,7 @@ mod tests {
         let budget = Budget::new(1 << 20, 10);
         let mut lease = budget.lease();
         assert!(is_ready(lease.grow_to(200_000)));
-        let mut room = lease.room(200_000, true).unwrap();
+        let mut room = lease.room(200_000, 200_000).unwrap();
         room.advance(200_000);
         let frame = lease.frame(room);
         let slice = frame.slice(5..10);

@@ -314,7 +314,7 @@ impl Connection {
         let mut end = room_for(needed, self.buffer.len(), self.proven.bytes());
         let mut lease = self.budget.lease();
         self.pay(&mut lease, end, needed - self.buffer.len()).await?;
-        let mut room = lease.room(needed, end == needed)?;
+        let mut room = lease.room(needed, end)?;
         room.rest(self.buffer.len()).copy_from_slice(&self.buffer);
         room.advance(self.buffer.len());
         self.buffer = BytesMut::new();
@@ -329,6 +329,7 @@ impl Connection {
                     window_began_at = room.len();
                     window.set(sleep(WINDOW));
                 }
+                room.grow(end)?;
             }
             tokio::select! {
                 biased;

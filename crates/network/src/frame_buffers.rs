@@ -109,6 +109,17 @@ impl FrameBuffer {
         self.filled
     }
 
+    /// Makes room for `size` bytes in all, by a copy if the map is smaller.
+    pub fn grow(&mut self, size: usize) -> io::Result<()> {
+        if self.map.as_ref().is_some_and(|map| map.len() < size) {
+            let mut larger = self.frame_buffers.take(size)?;
+            larger.rest(self.filled).copy_from_slice(self.as_ref());
+            larger.advance(self.filled);
+            *self = larger;
+        }
+        Ok(())
+    }
+
     /// Where the next bytes must be written, until there are `end`.
     pub fn rest(&mut self, end: usize) -> &mut [u8] {
         let filled = self.filled;
@@ -149,6 +160,16 @@ mod tests {
             room.advance(piece.len());
         }
         Bytes::from_owner(room)
+    }
+
+    #[test]
+    fn a_buffer_keeps_its_bytes_when_it_grows() {
+        let mut room = Arc::new(FrameBuffers::default()).promised(3).unwrap();
+        room.rest(3).copy_from_slice(b"abc");
+        room.advance(3);
+        room.grow(1_000_003).unwrap();
+        assert_eq!(room.as_ref(), b"abc");
+        assert_eq!(room.rest(1_000_003).len(), 1_000_000);
     }
 
     #[test]

@@ -36,6 +36,9 @@ pub const IS_WINDOWS: bool = cfg!(windows);
 /// True if a listener can bind the port of a socket that only reserves it.
 pub const BINDS_BESIDE_RESERVATION: bool = cfg!(target_os = "linux");
 
+/// False if all pages of an anonymous map count against the computer's memory before they are touched.
+pub const MAPS_ARE_LAZY: bool = !IS_WINDOWS;
+
 /// The same for all names and descriptors of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FileId {
