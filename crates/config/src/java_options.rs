@@ -47,7 +47,26 @@ pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
 pub(crate) fn words(env: &[(String, String)]) -> impl Iterator<Item = &str> {
     let values = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
     // In a list of variables in a compose file, quotes are part of the value.
-    values.flat_map(str::split_ascii_whitespace).map(|word| word.trim_matches(['"', '\'']))
+    values
+        .flat_map(|value| split(value, crate::sys::os::IS_WINDOWS))
+        .map(|word| word.trim_matches(['"', '\'']))
+}
+
+/// Kafka's scripts for Unix split at each blank. Those for Windows keep the blanks in double quotes.
+fn split(text: &str, obeys_quotes: bool) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    let ends_word = move |c: char| {
+        is_quoted ^= obeys_quotes && c == '"';
+        c.is_ascii_whitespace() && !is_quoted
+    };
+    // With quotes around several options, none of them may get lost.
+    let has_options =
+        |word: &str| word.split_ascii_whitespace().skip(1).any(|it| it.starts_with("-D"));
+    let words = text.split(ends_word).flat_map(move |word| {
+        let is_list = has_options(word);
+        word.split(move |c: char| is_list && c.is_ascii_whitespace())
+    });
+    words.filter(|word| !word.is_empty())
 }
 
 /// True for a variable that can have options.
@@ -67,6 +86,14 @@ pub fn property(env: &[(String, String)], name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quoted_path_keeps_its_blanks_on_windows() {
+        let text = r#"-Da="C:\b c"  "-Dd=e f" "-Dg -Dh""#;
+        let words = [r#"-Da="C:\b c""#, r#""-Dd=e f""#, r#""-Dg"#, r#"-Dh""#];
+        assert_eq!(Vec::from_iter(split(text, true)), words);
+        assert!(split(text, false).eq(text.split_ascii_whitespace()));
+    }
 
     #[test]
     fn options_are_found_among_others() {

@@ -5,7 +5,7 @@
 //! source provides one table with flat keys.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use ::config::{Map, Source, Value, ValueKind};
 
@@ -100,7 +100,7 @@ impl Source for Layer {
 /// Merges the file with variables and overrides.
 pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     let (file, template) = file_layer(sources)?;
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(file.0.iter().filter_map(lost_backslashes));
     let mut layers = [
         file,
         Layer(Variables(&sources.env).settings(sources.file.is_some(), &mut warnings)),
@@ -116,6 +116,20 @@ pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     let tree = builder.build().and_then(|tree| tree.get_table(TABLE));
     let settings = tree.unwrap_or_default().into_iter().map(|(key, value)| (key, given(value)));
     Ok(Gathered { settings: settings.collect(), warnings, template })
+}
+
+/// Warns of a path on Windows such as `C:\kafka\data`, which a properties file turns into `C:kafkadata`.
+fn lost_backslashes((key, given): &(String, Given)) -> Option<String> {
+    let path = Path::new(&given.text);
+    let is_path = [".dir", ".dirs", ".location", ".file"].iter().any(|end| key.ends_with(end));
+    let has_drive = matches!(path.components().next(), Some(Component::Prefix(_)));
+    (is_path && has_drive && !path.has_root()).then(|| {
+        format!(
+            "{} ({}) is read as {path:?}. In a properties file, write / or \\\\ between folders",
+            key.escape_debug(),
+            given.origin
+        )
+    })
 }
 
 /// Replaces references to config providers. Returns the former texts of the values that had some.
@@ -210,6 +224,15 @@ mod tests {
         assert_eq!(all["node.id"].text, "4");
         assert_eq!(all["node.id"].origin, format!("{}:3", path.display()));
         assert_eq!(all["name"].text, "\u{e9}");
+    }
+
+    #[test]
+    fn single_backslashes_after_a_drive_get_a_warning() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "log.dirs=C:\\kafka\nlog.dir=C:/kafka\nssl.key.password=a:b")
+            .unwrap();
+        let sources = Sources { file: Some(file.path().into()), ..Sources::default() };
+        assert_eq!(gather(&sources).unwrap().warnings.len(), usize::from(cfg!(windows)));
     }
 
     #[test]
