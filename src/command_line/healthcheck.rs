@@ -417,6 +417,8 @@ mod tests {
                 let (mut stream, _) = listener.accept().unwrap();
                 stream.read_exact(&mut [0; 4]).unwrap();
                 stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+                // Closing with unread bytes sends a reset, which on Windows discards the response.
+                let _ = stream.read_to_end(&mut Vec::new());
             });
             check(&["--override", &setting])
         });

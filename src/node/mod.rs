@@ -237,7 +237,8 @@ impl Broker {
     }
 
     /// Addresses of the client listeners, in the order of `listeners`. If the configured port is 0,
-    /// this is the port that the system has chosen.
+    /// this is the port that the system has chosen. On Windows, a client needs `localhost` in place of
+    /// an unspecified address.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.clients.iter().map(Serving::local_address).collect()
     }

@@ -111,8 +111,9 @@ impl ClientError {
 
     /// True if the broker has closed the connection.
     pub(super) fn is_disconnect(&self) -> bool {
-        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-        matches!(self, Self::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+        let Self::Io(error) = self else { return false };
+        matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
     }
 
     /// The broker's error code, if it sent one.

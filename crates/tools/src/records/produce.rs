@@ -23,7 +23,7 @@ use crate::protocol::ErrorCode;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::{EncodingOptions, Registry};
 use crate::schemas::{Encoder, Part};
-use crate::sys::os::terminal::END_OF_INPUT;
+use crate::sys::os::terminal::{CONVERT_UTF16, END_OF_INPUT};
 use crate::types::Timestamp;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
@@ -245,7 +245,7 @@ impl Options {
         let line = match (number == 1 || !is_line, line) {
             _ if !self.file.is_empty() && !self.is_json => return Ok(Some(line)),
             (true, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
-                return Err("it is UTF-16; convert it with `iconv -f utf-16 -t utf-8`".into());
+                return Err(format!("it is UTF-16; convert it with `{CONVERT_UTF16}`"));
             }
             (true, [0xef, 0xbb, 0xbf, line @ ..]) | (_, line) => line,
         };

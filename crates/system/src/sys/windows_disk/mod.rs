@@ -202,7 +202,13 @@ impl Disk for WindowsDisk {
     }
 
     fn delete_dir(&self, path: &Path, why: Order) -> io::Result<()> {
-        self.retry(path, || self.disk.delete_dir(path, why))
+        self.retry(path, || match self.disk.delete_dir(path, why) {
+            // It has the name of a deleted file that is still open.
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+                Err(io::Error::new(io::ErrorKind::ResourceBusy, error))
+            }
+            deleted => deleted,
+        })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

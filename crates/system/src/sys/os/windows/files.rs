@@ -61,16 +61,15 @@ pub fn write_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> io::Resul
     file.seek_write(&bytes, position)
 }
 
-/// `FlushFileBuffers` needs the right to write.
+/// Uses another handle: `FlushFileBuffers` needs the right to write, and all other calls on its handle
+/// wait for it.
 pub fn sync(file: &File) -> io::Result<()> {
+    if let Ok(writable) = reopen_for_writing(file) {
+        return writable.sync_data();
+    }
     match file.sync_data() {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            match reopen_for_writing(file) {
-                Ok(writable) => writable.sync_data(),
-                // It is read-only, deleted or held by a scanner. Only a power failure could tell.
-                Err(_) => Ok(()),
-            }
-        }
+        // It is open for reading, and read-only, deleted or held. Only a power failure could tell.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
     }
 }

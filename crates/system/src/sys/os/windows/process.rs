@@ -12,7 +12,7 @@ const MAIN_STACK_BYTES: usize = 8 << 20;
 
 #[expect(unsafe_code, reason = "no library of ours has timeBeginPeriod")]
 pub fn run_program(main: fn() -> ExitCode) -> ExitCode {
-    // Otherwise a wait of 1 ms takes up to 16. The setting ends with the process.
+    // Otherwise a wait of 1 ms takes up to 16. Windows 11 may ignore this for a hidden window.
     // SAFETY: the call takes only a number.
     unsafe { timeBeginPeriod(1) };
     match thread::Builder::new().name("main".to_owned()).stack_size(MAIN_STACK_BYTES).spawn(main) {

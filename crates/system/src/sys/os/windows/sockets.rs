@@ -1,7 +1,7 @@
 //! TCP sockets.
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::windows::io::AsRawSocket as _;
 use std::ptr::null_mut;
 
@@ -37,7 +37,13 @@ pub fn bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     })
 }
 
-pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+pub async fn connect(mut address: SocketAddr) -> io::Result<TcpStream> {
+    // Unix takes these for this computer, and Windows refuses them.
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.ip().is_loopback() {
         accept_first_refusal(&socket);

@@ -8,7 +8,9 @@ use std::sync::LazyLock;
 use winapi_util::console::Console;
 use winapi_util::file::typ;
 
-pub const END_OF_INPUT: &str = "Ctrl-Z and Enter";
+pub const END_OF_INPUT: &str = "Ctrl-Z";
+
+pub const CONVERT_UTF16: &str = "Get-Content FILE | Set-Content -Encoding utf8 NEW-FILE";
 
 /// Takes any bytes. The standard library refuses to write those to a console that are not UTF-8.
 pub fn stdout() -> impl Write {
