@@ -3,6 +3,7 @@
 With the variable NAIVE=1, each test also runs with a naive application, and fails."""
 
 import os
+import sys
 
 import pytest
 from billing import writing_invoices
@@ -66,6 +67,7 @@ def test_retention_overtakes_consumer(ottla, ottla_faults, naive):
     assert error == KafkaError._AUTO_OFFSET_RESET, "records were skipped silently"
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no clusters")
 def test_leader_dies(ottla_cluster, naive):
     servers = ottla_cluster.bootstrap_servers
     producer = Producer({"bootstrap.servers": servers, **({"acks": 1} if naive else {"enable.idempotence": True})})

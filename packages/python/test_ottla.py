@@ -10,6 +10,7 @@ import ottla as package
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from test_reports import needs_cluster
 
 
 def test_records_arrive(ottla):
@@ -88,6 +89,7 @@ def test_each_error_of_librdkafka_is_known_by_its_name(ottla_faults: package.Bro
                 assert by_name._fields["error"] == by_code._fields["error"]
 
 
+@needs_cluster
 def test_one_node_is_slow(ottla_cluster: package.Cluster) -> None:
     with pytest.raises(package.FaultError, match="no node 4"):
         ottla_cluster.delay("all", 1, node=4)
@@ -113,6 +115,7 @@ def test_refusals_name_the_cause(ottla_faults):
         assert refusal.value.status == status
 
 
+@needs_cluster
 def test_nodes_fail_and_return(ottla_cluster):
     servers = ottla_cluster.bootstrap_servers
     assert produce(servers, "moved") is None
@@ -128,11 +131,13 @@ def test_nodes_fail_and_return(ottla_cluster):
     assert [each.rule for each in ottla_cluster.requests("Produce") if each.error == "INVALID_RECORD"] == [rule.id]
 
 
+@needs_cluster
 def test_a_cluster_that_cannot_start_says_why():
     with pytest.raises(RuntimeError, match="num.partitions"), package.cluster(num_partitions="many"):
         pass
 
 
+@needs_cluster
 def test_brokers_end_with_a_test_that_is_killed(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     script = """import os, ottla

@@ -13,6 +13,9 @@ import ottla
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+needs_cluster = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no clusters")
+CLUSTER = pytest.param(ottla.cluster, marks=needs_cluster)
+KILLED = "exit status 1" if sys.platform == "win32" else "signal 9"
 TOPICS = ["orders", "keyed:1:1:compact"]
 REFUSAL = r"(?m)^Refused: .*keyed"
 LOGGED_REFUSAL = r"(?m)keyed.* \(refusals\)$"
@@ -97,8 +100,7 @@ def failures(directory: Path, suite: str, *options: str) -> dict[str, str]:
     shutil.copy(__file__, directory / "helpers.py")
     (directory / "test_suite.py").write_text(suite)
     command = [sys.executable, "-m", "pytest", "-q", "-rN", "--tb=short", "--disable-plugin-autoload", *options]
-    environment = {**os.environ, "TMPDIR": str(directory)}  # A broker that is killed leaves its data.
-    output = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False).stdout
+    output = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False).stdout
     parts = re.split(r"(?m)^_+ (.*test_\w+) _+$", output)
     return dict(zip(parts[1::2], parts[2::2]))
 
@@ -117,7 +119,7 @@ def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
     assert "Refused" not in shown.pop("test_nothing_happens")
     expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": REFUSAL,
                 "test_after_a_caught_timeout": REFUSAL,
-                "test_hint": r"\nHint: .*auto.offset.reset", "test_death": r"its own failure[\s\S]*-\nThe broker has died \(signal 9\).*\n\["}
+                "test_hint": r"\nHint: .*auto.offset.reset", "test_death": rf"its own failure[\s\S]*-\nThe broker has died \({KILLED}\).*\n\["}
     assert shown.keys() == expected.keys()
     for name, pattern in expected.items():
         brokers = 2 if name.endswith("_block") else 1
@@ -131,6 +133,7 @@ def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("without_pytest")
+@needs_cluster
 def test_an_exception_gets_a_note_from_all_nodes(caplog: pytest.LogCaptureFixture) -> None:
     with pytest.raises(KeyError) as error, ottla.cluster(topics=["orders", "keyed:1:3:compact"]) as cluster:
         for node in 1, 2:

@@ -12,13 +12,13 @@ from typing import Any
 import ottla
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from test_reports import SASL, SECURED, produce
+from test_reports import CLUSTER, SASL, SECURED, needs_cluster, produce
 
 PARTITIONS = 3
 TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "shared", "transfers", "orders")]
 
 
-@pytest.fixture(scope="module", params=["one_node", "paused_node"])
+@pytest.fixture(scope="module", params=["one_node", pytest.param("paused_node", marks=needs_cluster)])
 def broker(request: pytest.FixtureRequest) -> Iterator[ottla.Broker]:
     settings = {"topics": TOPICS, "group_consumer_heartbeat_interval_ms": 100, "group_consumer_min_heartbeat_interval_ms": 100}
     if request.param == "one_node":
@@ -62,7 +62,7 @@ def send_to_each_partition(producer: Producer, topic: str, value: bytes) -> None
 
 
 def command(*arguments: str, **variables: str) -> subprocess.CompletedProcess:
-    return subprocess.run([ottla._binary.find(), *arguments], env={**os.environ, **variables}, capture_output=True, text=True, timeout=90, check=False)
+    return subprocess.run([ottla._binary.find(), *arguments], env={**os.environ, **variables}, capture_output=True, encoding="utf-8", timeout=90, check=False)
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
@@ -142,7 +142,7 @@ def test_an_invalid_wait_is_refused(broker: ottla.Broker) -> None:
         assert refusal.value.status == 400
 
 
-@pytest.mark.parametrize("start", [ottla.broker_with_faults, ottla.cluster])
+@pytest.mark.parametrize("start", [ottla.broker_with_faults, CLUSTER])
 def test_a_secured_broker_tells_a_stranger_nothing(start: Any) -> None:
     jaas = "listener.name.plaintext.plain.sasl.jaas.config"
     settings = {**SECURED, jaas: SECURED[jaas].replace(";", ' user_stranger="other";'),

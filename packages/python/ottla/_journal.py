@@ -5,16 +5,20 @@ from __future__ import annotations
 import logging
 import os
 import subprocess
+import sys
 import time
 from contextlib import suppress
+from time import sleep
 from typing import IO, Any
 
+from . import _log
 from .faults import FaultError, Faults, Hint, _parse
 
 LAST_LINES = 15
 HINTS_TIMEOUT_SECONDS = 2
 # The sockets of a process close a moment before it has an exit status.
 EXIT_SECONDS = 0.1
+WINDOWS_TICK_SECONDS = 0.016
 NO_LISTENER = "The broker has no HTTP listener"
 
 # The journals of running brokers, and of those that the current test has stopped. None unless pytest shows the reports.
@@ -60,6 +64,9 @@ class Journal:
                 logging.getLogger("ottla").warning(note)
 
     def advance(self) -> None:
+        if sys.platform == "win32":
+            # Our clock can be a tick behind the broker's, and the window would then include the end of the previous test.
+            sleep(WINDOWS_TICK_SECONDS)
         self._since_ms = time.time_ns() // 1_000_000
         self._offsets = {log: os.fstat(log.fileno()).st_size for log in self._offsets}
 
@@ -124,10 +131,5 @@ class Journal:
             # It may have died in an earlier test.
             offsets = dict.fromkeys(offsets, 0)
         for log, prefix in self._prefixes.items():
-            lines += [prefix + line for line in _read(log, offsets[log]).splitlines()[-LAST_LINES:]]
+            lines += [prefix + line for line in _log.read(log, offsets[log]).splitlines()[-LAST_LINES:]]
         return "\n".join(lines)
-
-
-def _read(log: IO[bytes], offset: int) -> str:
-    # Not seek and read: the broker writes at the same file offset.
-    return os.pread(log.fileno(), max(os.fstat(log.fileno()).st_size - offset, 0), offset).decode(errors="replace")

@@ -4,17 +4,26 @@ from __future__ import annotations
 
 import json
 import logging
-import selectors
+import os
+import re
+import shutil
 import subprocess
-import tempfile
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from threading import Thread
 from typing import IO, Any
 
-from . import _binary
+from . import _binary, _log
 
 START_TIMEOUT_SECONDS = 60
 STOP_TIMEOUT_SECONDS = 30
+
+if sys.platform == "win32":
+    # A console of its own, without a window. Ctrl-C reaches all processes of a console, and would stop the broker before the test's teardown.
+    _CREATION_FLAGS = subprocess.CREATE_NO_WINDOW
+else:
+    _CREATION_FLAGS = 0
 
 
 @contextmanager
@@ -27,14 +36,14 @@ def run(subcommand: list[str], settings: dict[str, object], schema_registry: boo
         command.append("--schema-registry")
     # A file, because a pipe that nobody reads would block the broker.
     # In its own session, the broker can still remove its data when the test's process group is killed.
-    with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors,
-                                                              start_new_session=True) as process:
+    with _log.create() as (output, errors), subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=output,
+                                                             start_new_session=True, creationflags=_CREATION_FLAGS) as process:
+        started: dict[str, Any] = {}
         try:
             if not (line := _first_line(process)):
                 _stop(process)
-                errors.seek(0)
                 cause = f" within {START_TIMEOUT_SECONDS} s" if line is None else ""
-                raise RuntimeError(f"The {'cluster' if subcommand else 'broker'} did not start{cause}:\n{errors.read().decode(errors='replace')}")
+                raise RuntimeError(f"The {'cluster' if subcommand else 'broker'} did not start{cause}:\n{_log.read(errors, 0)}")
             started = json.loads(line)
             # Not warnings.warn, which would fail suites that run with -W error.
             for warning in started.get("warnings", []):
@@ -42,20 +51,44 @@ def run(subcommand: list[str], settings: dict[str, object], schema_registry: boo
             yield process, errors, started
         finally:
             _stop(process)
+            if process.returncode != 0:
+                _remove_temporary_data(started.get("directory", ""), settings)
 
 
 def _first_line(process: subprocess.Popen[bytes]) -> bytes | None:
     """Empty if the process has ended, and None after the timeout."""
-    assert process.stdout
-    with selectors.DefaultSelector() as selector:
-        selector.register(process.stdout, selectors.EVENT_READ)
-        return process.stdout.readline() if selector.select(START_TIMEOUT_SECONDS) else None
+    stdout = process.stdout
+    assert stdout
+    lines: list[bytes] = []
+
+    def read() -> None:
+        with suppress(OSError, ValueError):  # After the timeout, the pipe is closed.
+            lines.append(stdout.readline())
+
+    # On a thread, because Windows cannot wait for a pipe with a timeout.
+    reader = Thread(target=read, name="ottla-start", daemon=True)
+    reader.start()
+    reader.join(START_TIMEOUT_SECONDS)
+    return lines[0] if lines else None
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
-    # Closing the input is not enough: a forked child of the test may hold it open.
-    process.terminate()
+    if sys.platform == "win32":
+        # There, `terminate` leaves a process no time to remove its data.
+        assert process.stdin
+        process.stdin.close()
+    else:
+        # Closing the input is not enough: a forked child of the test may hold it open.
+        process.terminate()
     try:
         process.wait(STOP_TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired:
         process.kill()
+        process.wait()
+
+
+def _remove_temporary_data(directory: str, settings: dict[str, object]) -> None:
+    """A broker that was killed could not do that. A directory that the test has chosen stays."""
+    is_chosen = any("log.dir" in key for key in settings)
+    if not is_chosen and re.fullmatch(r"ottla-\w{6}", os.path.basename(directory)):
+        shutil.rmtree(directory, ignore_errors=True)
