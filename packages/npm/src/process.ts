@@ -1,17 +1,20 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { closeSync, fstatSync, mkdtempSync, openSync, readSync, rmSync } from "node:fs";
+import { closeSync, constants, fstatSync, openSync, readSync, rmSync, unlinkSync } from "node:fs";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findBinary } from "./binary";
+import { IS_WINDOWS, findBinary } from "./binary";
 
 const START_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 30_000;
 // The sockets of a process close a moment before it has an exit status.
 const EXIT_MS = 100;
+// libuv's UV_FS_O_TEMPORARY, for which Node has no name: Windows deletes the file with its last handle.
+const O_TEMPORARY = 0x40;
 
 /** The process of a broker or a cluster that is ready. Its HTTP listeners are given as URLs, and its logs as descriptors, which `stop` closes. */
 export interface BrokerProcess {
@@ -25,15 +28,14 @@ export interface BrokerProcess {
 
 export async function run(args: string[]): Promise<BrokerProcess> {
   const binary = findBinary();
-  // A file, because a pipe would block the broker while the test blocks the event loop. Without a name, it goes even if the test is killed.
-  const directory = mkdtempSync(join(tmpdir(), "ottla-"));
-  const stderr = openSync(join(directory, "stderr"), "w+");
-  rmSync(directory, { recursive: true });
+  const log = createLog();
+  const stderr = log.reader;
   let child: ChildProcess | undefined;
   try {
     // The input is closed when this process ends, so the broker does not outlive a test that is killed.
     // Detached, it can still remove its data when the test's process group is killed.
-    child = spawn(binary, [...args, "--port=0", "--temporary", "--json", "--stop-with-stdin"], { stdio: ["pipe", "pipe", stderr], detached: true });
+    // On Windows it then has no console, so no window and no Ctrl-C, and is not in the job that libuv kills with this process.
+    child = spawn(binary, [...args, "--port=0", "--temporary", "--json", "--stop-with-stdin"], { stdio: ["pipe", "pipe", log.writer], detached: true });
     const { warnings = [], ...started } = JSON.parse(await firstLine(child));
     for (const warning of warnings) {
       process.emitWarning(warning, "OttlaWarning");
@@ -41,18 +43,33 @@ export async function run(args: string[]): Promise<BrokerProcess> {
     // A broker that nobody stops must not keep the tests from ending.
     child.unref();
     (child.stdout as Socket).unref();
-    return describe(child, stderr, started, args.some((arg) => /^--override=ottla\.http\.ssl\.enable=\s*true/i.test(arg)));
+    return describe(child, stderr, started, args);
   } catch (cause) {
     await stop(child);
     const output = read(stderr);
     closeSync(stderr);
     throw new Error(`Ottla did not start: ${(cause as Error).message}\n${output}`, { cause });
+  } finally {
+    closeSync(log.writer);
   }
 }
 
-type Started = BrokerProcess["addresses"] & { nodes: { id: number; http: string | null; log: string | null }[] };
+/** A file, because a pipe would block the broker while the test blocks the event loop. It goes even if the test is killed. */
+function createLog(): { writer: number; reader: number } {
+  const path = join(tmpdir(), `ottla-${process.pid}-${randomUUID()}.log`);
+  const writer = openSync(path, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | (IS_WINDOWS ? O_TEMPORARY : 0), 0o600);
+  // Opened twice, because on Windows every read moves the offset for a moment.
+  const reader = openSync(path, "r");
+  if (!IS_WINDOWS) {
+    unlinkSync(path);
+  }
+  return { writer, reader };
+}
 
-function describe(child: ChildProcess, stderr: number, started: Started, hasTls: boolean): BrokerProcess {
+type Started = BrokerProcess["addresses"] & { directory: string; nodes: { id: number; http: string | null; log: string | null }[] };
+
+function describe(child: ChildProcess, stderr: number, started: Started, args: string[]): BrokerProcess {
+  const hasTls = args.some((arg) => /^--override=ottla\.http\.ssl\.enable=\s*true/i.test(arg));
   const url = (address: string | null) => address && `${hasTls ? "https" : "http"}://${address}`;
   // Opened now, because the files go with the cluster. A single broker logs to its standard error.
   const nodes = started.nodes.map(({ id, http, log }) => ({ id, http: url(http), log: log ? openSync(log, "r") : stderr }));
@@ -67,11 +84,28 @@ function describe(child: ChildProcess, stderr: number, started: Started, hasTls:
       }
       return status();
     },
-    stop: () => stop(child).then(() => new Set([stderr, ...nodes.map((node) => node.log)]).forEach((log) => closeSync(log))),
+    async stop() {
+      await stop(child);
+      new Set([stderr, ...nodes.map((node) => node.log)]).forEach((log) => closeSync(log));
+      if (child.exitCode !== 0) {
+        removeTemporaryData(started.directory, args);
+      }
+    },
   };
 }
 
-/** Leaves the file's offset alone, at which the broker writes. */
+/** A broker that was killed could not do that. A directory that the test has chosen stays. */
+function removeTemporaryData(directory: string, args: string[]): void {
+  const isChosen = args.some((arg) => arg.includes("log.dir"));
+  try {
+    if (!isChosen && /^ottla-\w{6}$/.test(basename(directory))) {
+      rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+    }
+  } catch {
+    // This error would hide the test's own.
+  }
+}
+
 export function read(log: number, offset = 0): string {
   const buffer = Buffer.alloc(Math.max(fstatSync(log).size - offset, 0));
   return buffer.toString("utf8", 0, readSync(log, buffer, 0, buffer.length, offset));
@@ -93,7 +127,12 @@ async function stop(child?: ChildProcess): Promise<void> {
   }
   const deadline = setTimeout(() => child.kill("SIGKILL"), STOP_TIMEOUT_MS);
   child.ref();
-  child.kill();
+  if (IS_WINDOWS) {
+    // There, `kill` leaves a process no time to remove its data.
+    child.stdin?.destroy();
+  } else {
+    child.kill();
+  }
   await once(child, "exit");
   clearTimeout(deadline);
 }

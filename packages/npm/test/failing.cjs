@@ -3,8 +3,8 @@
 /* eslint-disable @typescript-eslint/no-require-imports, no-undef -- Jest loads only CommonJS by default. */
 const assert = require("node:assert/strict");
 const { spawnSync } = require("node:child_process");
-const { readFileSync } = require("node:fs");
 const { startBroker } = require("ottla");
+const { withChild } = require("./system.cjs");
 
 function tool(broker, ...args) {
   return spawnSync(process.env.OTTLA_BINARY, [...args, "--bootstrap-server", broker.bootstrapServers], { input: "book\n", encoding: "utf8" }).stderr;
@@ -13,8 +13,7 @@ function tool(broker, ...args) {
 module.exports = (test, beforeAll, afterEach) => {
   let shared;
   beforeAll(async () => {
-    shared = await startBroker({ topics: ["orders", "unseen:1:1:compact", "keyed:1:1:compact"] });
-    shared.pid = Number(readFileSync("pid", "utf8"));
+    shared = await withChild(() => startBroker({ topics: ["orders", "unseen:1:1:compact", "keyed:1:1:compact"] }));
   });
   afterEach(() => shared.clearRules());
 
@@ -45,7 +44,7 @@ module.exports = (test, beforeAll, afterEach) => {
   test("waiting", () => shared.waitForRecords("orders", 2, { timeoutMs: 0 }));
 
   test("killed", () => {
-    process.kill(shared.pid, "SIGKILL");
+    shared.child.kill("SIGKILL");
     assert.fail("failure 5");
   });
 };

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, rmdirSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,6 +11,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { startBroker, startCluster } from "ottla";
+import { IS_WINDOWS, NEEDS_CLUSTER, temporaryIn, withChild } from "./system.cjs";
 
 function produce(broker) {
   const args = ["console-producer", "--bootstrap-server", broker.bootstrapServers, "--topic", "orders"];
@@ -20,7 +21,7 @@ function produce(broker) {
 /** Runs a script that has started a broker with require, in its own process group. */
 function inNewProcess(script, variables) {
   const options = { env: { ...process.env, ...variables }, encoding: "utf8", timeout: 60_000, detached: true };
-  return spawnSync(process.execPath, ["-e", `require("ottla").startBroker().then((broker) => { ${script} })`], options);
+  return spawnSync(process.execPath, ["-e", `require("./test/system.cjs").withChild(require("ottla").startBroker).then((broker) => { ${script} })`], options);
 }
 
 test("rules fire and requests are listed", async () => {
@@ -57,7 +58,7 @@ test("refusals name the cause", async () => {
   await assert.rejects(rule.hits(), { status: 404 });
 });
 
-test("nodes fail and return", async () => {
+test("nodes fail and return", NEEDS_CLUSTER, async () => {
   await using cluster = await startCluster({ topics: ["orders"], settings: { "num.partitions": 2 } });
   assert.equal(cluster.brokers.length, 3);
   const node = await cluster.moveLeader("orders", 1);
@@ -69,10 +70,10 @@ test("nodes fail and return", async () => {
 
 test("a mistyped setting gives a warning", async (t) => {
   const { mock } = t.mock.method(process, "emitWarning", () => {});
-  const broker = await startBroker({ settings: { "num.partitons": 3 } });
+  const broker = await startBroker({ settings: { 'num.partitons "Ж" %OS%': 3 } });
   await broker.stop();
   assert.equal(mock.callCount(), 1);
-  assert.match(mock.calls[0].arguments[0], /num.partitons/);
+  assert.match(mock.calls[0].arguments[0], /num.partitons \\"Ж\\" %OS%/);
 });
 
 test("a failed start says why", async () => {
@@ -89,15 +90,36 @@ test("a start has a deadline", async (t) => {
   await assert.rejects(starting, /not ready within/);
 });
 
-for (const [script, end] of [["", 0], ["broker.stop().then(() => broker.stop())", 0], ["process.kill(-process.pid, 9)", "SIGKILL"]]) {
-  test(`nothing is left after the script "${script}"`, async () => {
-    const directory = mkdtempSync(join(tmpdir(), "ottla-test-"));
-    const ended = inNewProcess(script, { TMPDIR: directory });
+test("a cluster is refused on Windows", { skip: !IS_WINDOWS && "needs Windows" }, async () => {
+  await assert.rejects(startCluster(), /not available on Windows/);
+});
+
+test("a chosen directory stays after a kill", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "ottla-"));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 10 }));
+  const broker = await withChild(() => startBroker({ settings: { "log.dirs": directory } }));
+  broker.child.kill("SIGKILL");
+  await broker.stop();
+  assert.ok(readdirSync(directory).includes("meta.properties"));
+});
+
+const ENDS = [
+  ["", 0],
+  ["broker.stop().then(() => broker.stop()).then(() => assert.equal(broker.child.exitCode, 0))", 0],
+  ["broker.child.kill(9); broker.stop()", 0],
+  IS_WINDOWS ? ["process.kill(process.pid, 9)", 1] : ["process.kill(-process.pid, 9)", "SIGKILL"],
+];
+
+for (const [script, end] of ENDS) {
+  test(`nothing is left after the script "${script}"`, { timeout: 120_000 }, async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), "ottla-test Zoë Ж 李-"));
+    const ended = inNewProcess(script, temporaryIn(directory));
     assert.equal(ended.signal ?? ended.status, end, ended.stderr);
+    assert.doesNotMatch(ended.stderr, /Error/);
     while (readdirSync(directory).length > 0) {
-      await setTimeout(10);
+      await setTimeout(10, undefined, { signal: t.signal });
     }
-    rmSync(directory, { recursive: true });
+    rmdirSync(directory);
   });
 }
 

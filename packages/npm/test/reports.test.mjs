@@ -3,13 +3,14 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { startBroker, startCluster } from "ottla";
 import { watchTest } from "../dist/watch.js";
+import { NEEDS_CLUSTER, temporaryIn } from "./system.cjs";
 
 const { OTTLA_BINARY, FRAMEWORKS, CERTIFICATES } = process.env;
 const REFUSAL = /^Refused: .*keyed/m;
@@ -49,20 +50,23 @@ function refuse(broker, ...settings) {
 
 for (const [name, { args, ...files }] of Object.entries(SUITES)) {
   test(`only failing tests show what their broker saw in ${name}`, { skip: !FRAMEWORKS && "needs FRAMEWORKS" }, (t) => {
-    const cwd = mkdtempSync(join(tmpdir(), "ottla-test-"));
-    t.after(() => rmSync(cwd, { recursive: true }));
+    // On Windows, the temporary directory can have a short name such as RUNNER~1, and the frameworks compare paths.
+    const cwd = realpathSync.native(mkdtempSync(join(tmpdir(), "ottla-test-")));
+    t.after(() => rmSync(cwd, { recursive: true, maxRetries: 10 }));
     for (const each of ["package.json", "dist"]) {
       cpSync(each, join(cwd, "node_modules/ottla", each), { recursive: true });
     }
     for (const each of ["vitest", "jest", "jest-environment-node"]) {
-      symlinkSync(join(FRAMEWORKS, each), join(cwd, "node_modules", each));
+      symlinkSync(join(FRAMEWORKS, each), join(cwd, "node_modules", each), "junction");
     }
-    cpSync("test/failing.cjs", join(cwd, "failing.cjs"));
-    for (const [file, text] of Object.entries({ ...files, ottla: `#!/bin/sh\necho $$ > pid\nexec '${OTTLA_BINARY}' "$@"` })) {
-      writeFileSync(join(cwd, file), text, { mode: 0o755 });
+    for (const each of ["failing.cjs", "system.cjs"]) {
+      cpSync(join("test", each), join(cwd, each));
     }
-    // A broker that is killed leaves its data.
-    const env = { ...process.env, TMPDIR: cwd, OTTLA_BINARY: join(cwd, "ottla"), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
+    for (const [file, text] of Object.entries(files)) {
+      writeFileSync(join(cwd, file), text);
+    }
+    // A broker that is killed and never stopped leaves its data.
+    const env = { ...process.env, ...temporaryIn(cwd), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
     const output = stdout + stderr;
     const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
@@ -75,7 +79,7 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
   });
 }
 
-test("all nodes report, also to a test during which another has ended", async () => {
+test("all nodes report, also to a test during which another has ended", NEEDS_CLUSTER, async () => {
   await using cluster = await startCluster({ topics: ["keyed:1:3:compact"] });
   const end = watchTest();
   for (const node of [1, 2]) {
