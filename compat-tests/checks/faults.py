@@ -103,12 +103,12 @@ def go_library(directory):
                     env={**environment, "OTTLA_BINARY": "", "CERTIFICATES": str(certificates.directory())})
 
 
-def go_library_has_only_portable_files_for_windows(_directory):
-    """`GOOS=windows go vet` would first compile the standard library again, which takes over a minute."""
+def go_library_has_only_portable_files_for_other_systems(_directory):
+    """`GOOS=js go vet` would first compile the standard library again, which takes over a minute."""
     listing = [software.go_compiler(), "list", "-f", '{{join .GoFiles " "}}']
-    files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "windows"}).split()
+    files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "js", "GOARCH": "wasm"}).split()
     libraries.go("test", "-vet=off", *files, "process_other_test.go")
-    # Windows has both of these.
+    # All systems have both of these.
     same("names of syscall", {"SIGTERM", "ForkLock"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
 
 
@@ -266,7 +266,7 @@ def secured_broker_needs_a_super_user(directory):
 
 STEPS = [page_shows_the_code_that_runs, command_line_adds_rules, command_line_runs_actions, command_line_controls_nodes,
          mistakes_are_refused_with_the_choices, other_sites_are_refused, off_by_default, secured_broker_needs_a_super_user,
-         copied_extension_still_works, go_library, go_library_has_only_portable_files_for_windows, node_library]
+         copied_extension_still_works, go_library, go_library_has_only_portable_files_for_other_systems, node_library]
 SUITES = [examples_and_fixtures_with_pytest, examples_and_extension_with_junit]
 
 

@@ -2,17 +2,20 @@ package ottlatest
 
 import (
 	"archive/tar"
+	"archive/zip"
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -24,6 +27,8 @@ const archives = ""
 const (
 	downloadTimeout = 5 * time.Minute
 	maxDownload     = 256 << 20
+	renameAttempts  = 20
+	renamePause     = 100 * time.Millisecond
 )
 
 var (
@@ -35,16 +40,36 @@ func findBinary() (string, error) {
 	if archives == "" || os.Getenv("OTTLA_BINARY") != "" {
 		return binary(), nil
 	}
-	system := map[string]string{"linux": "unknown-linux-gnu", "darwin": "apple-darwin"}[runtime.GOOS]
-	processor := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
-	if system == "" || processor == "" {
+	suffix := archiveSuffix(runtime.GOOS, runtime.GOARCH)
+	if suffix == "" {
 		return "", fmt.Errorf("no binary is published for %s/%s; name one in OTTLA_BINARY", runtime.GOOS, runtime.GOARCH)
 	}
-	path, err := cachedBinary(fmt.Sprintf("%s-%s-%s.tar.gz", archives, processor, system))
+	path, err := cachedBinary(archives + suffix)
 	if err != nil {
 		return "", fmt.Errorf("%w; to do without the download, name a binary in OTTLA_BINARY", err)
 	}
 	return path, nil
+}
+
+// archiveSuffix is empty for a platform that has no archive.
+func archiveSuffix(goos, goarch string) string {
+	if goos == "windows" {
+		// On arm64, it runs by emulation.
+		return "-x86_64-pc-windows-gnu.zip"
+	}
+	system := map[string]string{"linux": "unknown-linux-gnu", "darwin": "apple-darwin"}[goos]
+	processor := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[goarch]
+	if system == "" || processor == "" {
+		return ""
+	}
+	return fmt.Sprintf("-%s-%s.tar.gz", processor, system)
+}
+
+func programName(stem string) string {
+	if isWindows {
+		return stem + ".exe"
+	}
+	return stem
 }
 
 // cachedBinary returns the path of the binary in an archive, which it downloads once.
@@ -56,7 +81,7 @@ func cachedBinary(url string) (string, error) {
 	}
 	cache, err := os.UserCacheDir()
 	hasCache := err == nil
-	path := filepath.Join(cache, "ottla", fmt.Sprintf("ottla-%x", sha256.Sum256([]byte(url))))
+	path := filepath.Join(cache, "ottla", programName(fmt.Sprintf("ottla-%x", sha256.Sum256([]byte(url)))))
 	if hasCache && isProgram(path) {
 		return path, nil
 	}
@@ -89,7 +114,7 @@ func writeBesideTest(program []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(directory, "ottla")
+	path := filepath.Join(directory, programName("ottla"))
 	return path, writeProgram(path, program)
 }
 
@@ -105,6 +130,26 @@ func downloadProgram(url string) ([]byte, error) {
 	if !bytes.HasPrefix(checksum, fmt.Appendf(nil, "%x", sha256.Sum256(archive))) {
 		return nil, fmt.Errorf("the checksum of %s is wrong", url)
 	}
+	unpack := unpackTar
+	if strings.HasSuffix(url, ".zip") {
+		unpack = unpackZip
+	}
+	program, err := unpack(archive)
+	if err != nil {
+		return nil, fmt.Errorf("no binary in %s: %w", url, err)
+	}
+	return program, nil
+}
+
+func unpackZip(archive []byte) ([]byte, error) {
+	files, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
+	if err != nil {
+		return nil, err
+	}
+	return fs.ReadFile(files, "ottla.exe")
+}
+
+func unpackTar(archive []byte) ([]byte, error) {
 	unpacked, err := gzip.NewReader(bytes.NewReader(archive))
 	if err != nil {
 		return nil, err
@@ -112,7 +157,7 @@ func downloadProgram(url string) ([]byte, error) {
 	for files := tar.NewReader(unpacked); ; {
 		file, err := files.Next()
 		if err != nil {
-			return nil, fmt.Errorf("no binary in %s: %w", url, err)
+			return nil, err
 		}
 		if file.Name == "ottla" {
 			return io.ReadAll(files)
@@ -128,6 +173,9 @@ func download(url string) ([]byte, error) {
 		return nil, err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusNotFound {
+		return nil, fmt.Errorf("%s: %s (this release may have no binary for %s)", url, response.Status, runtime.GOOS)
+	}
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: %s", url, response.Status)
 	}
@@ -151,5 +199,18 @@ func writeProgram(path string, content []byte) error {
 	if err := errors.Join(err, file.Chmod(0o700), file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return os.Rename(file.Name(), path)
+	return publishProgram(file.Name(), path)
+}
+
+// publishProgram keeps the copy of a faster test, because Windows cannot replace a program that runs.
+// Nor can it rename a new file while a virus scanner reads it.
+func publishProgram(partial, path string) error {
+	for attempt := 1; !isProgram(path); attempt++ {
+		err := os.Rename(partial, path)
+		if err == nil || !isWindows || attempt == renameAttempts {
+			return err
+		}
+		time.Sleep(renamePause)
+	}
+	return nil
 }

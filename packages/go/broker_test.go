@@ -1,9 +1,10 @@
-//go:build unix
+//go:build unix || windows
 
 package ottlatest
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -11,7 +12,6 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -82,6 +82,7 @@ func TestRulesFireAndRequestsAreListed(t *testing.T) {
 }
 
 func TestRulesAndBrokersEndWithTheirTest(t *testing.T) {
+	leavesNothing(t)
 	var broker *Broker
 	t.Run("broker", func(t *testing.T) {
 		broker = Start(t)
@@ -93,6 +94,7 @@ func TestRulesAndBrokersEndWithTheirTest(t *testing.T) {
 		broker.Reset(t)
 		failsWith(t, "404", func(t testing.TB) { rule.Hits(t) })
 	})
+	equal(t, broker.cmd.ProcessState.ExitCode(), 0)
 	equal(t, exists(broker.addresses.Directory), false)
 }
 
@@ -105,7 +107,37 @@ func TestRefusalsNameTheCause(t *testing.T) {
 	}
 }
 
+func needsCluster(t *testing.T) {
+	if isWindows {
+		t.Skip("Windows has no clusters")
+	}
+}
+
+// leavesNothing gives the test a directory for temporary files, which must become empty after it. No single code page of Windows has its name.
+func leavesNothing(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "Zoë Ж 李")
+	equal(t, os.Mkdir(directory, 0o700), nil)
+	t.Setenv("TMPDIR", directory)
+	t.Setenv("TMP", directory)
+	t.Cleanup(func() {
+		for deadline := time.Now().Add(time.Minute); os.Remove(directory) != nil; time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal(os.ReadDir(directory))
+			}
+		}
+	})
+}
+
+func TestAChosenDirectoryStaysAfterAKill(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "ottla-chosen")
+	broker := Start(t, WithSetting("log.dirs", directory))
+	equal(t, broker.cmd.Process.Kill(), nil)
+	broker.Close()
+	equal(t, exists(filepath.Join(directory, "meta.properties")), true)
+}
+
 func TestNodesFailAndReturn(t *testing.T) {
+	needsCluster(t)
 	cluster := StartCluster(t, 3, WithTopics("orders"), WithSetting("num.partitions", 2))
 	equal(t, len(cluster.Addrs()), 3)
 	node := cluster.MoveLeader(t, "orders", 1)
@@ -130,37 +162,42 @@ func (r *logRecorder) Log(arguments ...any) {
 
 func TestAMistypedSettingIsLogged(t *testing.T) {
 	recorder := &logRecorder{TB: t}
-	Start(recorder, WithSetting("num.partitons", 3))
+	Start(recorder, WithSetting(`num.partitons "Ж" %OS%`, 3))
 	equal(t, len(recorder.messages), 1)
-	equal(t, strings.Contains(recorder.messages[0], "num.partitons"), true)
+	equal(t, strings.Contains(recorder.messages[0], `num.partitons \"Ж\" %OS%`), true)
 }
 
 func TestAFailedStartSaysWhy(t *testing.T) {
+	leavesNothing(t)
 	failsWith(t, "num.partitions", func(t testing.TB) { Start(t, WithSetting("num.partitions", "many")) })
 	t.Setenv("OTTLA_BINARY", filepath.Join(t.TempDir(), "absent"))
 	failsWith(t, "OTTLA_BINARY", func(t testing.TB) { Start(t) })
 }
 
 func TestAStartHasADeadline(t *testing.T) {
-	t.Setenv("OTTLA_BINARY", "sh")
-	_, err := run([]string{"-c", "read line"}, nil, time.Millisecond)
+	if os.Getenv("BE_SILENT") != "" {
+		_, _ = io.ReadAll(os.Stdin)
+		return
+	}
+	leavesNothing(t)
+	t.Setenv("BE_SILENT", "1")
+	t.Setenv("OTTLA_BINARY", os.Args[0])
+	_, err := run([]string{"-test.run=" + t.Name(), "--"}, nil, time.Millisecond)
 	equal(t, strings.Contains(fmt.Sprint(err), "not ready within"), true)
 }
 
 func TestTheBrokerEndsWithAKilledTest(t *testing.T) {
 	if os.Getenv("KILL_THIS_TEST") != "" {
 		fmt.Print(Start(t).addresses.Directory)
-		t.Fatal(syscall.Kill(-os.Getpid(), syscall.SIGKILL))
+		t.Fatal(killThisTest())
 	}
+	leavesNothing(t)
 	t.Setenv("KILL_THIS_TEST", "1")
 	cmd := exec.Command(os.Args[0], "-test.run="+t.Name())
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // It kills its whole process group.
+	cmd.SysProcAttr = ownProcessGroup
 	directory, err := cmd.Output()
-	equal(t, fmt.Sprint(err), "signal: killed")
+	equal(t, fmt.Sprint(err), killedStatus)
 	equal(t, filepath.IsAbs(string(directory)), true)
-	for exists(string(directory)) {
-		time.Sleep(10 * time.Millisecond)
-	}
 }
 
 func exists(path string) bool {
@@ -169,7 +206,11 @@ func exists(path string) bool {
 }
 
 func TestSchemaRegistry(t *testing.T) {
-	for _, broker := range []*Broker{Start(t, WithSchemaRegistry()), StartCluster(t, 3, WithSchemaRegistry()).Broker} {
+	brokers := []*Broker{Start(t, WithSchemaRegistry())}
+	if !isWindows {
+		brokers = append(brokers, StartCluster(t, 3, WithSchemaRegistry()).Broker)
+	}
+	for _, broker := range brokers {
 		schema := strings.NewReader(`{"schema": "\"long\""}`)
 		response, err := http.Post(broker.SchemaRegistryURL(t)+"/subjects/orders-value/versions", "application/json", schema)
 		equal(t, err, nil)

@@ -6,6 +6,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +20,10 @@ const (
 	startTimeout = 60 * time.Second
 	stopTimeout  = 30 * time.Second
 )
+
+const isWindows = runtime.GOOS == "windows"
+
+var temporaryName = regexp.MustCompile(`^ottla-\w{6}$`)
 
 // addresses is what the process prints when it is ready.
 type addresses struct {
@@ -40,6 +48,7 @@ func binary() string {
 // process is a broker or a cluster.
 type process struct {
 	cmd       *exec.Cmd
+	stdin     io.Closer
 	addresses addresses
 	logs      []*os.File // its standard error, and then those of a cluster's nodes
 	ended     chan struct{}
@@ -55,12 +64,11 @@ func run(subcommand []string, settings map[string]string, timeout time.Duration)
 	for key, value := range settings {
 		cmd.Args = append(cmd.Args, "--override="+key+"="+value)
 	}
-	// A file, because a pipe would block the broker while a debugger holds the test. Without a name, it goes even if the test is killed.
-	stderr, err := os.CreateTemp("", "ottla-*.log")
+	// A file, because a pipe would block the broker while a debugger holds the test.
+	stderr, err := createLog()
 	if err != nil {
 		return nil, err
 	}
-	_ = os.Remove(stderr.Name())
 	cmd.Stderr = stderr
 	p := &process{cmd: cmd, logs: []*os.File{stderr}, ended: make(chan struct{})}
 	defer func() {
@@ -69,7 +77,7 @@ func run(subcommand []string, settings map[string]string, timeout time.Duration)
 		}
 	}()
 	// cmd keeps this pipe open. If the test is killed, it closes, and the broker stops.
-	if _, err := cmd.StdinPipe(); err != nil {
+	if p.stdin, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
 	stdout, err := cmd.StdoutPipe()
@@ -94,13 +102,17 @@ func run(subcommand []string, settings map[string]string, timeout time.Duration)
 	return p, nil
 }
 
-func readAddresses(stdout io.ReadCloser, timeout time.Duration) (started addresses, err error) {
-	deadline := time.AfterFunc(timeout, func() { stdout.Close() })
-	err = json.NewDecoder(stdout).Decode(&started)
-	if !deadline.Stop() {
-		err = fmt.Errorf("not ready within %v", timeout)
+// readAddresses leaves a read that has timed out to end with the process: on Windows, closing a pipe can wait for its reader.
+func readAddresses(stdout io.Reader, timeout time.Duration) (addresses, error) {
+	var started addresses
+	decoded := make(chan error, 1)
+	go func() { decoded <- json.NewDecoder(stdout).Decode(&started) }()
+	select {
+	case err := <-decoded:
+		return started, err
+	case <-time.After(timeout):
+		return addresses{}, fmt.Errorf("not ready within %v", timeout)
 	}
-	return started, err
 }
 
 // wait tells whether the process ends in time. Nothing waits for it earlier, so that a leak detector finds no goroutine while it runs.
@@ -126,11 +138,26 @@ func (p *process) terminate() {
 	if p.isStopped.Swap(true) || p.cmd.Process == nil {
 		return
 	}
-	// Signals fail only if the process has ended already.
-	_ = p.cmd.Process.Signal(syscall.SIGTERM)
+	// These fail only if the process has ended already.
+	if isWindows {
+		_ = p.stdin.Close()
+	} else {
+		_ = p.cmd.Process.Signal(syscall.SIGTERM)
+	}
 	if !p.wait(stopTimeout) {
 		_ = p.cmd.Process.Kill()
 		<-p.ended
+	}
+	if p.cmd.ProcessState.ExitCode() != 0 {
+		p.removeTemporaryData()
+	}
+}
+
+// removeTemporaryData does what a broker that was killed could not. A directory that the test has chosen stays.
+func (p *process) removeTemporaryData() {
+	isChosen := strings.Contains(p.cmd.String(), "log.dir")
+	if !isChosen && temporaryName.MatchString(filepath.Base(p.addresses.Directory)) {
+		_ = os.RemoveAll(p.addresses.Directory)
 	}
 }
 

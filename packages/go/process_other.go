@@ -1,4 +1,4 @@
-//go:build !unix
+//go:build !unix && !windows
 
 package ottlatest
 
@@ -8,5 +8,5 @@ import (
 )
 
 func newCommand([]string) (*exec.Cmd, error) {
-	return nil, errors.New("it runs only on Linux and macOS; on Windows, run these tests in WSL, use its image with Testcontainers, or skip them")
+	return nil, errors.New("it runs only on Linux, macOS and Windows")
 }

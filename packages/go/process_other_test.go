@@ -1,4 +1,4 @@
-//go:build !unix
+//go:build !unix && !windows
 
 package ottlatest
 
@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func TestAStartSaysWhatToDo(t *testing.T) {
+func TestAStartNamesTheSystems(t *testing.T) {
 	_, err := New()
-	if err == nil || !strings.Contains(err.Error(), "run these tests in WSL") {
+	if err == nil || !strings.Contains(err.Error(), "runs only on") {
 		t.Fatalf("the error is %v", err)
 	}
 }

@@ -20,6 +20,7 @@ const (
 	lastLines     = 15
 	hintsTimeout  = 2 * time.Second
 	reportTimeout = 5 * time.Second
+	windowsTick   = 16 * time.Millisecond
 )
 
 // Hint is a likely mistake that the broker has noticed. Tests can rely on Kind; Text is for people.
@@ -56,6 +57,10 @@ func (b *Broker) Attach(t testing.TB) {
 		hasFailed := t.Failed() || bytes.Contains(debug.Stack(), []byte("\npanic("))
 		if hasFailed && !test.isReported.Load() {
 			t.Log("Ottla at " + b.BootstrapServers() + ":\n" + b.Report(t))
+		}
+		if isWindows {
+			// Our clock can be a tick behind the broker's, and the next window would then include the end of this test.
+			time.Sleep(windowsTick)
 		}
 		next := &window{time.Now().UnixMilli(), map[*os.File]int64{}}
 		for _, log := range b.logs {

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix || windows
 
 package ottlatest
 
@@ -99,16 +99,17 @@ func TestAWrapperOfATestNeedNotBeComparable(t *testing.T) {
 }
 
 func TestADeadBrokerIsReportedFirst(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir()) // A broker that is killed leaves its data.
+	leavesNothing(t)
 	report := reportOf(t, func(own testing.TB) {
 		broker := Start(own)
 		broker.Disconnect(own, "Fetch") // Its removal must not fail the test.
 		equal(own, broker.cmd.Process.Kill(), nil)
 	})
-	matches(t, `^Ottla at .*\nThe broker has died \(signal: killed\).*\n\[`, report)
+	matches(t, `^Ottla at .*\nThe broker has died \(`+killedStatus+`\).*\n\[`, report)
 }
 
 func TestAllNodesReport(t *testing.T) {
+	needsCluster(t)
 	cluster, err := NewCluster(3, WithTopics("keyed:1:3:compact"))
 	equal(t, err, nil)
 	defer cluster.Close()
