@@ -19,7 +19,10 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -30,8 +33,6 @@ import ottla.junit.OttlaExtension;
 class FailuresTest {
     @RegisterExtension
     static final OttlaExtension OTTLA = new OttlaExtension();
-    @RegisterExtension
-    static final OttlaExtension CLUSTER = OttlaExtension.cluster();
 
     @ParameterizedTest
     @MethodSource("naive")
@@ -103,23 +104,30 @@ class FailuresTest {
         }
     }
 
-    @ParameterizedTest
-    @MethodSource("naive")
-    void leaderDies(boolean naive) throws Exception {
-        String topic = "clicks-" + naive;
-        try (var producer = producer(CLUSTER, Map.of("acks", naive ? "1" : "all"))) {
-            producer.send(new ProducerRecord<>(topic, "start")).get();
-            int leader = producer.partitionsFor(topic).get(0).leader().id();
-            var followers = IntStream.of(1, 2, 3).filter(node -> node != leader).boxed().toList();
-            followers.forEach(CLUSTER::pauseNode);
-            for (int count = 0; count < 200; count++) {
-                producer.send(new ProducerRecord<>(topic, count + "x".repeat(10_000))); // in all, more than a follower gets in one fetch
+    @Nested
+    @DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
+    class InACluster {
+        @RegisterExtension
+        static final OttlaExtension CLUSTER = OttlaExtension.cluster();
+
+        @ParameterizedTest
+        @MethodSource("FailuresTest#naive")
+        void leaderDies(boolean naive) throws Exception {
+            String topic = "clicks-" + naive;
+            try (var producer = producer(CLUSTER, Map.of("acks", naive ? "1" : "all"))) {
+                producer.send(new ProducerRecord<>(topic, "start")).get();
+                int leader = producer.partitionsFor(topic).get(0).leader().id();
+                var followers = IntStream.of(1, 2, 3).filter(node -> node != leader).boxed().toList();
+                followers.forEach(CLUSTER::pauseNode);
+                for (int count = 0; count < 200; count++) {
+                    producer.send(new ProducerRecord<>(topic, count + "x".repeat(10_000))); // in all, more than a follower gets in one fetch
+                }
+                if (naive) producer.flush(); // only acks=1 is acknowledged without the followers
+                CLUSTER.killNode(leader);
+                followers.forEach(CLUSTER::resumeNode);
             }
-            if (naive) producer.flush(); // only acks=1 is acknowledged without the followers
-            CLUSTER.killNode(leader);
-            followers.forEach(CLUSTER::resumeNode);
+            assertEquals(201, read(CLUSTER, topic).stream().distinct().count(), "acknowledged records are lost");
         }
-        assertEquals(201, read(CLUSTER, topic).stream().distinct().count(), "acknowledged records are lost");
     }
 
     static List<Boolean> naive() {

@@ -3,11 +3,15 @@ package ottla;
 import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
 import com.grack.nanojson.JsonParser;
+import java.io.File;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -16,39 +20,50 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.stream.Stream;
 
 /** The process of a broker or a cluster, with the JSON that it printed when it was ready. Only a cluster has {@code nodeLogs}. */
-record BrokerProcess(Process process, JsonObject addresses, LogFile errors, Map<Integer, LogFile> nodeLogs) {
+record BrokerProcess(Process process, boolean hasChosenDirectory, JsonObject addresses, Log errors, Map<Integer, LogFile> nodeLogs) {
     private static final long STOP_TIMEOUT_MS = 30_000;
 
     static BrokerProcess start(List<String> command, Duration timeout) throws IOException {
-        // A file, because a pipe that nobody reads would block the broker.
-        Path path = Files.createTempFile("ottla", ".log");
-        LogFile errors = new LogFile(path);
+        ProcessBuilder builder = new ProcessBuilder(Windows.IS_CURRENT ? Windows.escapeQuotes(command) : command);
+        // Reports read the format of text.
+        builder.environment().remove("OTTLA_LOG_FORMAT");
+        boolean hasChosenDirectory = command.stream().anyMatch(argument -> argument.contains("log.dir"));
+        Log errors = null;
         Process process = null;
         try {
-            try {
-                ProcessBuilder builder = new ProcessBuilder(command).redirectError(path.toFile());
-                // Reports read the format of text.
-                builder.environment().remove("OTTLA_LOG_FORMAT");
+            if (Windows.IS_CURRENT) {
                 process = builder.start();
-            } finally {
-                // Both processes have it open. Without a name, it ends with them, however they end.
-                Files.delete(path);
+                errors = new LogPipe(process);
+            } else {
+                // A file, because a pipe that nobody reads would block the broker.
+                Path path = Files.createTempFile("ottla", ".log");
+                try {
+                    errors = new LogFile(path);
+                    process = builder.redirectError(path.toFile()).start();
+                } finally {
+                    // Both processes have it open. Without a name, it ends with them, however they end.
+                    Files.delete(path);
+                }
             }
-            return ready(process, errors, timeout);
+            return ready(process, hasChosenDirectory, errors, timeout);
         } catch (IOException error) {
             if (process != null) {
-                process.destroy();
+                askToStop(process);
             }
-            errors.close();
+            if (errors != null) {
+                errors.close();
+            }
             throw error;
         }
     }
 
-    private static BrokerProcess ready(Process process, LogFile errors, Duration timeout) throws IOException {
+    private static BrokerProcess ready(Process process, boolean hasChosenDirectory, Log errors, Duration timeout) throws IOException {
         try {
-            var ready = new BrokerProcess(process, readAddresses(process).get(timeout.toMillis(), TimeUnit.MILLISECONDS), errors, new LinkedHashMap<>());
+            JsonObject addresses = readAddresses(process).get(timeout.toMillis(), TimeUnit.MILLISECONDS);
+            var ready = new BrokerProcess(process, hasChosenDirectory, addresses, errors, new LinkedHashMap<>());
             for (JsonObject node : ready.nodes()) {
                 if (node.isString("log")) {
                     ready.nodeLogs.put(node.getInt("id"), new LogFile(Path.of(node.getString("log"))));
@@ -93,13 +108,43 @@ record BrokerProcess(Process process, JsonObject addresses, LogFile errors, Map<
         stop(process);
         errors.close();
         nodeLogs.values().forEach(LogFile::close);
+        if (!process.isAlive() && process.exitValue() != 0) {
+            removeTemporaryData();
+        }
+    }
+
+    /** A broker that was killed could not do that. A directory that the test has chosen stays. */
+    private void removeTemporaryData() {
+        File directory = new File(addresses.getString("directory", ""));
+        if (hasChosenDirectory || !directory.getName().matches("ottla-\\w{6}")) {
+            return;
+        }
+        try (Stream<Path> files = Files.walk(directory.toPath())) {
+            files.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
+        } catch (IOException | UncheckedIOException | InvalidPathException ignored) {
+            // It may be gone already, and this error would hide the test's own.
+        }
     }
 
     private static void stop(Process process) {
-        process.destroy();
+        askToStop(process);
         // An interrupt ends only the wait: a broker that is killed would leave its data behind.
         if (!hasEnded(process, STOP_TIMEOUT_MS) && !Thread.currentThread().isInterrupted()) {
             process.destroyForcibly();
+            hasEnded(process, STOP_TIMEOUT_MS);
+        }
+    }
+
+    private static void askToStop(Process process) {
+        if (process.supportsNormalTermination()) {
+            process.destroy();
+            return;
+        }
+        // On Windows, destroy() leaves a process no time to remove its data.
+        try {
+            process.getOutputStream().close();
+        } catch (IOException ignored) {
+            // It has ended already, or is killed after the timeout.
         }
     }
 

@@ -7,7 +7,7 @@ import java.nio.file.Path;
 import java.util.List;
 
 /** The output of a process. The file is kept open, so it can still be read after it has been deleted. */
-final class LogFile {
+final class LogFile implements Log {
     private static final int MAX_READ_BYTES = 16 << 20;
 
     /** Not a channel, which the interrupt after a test's timeout would close. */
@@ -17,16 +17,13 @@ final class LogFile {
         file = new RandomAccessFile(path.toFile(), "r");
     }
 
-    synchronized long length() throws IOException {
+    @Override
+    public synchronized long length() throws IOException {
         return file.length();
     }
 
-    synchronized List<String> lastLines(long position, int count) throws IOException {
-        List<String> lines = linesFrom(position);
-        return lines.subList(Math.max(0, lines.size() - count), lines.size());
-    }
-
-    synchronized void close() {
+    @Override
+    public synchronized void close() {
         try {
             file.close();
         } catch (IOException ignored) {
@@ -34,7 +31,8 @@ final class LogFile {
         }
     }
 
-    synchronized List<String> linesFrom(long position) throws IOException {
+    @Override
+    public synchronized List<String> linesFrom(long position) throws IOException {
         long end = file.length();
         byte[] bytes = new byte[(int) Math.min(end - position, MAX_READ_BYTES)];
         file.seek(end - bytes.length);

@@ -39,9 +39,15 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         return new Builder();
     }
 
-    /** Why this computer has no binary to start, as on Windows. Empty if it has one. */
+    /** Why this computer has no binary to start. Empty if it has one. On Windows, which can block it, the first call tries a start. */
     public static Optional<String> whyUnavailable() {
-        return Binary.whyMissing();
+        Optional<String> missing = Binary.whyMissing();
+        return Windows.IS_CURRENT ? missing.or(TrialStart::failure) : missing;
+    }
+
+    /** The same for a {@link Builder#cluster}, which Windows never has. */
+    public static Optional<String> whyClusterUnavailable() {
+        return Windows.IS_CURRENT ? Optional.of("A cluster of Ottla is not available on Windows.") : whyUnavailable();
     }
 
     /** The value for {@code bootstrap.servers}. */

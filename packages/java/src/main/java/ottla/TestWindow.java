@@ -35,7 +35,7 @@ final class TestWindow {
     private final Map<Thread, Start> running = new ConcurrentHashMap<>();
     private volatile Start next = new Start(0, Map.of());
 
-    private record Start(long timeMs, Map<LogFile, Long> positions) {}
+    private record Start(long timeMs, Map<Log, Long> positions) {}
 
     TestWindow(BrokerProcess process, String authorization) {
         this.process = process;
@@ -49,9 +49,12 @@ final class TestWindow {
 
     void begin() throws IOException {
         running.remove(Thread.currentThread());
+        if (Windows.IS_CURRENT) {
+            Windows.awaitClockTick();
+        }
         long timeMs = System.currentTimeMillis();
-        Map<LogFile, Long> positions = new HashMap<>(Map.of(process.errors(), process.errors().length()));
-        for (LogFile log : process.nodeLogs().values()) {
+        Map<Log, Long> positions = new HashMap<>(Map.of(process.errors(), process.errors().length()));
+        for (Log log : process.nodeLogs().values()) {
             positions.put(log, log.length());
         }
         next = new Start(timeMs, positions);
@@ -152,7 +155,7 @@ final class TestWindow {
         return String.join("\n", lines);
     }
 
-    private List<String> lastLines(LogFile log, int count) throws IOException {
+    private List<String> lastLines(Log log, int count) throws IOException {
         return log.lastLines(start().positions().getOrDefault(log, 0L), count);
     }
 

@@ -4,11 +4,14 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.FileInputStream;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.util.ArrayList;
 import java.util.Collections;
+import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 import org.junit.jupiter.api.BeforeEach;
@@ -33,7 +36,7 @@ class BinaryTest {
         assertTrue(Binary.whyMissing("darwin-aarch64", false).orElseThrow().contains("ottla-binary-darwin-aarch64"));
         assertTrue(Binary.whyMissing("linux-s390x", false).orElseThrow().startsWith("Ottla has no binary for linux-s390x."));
         assertTrue(Binary.whyMissing("linux-s390x", true).isEmpty());
-        assertTrue(Binary.whyMissing("windows 11-x86_64", true).orElseThrow().contains("WSL"));
+        assertTrue(Binary.whyMissing("windows-x86_64", true).isEmpty());
     }
 
     @Test
@@ -62,9 +65,22 @@ class BinaryTest {
     }
 
     @Test
+    void theCopyOfAFasterJvmCanBeInUse() throws IOException {
+        try (var inUse = new FileInputStream(binary.extract(cache).toFile())) {
+            Windows.publish(source, binary.extract(cache));
+            assertTrue(Files.exists(source));
+            assertEquals(CONTENT.length(), inUse.available());
+        }
+    }
+
+    @Test
     void anUnusableCacheIsAvoided() throws IOException {
-        Files.setPosixFilePermissions(binary.extract(cache).getParent(), PosixFilePermissions.fromString("rwxrwxrwx"));
-        for (Path unusable : new Path[] {cache, source, Path.of("?")}) {
+        List<Path> unusableCaches = new ArrayList<>(List.of(source, Path.of("relative")));
+        if (!Windows.IS_CURRENT) {
+            Files.setPosixFilePermissions(binary.extract(cache).getParent(), PosixFilePermissions.fromString("rwxrwxrwx"));
+            unusableCaches.add(cache);
+        }
+        for (Path unusable : unusableCaches) {
             Path file = binary.extract(unusable);
             assertFalse(file.startsWith(unusable));
             assertEquals(CONTENT, Files.readString(file));

@@ -1,6 +1,7 @@
 package ottla;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -14,10 +15,12 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.logging.Logger;
 import org.apache.kafka.clients.admin.Admin;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
 
 @Timeout(120)
 class OttlaBrokerTest {
@@ -53,27 +56,71 @@ class OttlaBrokerTest {
 
     @Test
     void aStartHasADeadline() {
-        String message = assertThrows(IOException.class, () -> BrokerProcess.start(List.of("cat"), Duration.ZERO)).getMessage();
+        String message = assertThrows(IOException.class, () -> BrokerProcess.start(Imitation.command("", 0, ""), Duration.ZERO)).getMessage();
         assertTrue(message.contains("did not start within"), message);
     }
 
     @Test
-    void endsWithAKilledJvm() throws Exception {
-        Process jvm = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-cp", System.getProperty("java.class.path"),
-                OttlaBrokerTest.class.getName()).start();
-        Path directory = Path.of(jvm.inputReader().readLine());
-        assertTrue(Files.exists(directory));
+    void argumentsArriveUnchanged() throws IOException {
+        for (String key : List.of("a\"b\"", "a \"b c\" %OS%", "a\\\"b \\\\\" c\\")) {
+            BrokerProcess broker = start("--override=" + key + "=\\", "--override=other=\"\"");
+            broker.stop();
+            var warnings = broker.addresses().getArray("warnings");
+            String shown = key.replace("\\", "\\\\").replace("\"", "\\\"");
+            assertTrue(warnings.toString().contains(" " + shown + " ") && warnings.toString().contains("other"), warnings::toString);
+            assertEquals(0, broker.process().exitValue());
+        }
+    }
+
+    @Test
+    void onlyTheTemporaryDataOfAKilledBrokerAreRemoved(@TempDir Path parent) throws IOException {
+        assertFalse(hasDataAfterKill(start()));
+        assertTrue(hasDataAfterKill(start("--override=log.dirs=" + parent.resolve("ottla-chosen"))));
+    }
+
+    @Test
+    void onlyWindowsRefusesACluster() {
+        assertEquals(Optional.empty(), OttlaBroker.whyUnavailable());
+        assertEquals(Windows.IS_CURRENT, OttlaBroker.whyClusterUnavailable().isPresent());
+        if (Windows.IS_CURRENT) {
+            String message = assertThrows(UncheckedIOException.class, OttlaBroker.builder().cluster(3)::start).getMessage();
+            assertTrue(message.contains("not available on Windows"), message);
+        }
+    }
+
+    @Test
+    void endsWithAKilledJvm(@TempDir Path temporary) throws Exception {
+        var builder = new ProcessBuilder(Imitation.JAVA, "-XX:-UsePerfData", "-Djava.io.tmpdir=" + temporary, OttlaBrokerTest.class.getName());
+        builder.environment().put("CLASSPATH", System.getProperty("java.class.path"));
+        builder.environment().put(Windows.IS_CURRENT ? "TMP" : "TMPDIR", temporary.toString());
+        Process jvm = builder.start();
+        assertEquals("started", jvm.inputReader().readLine());
+        assertTrue(temporary.toFile().list().length > 0);
         jvm.toHandle().destroyForcibly();
-        while (Files.exists(directory)) {
+        while (temporary.toFile().list().length > 0) {
             Thread.sleep(10);
         }
+    }
+
+    private static BrokerProcess start(String... arguments) throws IOException {
+        List<String> command = new ArrayList<>(List.of(Binary.find(), "--port=0", "--temporary", "--json", "--stop-with-stdin"));
+        command.addAll(List.of(arguments));
+        return BrokerProcess.start(command, Duration.ofSeconds(60));
+    }
+
+    private static boolean hasDataAfterKill(BrokerProcess broker) {
+        broker.process().destroyForcibly();
+        broker.stop();
+        return Files.exists(Path.of(broker.addresses().getString("directory")));
     }
 
     /** The JVM that is killed. Its call also shows that a proxy, which would never respond, is not used. */
     public static void main(String[] arguments) throws IOException {
         var proxy = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
         System.getProperties().putAll(Map.of("http.proxyHost", "127.0.0.1", "http.proxyPort", "" + proxy.getLocalPort(), "http.nonProxyHosts", ""));
-        System.out.println(OttlaBroker.builder().cluster(1).start().nodes().get(0).log().getParent());
+        OttlaBroker.Builder builder = Windows.IS_CURRENT ? OttlaBroker.builder() : OttlaBroker.builder().cluster(1);
+        builder.start().clearRules();
+        System.out.println("started");
         System.in.read();
     }
 }

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
+import java.time.Instant;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -19,6 +21,8 @@ import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.test.annotation.DirtiesContext;
@@ -50,7 +54,7 @@ class ReportTest {
 
         @Test
         void dDies() throws Exception {
-            ProcessHandle broker = process("prices:1:1:compact");
+            ProcessHandle broker = newestChild();
             broker.destroyForcibly();
             broker.onExit().get(60, TimeUnit.SECONDS);
             fail("own");
@@ -63,7 +67,8 @@ class ReportTest {
         assertReport(failures.get("aNoClient"), "own", "(?s).*\nNo client has connected.*");
         assertReport(failures.get("bRefused"), "InvalidRecordException", "(?s).*\nRefused: [^\n]*prices.*");
         assertReport(failures.get("cLater"), "own", "(?s)(?!.*Refused).*");
-        assertReport(failures.get("dDies"), "own", "(?s)[^\n]*\nThe broker has died with exit status 137. Its last lines:\n  \\[.*");
+        int killed = Windows.IS_CURRENT ? 1 : 137;
+        assertReport(failures.get("dDies"), "own", "(?s)[^\n]*\nThe broker has died with exit status " + killed + ". Its last lines:\n  \\[.*");
     }
 
     @EmbeddedOttla(settings = "num.partitons=3")
@@ -125,6 +130,7 @@ class ReportTest {
     }
 
     @Test
+    @DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
     void aNodeThatATestHasKilledHasNotDied() {
         try (var cluster = OttlaBroker.builder().cluster(3).with("num.partitons", 3).start()) {
             cluster.killNode(2);
@@ -161,8 +167,9 @@ class ReportTest {
         assertTrue(messages.get(0).contains(own) && messages.get(1).matches(report), messages::toString);
     }
 
-    private static ProcessHandle process(String argument) {
-        return ProcessHandle.current().children().filter(child -> child.info().commandLine().orElse("").contains(argument)).findFirst().orElseThrow();
+    /** Windows does not tell the arguments of a process. */
+    private static ProcessHandle newestChild() {
+        return ProcessHandle.current().children().max(Comparator.comparing(child -> child.info().startInstant().orElse(Instant.MIN))).orElseThrow();
     }
 
     private static void sendWithoutKey(String servers) throws Exception {

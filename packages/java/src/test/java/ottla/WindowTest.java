@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.grack.nanojson.JsonWriter;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -15,12 +16,15 @@ import java.nio.file.StandardOpenOption;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Three imitated nodes that have no reports: two that send the same hints, and one that does not respond. */
+@Timeout(120)
 class WindowTest {
     private static final String TIME = "[2026-12-29 14:50:56,831] ";
     private static final String RESPONSE = """
@@ -86,12 +90,17 @@ class WindowTest {
         server.start();
         String http = "127.0.0.1:" + server.getAddress().getPort();
         String ready = "{\"nodes\":[" + String.join(",", node(1, http), node(2, http), node(3, http + "/absent")) + "]}";
-        process = BrokerProcess.start(List.of("sh", "-c", "echo \"$0\" >&2; echo \"$1\"; exec cat", errors, ready), Duration.ofSeconds(60));
+        process = BrokerProcess.start(Imitation.command(errors, 1, ready), Duration.ofSeconds(60));
+        // On Windows, a thread reads them.
+        while (!String.join("\n", process.errors().linesFrom(0)).endsWith(errors)) {
+            assertTrue(!process.hasEnded(10) && !Thread.interrupted());
+        }
         return new TestWindow(process, "Bearer t");
     }
 
     private String node(int id, String http) throws IOException {
-        return "{\"id\":%d,\"http\":\"%s\",\"log\":\"%s\"}".formatted(id, http, Files.createFile(directory.resolve(id + ".log")));
+        Path log = Files.createFile(directory.resolve(id + ".log"));
+        return JsonWriter.string(Map.of("id", id, "http", http, "log", log.toString()));
     }
 
     private void log(int node, String... lines) throws IOException {

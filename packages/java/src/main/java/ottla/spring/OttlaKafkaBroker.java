@@ -59,11 +59,16 @@ public class OttlaKafkaBroker implements EmbeddedKafkaBroker {
             throw new IllegalStateException("This test needs Ottla, but the embedded Kafka runs. "
                     + OttlaBroker.whyUnavailable().orElse("ottla-spring-kafka is missing or switched off."));
         }
+        if (replaced.count > 1) {
+            OttlaBroker.whyClusterUnavailable().ifPresent(reason -> {
+                throw new IllegalStateException("This test needs Ottla, but the embedded Kafka runs. " + reason);
+            });
+        }
         Assert.state(replaced.broker != null, BROKER_NEEDED);
         return replaced.broker;
     }
 
-    /** Null before the start. */
+    /** Null before the start, and where Kafka runs. */
     public OttlaBroker ottla() {
         return broker;
     }

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.util.List;
 import org.junit.jupiter.api.RepeatedTest;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.test.annotation.DirtiesContext;
@@ -19,6 +21,7 @@ import ottla.Rule;
 @DirtiesContext
 @TestPropertySource(properties = "spring.kafka.bootstrap-servers=overridden")
 @EmbeddedOttla(nodes = 3, topics = "orders", settings = "num.partitions=2")
+@DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
 class EmbeddedOttlaTest {
     static Rule ruleOfEarlierTest;
 
