@@ -14,16 +14,30 @@ import ottla.spring.OttlaKafkaBroker;
 
 /** What runs in place of {@code EmbeddedKafkaKraftBroker}. Public only for that stand-in. */
 public class KraftBroker extends OttlaKafkaBroker implements BeanNameAware {
+    /** Null if Ottla is to run. */
+    private final String reasonForKafka;
     private boolean isBean;
 
     protected KraftBroker(int count, int partitions, String... topics) {
         super(count, partitions, topics);
+        reasonForKafka = StandIns.reasonForKafka(count).orElse(null);
+        if (reasonForKafka != null && StandIns.hasKafkasServer()) {
+            warn("The embedded Kafka with " + count + " brokers is not replaced: " + reasonForKafka);
+        }
+    }
+
+    /** A stand-in that has kept Spring's code asks this at the beginning of each public method. */
+    protected final boolean needsKafka() {
+        return reasonForKafka != null;
     }
 
     @Override
     public synchronized void afterPropertiesSet() {
         if (ottla() == null) {
-            StandIns.requireOttla();
+            if (needsKafka()) {
+                throw new IllegalStateException(reasonForKafka
+                        + " The embedded Kafka cannot run, because its server is not on the class path: remove the exclusions from spring-kafka-test.");
+            }
             super.afterPropertiesSet();
             System.getLogger("ottla").log(System.Logger.Level.INFO, "Ottla runs in place of the embedded Kafka, at " + getBrokersAsString());
             if (!isBean) {

@@ -6,12 +6,14 @@ import java.lang.invoke.MethodHandles;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
 import org.springframework.asm.ClassReader;
 import org.springframework.asm.ClassVisitor;
 import org.springframework.asm.ClassWriter;
 import org.springframework.asm.FieldVisitor;
+import org.springframework.asm.Label;
 import org.springframework.asm.MethodVisitor;
 import org.springframework.asm.Opcodes;
 import org.springframework.asm.Type;
@@ -23,6 +25,8 @@ import ottla.OttlaBroker;
  *
  * <p>A stand-in has the name and the public methods of Spring's class, against which tests are compiled, and extends a class of this package.
  * Each method calls the one that it inherits, or else says that Ottla lacks it. Nothing is left that needs Kafka's server or Scala.
+ *
+ * <p>Where Ottla has no clusters and Kafka's server is present, a stand-in also keeps Spring's code, and runs it if it has several brokers.
  */
 final class StandIns {
     /** The brokers that run and are no beans. Here, because this class loads without JUnit and without spring-kafka-test. */
@@ -44,7 +48,7 @@ final class StandIns {
             return;
         }
         reasonForKafka = BrokerChoice.reasonForKafka().orElse(null);
-        if (reasonForKafka != null && hasClass("kafka/server/BrokerServer")) {
+        if (reasonForKafka != null && hasKafkasServer()) {
             System.getLogger("ottla").log(System.Logger.Level.WARNING, "The embedded Kafka is not replaced: " + reasonForKafka);
         } else {
             // Also if neither broker can run: then only the tests that need one fail, and with the reason in place of a missing class.
@@ -61,11 +65,14 @@ final class StandIns {
         return reasonForKafka != null;
     }
 
-    static synchronized void requireOttla() {
-        if (isKafkaChosen()) {
-            throw new IllegalStateException(reasonForKafka
-                    + " The embedded Kafka cannot run, because its server is not on the class path: remove the exclusions from spring-kafka-test.");
-        }
+    /** Empty if Ottla is to run so many brokers. */
+    static synchronized Optional<String> reasonForKafka(int count) {
+        Optional<String> ofJvm = Optional.ofNullable(reasonForKafka);
+        return count > 1 ? ofJvm.or(OttlaBroker::whyClusterUnavailable) : ofJvm;
+    }
+
+    static boolean hasKafkasServer() {
+        return hasClass("kafka/server/BrokerServer");
     }
 
     static boolean hasClass(String internalName) {
@@ -77,7 +84,9 @@ final class StandIns {
             // Since version 4, there is no class for ZooKeeper.
             if (original != null) {
                 ClassWriter writer = new ClassWriter(ClassWriter.COMPUTE_MAXS);
-                new ClassReader(original).accept(new Rewriter(writer, parent), ClassReader.SKIP_CODE | ClassReader.SKIP_DEBUG);
+                boolean keepsKafka = OttlaBroker.whyClusterUnavailable().isPresent() && hasKafkasServer();
+                int skipped = keepsKafka ? 0 : ClassReader.SKIP_CODE | ClassReader.SKIP_DEBUG;
+                new ClassReader(original).accept(new Rewriter(writer, parent, keepsKafka), skipped);
                 MethodHandles.privateLookupIn(EmbeddedKafkaBroker.class, MethodHandles.lookup()).defineClass(writer.toByteArray());
             }
         } catch (IOException | IllegalAccessException | LinkageError error) {
@@ -88,10 +97,12 @@ final class StandIns {
 
     private static final class Rewriter extends ClassVisitor {
         private final Class<?> parent;
+        private final boolean keepsKafka;
 
-        Rewriter(ClassWriter writer, Class<?> parent) {
+        Rewriter(ClassWriter writer, Class<?> parent, boolean keepsKafka) {
             super(Opcodes.ASM9, writer);
             this.parent = parent;
+            this.keepsKafka = keepsKafka;
         }
 
         @Override
@@ -99,27 +110,77 @@ final class StandIns {
             super.visit(version, access, name, null, Type.getInternalName(parent), interfaces);
         }
 
-        /** Only constants remain. */
+        /** Without Kafka, only constants remain. */
         @Override
         public FieldVisitor visitField(int access, String name, String descriptor, String signature, Object value) {
-            return value == null ? null : super.visitField(access, name, descriptor, signature, value);
+            return value == null && !keepsKafka ? null : super.visitField(access, name, descriptor, signature, value);
         }
 
         @Override
         public MethodVisitor visitMethod(int access, String name, String descriptor, String signature, String[] exceptions) {
+            if (keepsKafka) {
+                return withChoice(super.visitMethod(access, name, descriptor, signature, exceptions), access, name, descriptor);
+            }
             // Reflection on a bean fails if one of its methods has a type that is missing.
             if ((access & Opcodes.ACC_PUBLIC) == 0 || !isPresent(Type.getReturnType(descriptor))) {
                 return null;
             }
             MethodVisitor code = super.visitMethod(access, name, descriptor, null, exceptions);
+            callOttla(code, name, descriptor);
+            code.visitMaxs(0, 0);
+            return null;
+        }
+
+        /** Puts {@code if (!needsKafka()) return super.method(arguments);} before Spring's code. */
+        private MethodVisitor withChoice(MethodVisitor code, int access, String name, String descriptor) {
+            if (name.equals("<init>")) {
+                return withParentConstructor(code, descriptor);
+            }
+            if (!Modifier.isPublic(access) || Modifier.isStatic(access)) {
+                return code;
+            }
+            return new MethodVisitor(Opcodes.ASM9, code) {
+                @Override
+                public void visitCode() {
+                    Label springsCode = new Label();
+                    code.visitCode();
+                    code.visitVarInsn(Opcodes.ALOAD, 0);
+                    code.visitMethodInsn(Opcodes.INVOKESPECIAL, Type.getInternalName(parent), "needsKafka", "()Z", false);
+                    code.visitJumpInsn(Opcodes.IFNE, springsCode);
+                    callOttla(code, name, descriptor);
+                    code.visitLabel(springsCode);
+                    code.visitFrame(Opcodes.F_SAME, 0, null, 0, null);
+                    // Spring's code can begin with a frame too, and each needs its own instruction.
+                    code.visitInsn(Opcodes.NOP);
+                }
+            };
+        }
+
+        /** Turns {@code super()} into {@code super(arguments)}. The rest of Spring's constructor only sets fields. */
+        private MethodVisitor withParentConstructor(MethodVisitor code, String descriptor) {
+            return new MethodVisitor(Opcodes.ASM9, code) {
+                /** A later call of Object's constructor is a {@code new Object()}. */
+                private boolean isFirstCall = true;
+
+                @Override
+                public void visitMethodInsn(int opcode, String owner, String name, String called, boolean isInterface) {
+                    if (isFirstCall && owner.equals("java/lang/Object")) {
+                        passArguments(code, name, descriptor);
+                    } else {
+                        code.visitMethodInsn(opcode, owner, name, called, isInterface);
+                    }
+                    isFirstCall = false;
+                }
+            };
+        }
+
+        private void callOttla(MethodVisitor code, String name, String descriptor) {
             String inherited = name.equals("<init>") ? descriptor : inheritedDescriptor(name, descriptor);
             if (inherited == null) {
                 refuse(code, name + "() does not work on Ottla, which runs in its own process, without Kafka's server objects and without ZooKeeper.");
             } else {
                 callParent(code, name, inherited, Type.getReturnType(descriptor));
             }
-            code.visitMaxs(0, 0);
-            return null;
         }
 
         /** The result can have a wider type than in Spring's class. */
@@ -131,16 +192,21 @@ final class StandIns {
 
         private void callParent(MethodVisitor code, String name, String descriptor, Type result) {
             code.visitVarInsn(Opcodes.ALOAD, 0);
+            passArguments(code, name, descriptor);
+            if (result.getSort() == Type.OBJECT) {
+                code.visitTypeInsn(Opcodes.CHECKCAST, result.getInternalName());
+            }
+            code.visitInsn(result.getOpcode(Opcodes.IRETURN));
+        }
+
+        /** Calls the parent's method, with {@code this} on the stack already. */
+        private void passArguments(MethodVisitor code, String name, String descriptor) {
             int slot = 1;
             for (Type parameter : Type.getArgumentTypes(descriptor)) {
                 code.visitVarInsn(parameter.getOpcode(Opcodes.ILOAD), slot);
                 slot += parameter.getSize();
             }
             code.visitMethodInsn(Opcodes.INVOKESPECIAL, Type.getInternalName(parent), name, descriptor, false);
-            if (result.getSort() == Type.OBJECT) {
-                code.visitTypeInsn(Opcodes.CHECKCAST, result.getInternalName());
-            }
-            code.visitInsn(result.getOpcode(Opcodes.IRETURN));
         }
 
         private static void refuse(MethodVisitor code, String message) {

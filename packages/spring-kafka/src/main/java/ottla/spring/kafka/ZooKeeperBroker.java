@@ -19,8 +19,9 @@ public class ZooKeeperBroker extends KraftBroker {
     @SuppressWarnings("this-escape")
     protected ZooKeeperBroker(int count, boolean controlledShutdown, int partitions, String... topics) {
         super(count, partitions, topics);
-        brokerProperty("controlled.shutdown.enable", controlledShutdown);
-        brokerProperty("default.replication.factor", count);
+        // Not the stand-in's method, which may need fields that its constructor has yet to set.
+        super.brokerProperty("controlled.shutdown.enable", controlledShutdown);
+        super.brokerProperty("default.replication.factor", count);
     }
 
     /** Spring's broker with ZooKeeper obeys ports, listeners and directories, and fails if they are in use. */

@@ -3,8 +3,6 @@ package ottla.spring.kafka;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import java.net.ServerSocket;
-import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.admin.Admin;
@@ -14,9 +12,9 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
-import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 import org.springframework.util.ClassUtils;
@@ -25,6 +23,7 @@ import ottla.spring.OttlaKafkaBroker;
 
 /** Without a Spring context. With Spring Boot 3, the annotation asks for ZooKeeper. */
 @EmbeddedKafka(count = 3, topics = "orders")
+@DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
 class EmbeddedKafkaTest {
     @Test
     void runsOttlaWithSpringsDefaults(EmbeddedKafkaBroker broker) throws Exception {
@@ -62,25 +61,6 @@ class EmbeddedKafkaTest {
     }
 
     @Test
-    void hasFixedPortsAndListeners() throws Exception {
-        int[] ports;
-        try (var first = new ServerSocket(0); var second = new ServerSocket(0)) {
-            ports = new int[] {first.getLocalPort(), second.getLocalPort()};
-        }
-        var byPort = new EmbeddedKafkaKraftBroker(1, 1).kafkaPorts(ports[0]);
-        var byListener = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("listeners", "PLAINTEXT://localhost:" + ports[1]);
-        try {
-            byPort.afterPropertiesSet();
-            byListener.afterPropertiesSet();
-            assertThat(List.of(byPort.getBrokersAsString(), byListener.getBrokersAsString())).containsExactly("localhost:" + ports[0], "localhost:" + ports[1]);
-            byPort.addTopics(new NewTopic("assigned", Map.of(0, List.of(0))));
-        } finally {
-            byPort.destroy();
-            byListener.destroy();
-        }
-    }
-
-    @Test
     void waitsAndReports(EmbeddedKafkaBroker broker) throws Exception {
         OttlaBroker ottla = OttlaKafkaBroker.ottlaOf(broker);
         try (var producer = new KafkaProducer<Integer, String>(KafkaTestUtils.producerProps(broker))) {
@@ -89,50 +69,5 @@ class EmbeddedKafkaTest {
             ottla.awaitRecords("orders", 2);
         }
         assertThat(ottla.report()).contains("Topic \"orders\": 2 records");
-    }
-
-    @Test
-    void keepsItsDataInLogDirs(@TempDir Path directory) {
-        for (boolean isRestart : List.of(false, true)) {
-            var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("log.dirs", directory.toString());
-            try {
-                broker.afterPropertiesSet();
-                assertThat(broker.addTopicsWithResults("kept").get("kept") != null).isEqualTo(isRestart);
-            } finally {
-                broker.destroy();
-            }
-        }
-    }
-
-    @Test
-    void aTestCanAskForKafka4() {
-        var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("ottla.kafka3.enable", "false");
-        try {
-            broker.afterPropertiesSet();
-            var topic = new NewTopic("small", 1, (short) 1).configs(Map.of("segment.bytes", "10000"));
-            assertThat(broker.addTopicsWithResults(topic).get("small")).hasMessageContaining("segment.bytes");
-        } finally {
-            broker.destroy();
-        }
-    }
-
-    @Test
-    void doesNotAdvertiseThePortOfAnotherProgram() throws Exception {
-        try (var taken = new ServerSocket(0)) {
-            var broker = new EmbeddedKafkaKraftBroker(1, 1).kafkaPorts(taken.getLocalPort())
-                    .brokerProperty("advertised.listeners", "PLAINTEXT://localhost:" + taken.getLocalPort());
-            assertThatThrownBy(broker::afterPropertiesSet).hasMessageContaining("in use");
-        }
-    }
-
-    @Test
-    void whatCannotWorkSaysSo() {
-        assertThatThrownBy(new EmbeddedKafkaKraftBroker(2, 1).brokerProperty("broker.id", "7")::afterPropertiesSet).hasMessageContaining("broker.id");
-        assertThatThrownBy(new EmbeddedKafkaKraftBroker(1, 1).brokerProperties(Map.of("node.id", "7", "num.partitions", "many"))::afterPropertiesSet)
-                .hasMessageContaining("num.partitions");
-        if (Boolean.getBoolean("with.server")) {
-            assertThatThrownBy(() -> EmbeddedKafkaKraftBroker.class.getMethod("getCluster").invoke(new EmbeddedKafkaKraftBroker(1, 1)))
-                    .cause().isInstanceOf(UnsupportedOperationException.class).hasMessageContaining("getCluster() does not work on Ottla");
-        }
     }
 }

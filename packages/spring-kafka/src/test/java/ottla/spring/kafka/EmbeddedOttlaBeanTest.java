@@ -7,6 +7,8 @@ import java.util.Map;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.common.config.ConfigResource;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
@@ -18,6 +20,7 @@ import ottla.spring.EmbeddedOttla;
 @SpringJUnitConfig
 @TestPropertySource(properties = {"topic=orders", "limit=3000"})
 @EmbeddedOttla(count = 2, partitions = 4, topics = "${topic}", brokerProperties = "num.io.threads: 5", brokerPropertiesLocation = "classpath:broker.properties")
+@DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
 class EmbeddedOttlaBeanTest {
     @Autowired EmbeddedKafkaBroker kafka;
     @Autowired OttlaBroker ottla;

@@ -13,6 +13,8 @@ import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.common.utils.AppInfoParser;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
@@ -42,6 +44,7 @@ class SameAsKafkaTest {
     }
 
     @Test
+    @DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
     void aClusterWithAnyPortsAndTheSettingsOfOneNode() {
         var cluster = start(2, Map.of("log.dirs", directory.toString(), "node.id", "7"), 19092, 29092);
         assertThat(cluster.addTopicsWithResults(new NewTopic("orders", 1, (short) 2))).containsEntry("orders", null);
