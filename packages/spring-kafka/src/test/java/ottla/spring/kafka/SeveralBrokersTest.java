@@ -39,7 +39,9 @@ class SeveralBrokersTest {
     @EnabledIf(HAS_SERVER)
     @SpringJUnitConfig
     @DirtiesContext
-    @EmbeddedKafka(count = 2, topics = "orders", brokerProperties = "offsets.topic.num.partitions=1", adminTimeout = 60)
+    // With the default fetch timeout, the follower in Kafka 4.1.2's test kit soon fails on an UpdateRaftVoter, also without the adapter.
+    @EmbeddedKafka(count = 2, topics = "orders", adminTimeout = 60,
+            brokerProperties = {"offsets.topic.num.partitions=1", "controller.quorum.fetch.timeout.ms=600000"})
     class WithKafkasServer {
         @Test
         void kafkaRunsBesideOttla(@Autowired EmbeddedKafkaBroker several) throws Exception {
