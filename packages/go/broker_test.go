@@ -129,6 +129,7 @@ func leavesNothing(t *testing.T) {
 }
 
 func TestAChosenDirectoryStaysAfterAKill(t *testing.T) {
+	leavesNothing(t)
 	directory := filepath.Join(t.TempDir(), "ottla-chosen")
 	broker := Start(t, WithSetting("log.dirs", directory))
 	equal(t, broker.cmd.Process.Kill(), nil)

@@ -6,10 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,13 +20,12 @@ const (
 
 const isWindows = runtime.GOOS == "windows"
 
-var temporaryName = regexp.MustCompile(`^ottla-\w{6}$`)
-
 // addresses is what the process prints when it is ready.
 type addresses struct {
 	BootstrapServers string   `json:"bootstrap_servers"`
 	Control          string   `json:"control"`
 	Directory        string   `json:"directory"`
+	Temporary        string   `json:"temporary_directory"`
 	SchemaRegistry   string   `json:"schema_registry"`
 	Warnings         []string `json:"warnings"`
 	Nodes            []struct {
@@ -148,16 +144,9 @@ func (p *process) terminate() {
 		_ = p.cmd.Process.Kill()
 		<-p.ended
 	}
-	if p.cmd.ProcessState.ExitCode() != 0 {
-		p.removeTemporaryData()
-	}
-}
-
-// removeTemporaryData does what a broker that was killed could not. A directory that the test has chosen stays.
-func (p *process) removeTemporaryData() {
-	isChosen := strings.Contains(p.cmd.String(), "log.dir")
-	if !isChosen && temporaryName.MatchString(filepath.Base(p.addresses.Directory)) {
-		_ = os.RemoveAll(p.addresses.Directory)
+	// A broker that was killed could not remove its data.
+	if p.cmd.ProcessState.ExitCode() != 0 && p.addresses.Temporary != "" {
+		_ = os.RemoveAll(p.addresses.Temporary)
 	}
 }
 

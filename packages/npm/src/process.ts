@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { closeSync, constants, fstatSync, openSync, readSync, rmSync, unlinkSync } from "node:fs";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { IS_WINDOWS, findBinary } from "./binary";
@@ -43,7 +43,7 @@ export async function run(args: string[]): Promise<BrokerProcess> {
     // A broker that nobody stops must not keep the tests from ending.
     child.unref();
     (child.stdout as Socket).unref();
-    return describe(child, stderr, started, args);
+    return describe(child, stderr, started, args.some((arg) => /^--override=ottla\.http\.ssl\.enable=\s*true/i.test(arg)));
   } catch (cause) {
     await stop(child);
     const output = read(stderr);
@@ -66,10 +66,9 @@ function createLog(): { writer: number; reader: number } {
   return { writer, reader };
 }
 
-type Started = BrokerProcess["addresses"] & { directory: string; nodes: { id: number; http: string | null; log: string | null }[] };
+type Started = BrokerProcess["addresses"] & { temporary_directory?: string | null; nodes: { id: number; http: string | null; log: string | null }[] };
 
-function describe(child: ChildProcess, stderr: number, started: Started, args: string[]): BrokerProcess {
-  const hasTls = args.some((arg) => /^--override=ottla\.http\.ssl\.enable=\s*true/i.test(arg));
+function describe(child: ChildProcess, stderr: number, started: Started, hasTls: boolean): BrokerProcess {
   const url = (address: string | null) => address && `${hasTls ? "https" : "http"}://${address}`;
   // Opened now, because the files go with the cluster. A single broker logs to its standard error.
   const nodes = started.nodes.map(({ id, http, log }) => ({ id, http: url(http), log: log ? openSync(log, "r") : stderr }));
@@ -87,20 +86,17 @@ function describe(child: ChildProcess, stderr: number, started: Started, args: s
     async stop() {
       await stop(child);
       new Set([stderr, ...nodes.map((node) => node.log)]).forEach((log) => closeSync(log));
-      if (child.exitCode !== 0) {
-        removeTemporaryData(started.directory, args);
+      if (child.exitCode !== 0 && started.temporary_directory) {
+        removeTemporaryData(started.temporary_directory);
       }
     },
   };
 }
 
-/** A broker that was killed could not do that. A directory that the test has chosen stays. */
-function removeTemporaryData(directory: string, args: string[]): void {
-  const isChosen = args.some((arg) => arg.includes("log.dir"));
+/** A broker that was killed could not do that. */
+function removeTemporaryData(directory: string): void {
   try {
-    if (!isChosen && /^ottla-\w{6}$/.test(basename(directory))) {
-      rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
-    }
+    rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   } catch {
     // This error would hide the test's own.
   }

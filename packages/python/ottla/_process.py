@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import os
-import re
 import shutil
 import subprocess
 import sys
@@ -51,8 +49,9 @@ def run(subcommand: list[str], settings: dict[str, object], schema_registry: boo
             yield process, errors, started
         finally:
             _stop(process)
-            if process.returncode != 0:
-                _remove_temporary_data(started.get("directory", ""), settings)
+            # A broker that was killed could not remove its data.
+            if process.returncode != 0 and (directory := started.get("temporary_directory")):
+                shutil.rmtree(directory, ignore_errors=True)
 
 
 def _first_line(process: subprocess.Popen[bytes]) -> bytes | None:
@@ -85,10 +84,3 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
-
-
-def _remove_temporary_data(directory: str, settings: dict[str, object]) -> None:
-    """A broker that was killed could not do that. A directory that the test has chosen stays."""
-    is_chosen = any("log.dir" in key for key in settings)
-    if not is_chosen and re.fullmatch(r"ottla-\w{6}", os.path.basename(directory)):
-        shutil.rmtree(directory, ignore_errors=True)

@@ -23,14 +23,13 @@ import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 
 /** The process of a broker or a cluster, with the JSON that it printed when it was ready. Only a cluster has {@code nodeLogs}. */
-record BrokerProcess(Process process, boolean hasChosenDirectory, JsonObject addresses, Log errors, Map<Integer, LogFile> nodeLogs) {
+record BrokerProcess(Process process, JsonObject addresses, Log errors, Map<Integer, LogFile> nodeLogs) {
     private static final long STOP_TIMEOUT_MS = 30_000;
 
     static BrokerProcess start(List<String> command, Duration timeout) throws IOException {
         ProcessBuilder builder = new ProcessBuilder(Windows.IS_CURRENT ? Windows.escapeQuotes(command) : command);
         // Reports read the format of text.
         builder.environment().remove("OTTLA_LOG_FORMAT");
-        boolean hasChosenDirectory = command.stream().anyMatch(argument -> argument.contains("log.dir"));
         Log errors = null;
         Process process = null;
         try {
@@ -48,7 +47,7 @@ record BrokerProcess(Process process, boolean hasChosenDirectory, JsonObject add
                     Files.delete(path);
                 }
             }
-            return ready(process, hasChosenDirectory, errors, timeout);
+            return ready(process, errors, timeout);
         } catch (IOException error) {
             if (process != null) {
                 askToStop(process);
@@ -60,10 +59,10 @@ record BrokerProcess(Process process, boolean hasChosenDirectory, JsonObject add
         }
     }
 
-    private static BrokerProcess ready(Process process, boolean hasChosenDirectory, Log errors, Duration timeout) throws IOException {
+    private static BrokerProcess ready(Process process, Log errors, Duration timeout) throws IOException {
         try {
             JsonObject addresses = readAddresses(process).get(timeout.toMillis(), TimeUnit.MILLISECONDS);
-            var ready = new BrokerProcess(process, hasChosenDirectory, addresses, errors, new LinkedHashMap<>());
+            var ready = new BrokerProcess(process, addresses, errors, new LinkedHashMap<>());
             for (JsonObject node : ready.nodes()) {
                 if (node.isString("log")) {
                     ready.nodeLogs.put(node.getInt("id"), new LogFile(Path.of(node.getString("log"))));
@@ -113,13 +112,13 @@ record BrokerProcess(Process process, boolean hasChosenDirectory, JsonObject add
         }
     }
 
-    /** A broker that was killed could not do that. A directory that the test has chosen stays. */
+    /** A broker that was killed could not do that. */
     private void removeTemporaryData() {
-        File directory = new File(addresses.getString("directory", ""));
-        if (hasChosenDirectory || !directory.getName().matches("ottla-\\w{6}")) {
+        String directory = addresses.getString("temporary_directory", "");
+        if (directory.isEmpty()) {
             return;
         }
-        try (Stream<Path> files = Files.walk(directory.toPath())) {
+        try (Stream<Path> files = Files.walk(Path.of(directory))) {
             files.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
         } catch (IOException | UncheckedIOException | InvalidPathException ignored) {
             // It may be gone already, and this error would hide the test's own.
