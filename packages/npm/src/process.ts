@@ -12,7 +12,7 @@ import { IS_WINDOWS, findBinary } from "./binary";
 const START_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 30_000;
 // The sockets of a process close a moment before it has an exit status.
-const EXIT_MS = 100;
+const EXIT_MS = 1000;
 // libuv's UV_FS_O_TEMPORARY, for which Node has no name: Windows deletes the file with its last handle.
 const O_TEMPORARY = 0x40;
 
@@ -79,7 +79,7 @@ function describe(child: ChildProcess, stderr: number, started: Started, hasTls:
     nodes,
     async death(isExpected) {
       if (isExpected && !status()) {
-        await sleep(EXIT_MS);
+        await Promise.race([once(child, "exit"), sleep(EXIT_MS)]);
       }
       return status();
     },

@@ -17,7 +17,7 @@ from .faults import FaultError, Faults, Hint, _parse
 LAST_LINES = 15
 HINTS_TIMEOUT_SECONDS = 2
 # The sockets of a process close a moment before it has an exit status.
-EXIT_SECONDS = 0.1
+EXIT_SECONDS = 1
 WINDOWS_TICK_SECONDS = 0.016
 NO_LISTENER = "The broker has no HTTP listener"
 
