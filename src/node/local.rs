@@ -1,6 +1,6 @@
 //! Ports, directories and settings for nodes that run on this computer, for development and tests.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -91,7 +91,12 @@ impl TempDir {
 impl Drop for TempDir {
     fn drop(&mut self) {
         // On Windows, this disk waits for a scanner that holds a file.
-        let _ = RealDisk::shared().delete_dir(&self.0, Order::Operator);
+        if let Err(error) = RealDisk::shared().delete_dir(&self.0, Order::Operator)
+            && self.0.exists()
+        {
+            // The log has ended by now.
+            let _ = writeln!(io::stderr(), "Temporary data stays in {:?}: {error}", self.0);
+        }
     }
 }
 

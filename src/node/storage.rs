@@ -18,6 +18,7 @@ use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
 use crate::network::client::Transport;
 use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
+use crate::sys::file_rules::FileRules;
 use crate::sys::hash::HashMap;
 use crate::sys::random::Random;
 use crate::tiering::record::METADATA_TOPIC;
@@ -33,6 +34,9 @@ pub fn open_files(descriptors: usize) -> usize {
 
 /// Interval between checks for rolled segments to sync and deleted files to remove.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3);
+
+/// On Windows, the folder of a deleted topic is often busy for a moment, and tests create it again at once.
+const RENAME_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the node uses of the computer that it runs on. Tests replace each part.
 #[derive(Clone)]
@@ -168,7 +172,7 @@ pub fn jobs(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Vec<Job> {
     };
     let wanted = Arc::default();
     store.directories().iter().for_each(|it| it.health().report_flushes(&wanted));
-    vec![
+    let mut jobs = vec![
         Job { wanted: Some(wanted), ..job(CLEANUP_INTERVAL, LogStore::run_flush) },
         job(CLEANUP_INTERVAL, LogStore::run_removals),
         job(config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS), LogStore::run_retention),
@@ -185,7 +189,11 @@ pub fn jobs(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Vec<Job> {
             LogStore::run_high_watermark_checkpoint,
         ),
         producer_expiration(settings, store),
-    ]
+    ];
+    if store.disk().rules() == FileRules::Windows {
+        jobs.push(job(RENAME_INTERVAL, LogStore::run_folder_renames));
+    }
+    jobs
 }
 
 fn producer_expiration(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Job {

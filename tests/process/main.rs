@@ -8,8 +8,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_protocol as protocol;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
 use tempfile::TempDir;
 
 #[path = "../../src/testing/client.rs"]
@@ -64,20 +62,6 @@ impl Server {
             std::thread::sleep(Duration::from_millis(5));
         }
         server
-    }
-
-    /// Creates a topic, and returns the error code.
-    fn create_topic(&self, name: &str) -> i16 {
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-        let response: CreateTopicsResponse = Client::connect(self.address).call(5, &request);
-        response.topics[0].error_code
     }
 
     /// Runs one of Kafka's tools; returns its output.

@@ -7,12 +7,28 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::sync::Mutex;
 
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::tools::{Tools, until};
 use super::*;
 
 impl Server {
+    /// Creates a topic, and returns the error code.
+    fn create_topic(&self, name: &str) -> i16 {
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        let response: CreateTopicsResponse = Client::connect(self.address).call(5, &request);
+        response.topics[0].error_code
+    }
+
     fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.process), signal).unwrap();
     }

@@ -108,6 +108,14 @@ impl TimeIndex {
         TimestampOffset { timestamp: Timestamp(entry.timestamp), offset }
     }
 
+    /// After this, [`Self::maybe_append`] needs no file.
+    pub fn load_newest(&mut self) -> io::Result<()> {
+        if self.newest.is_none() {
+            self.newest = Some(self.last(OnMiss::Wait)?);
+        }
+        Ok(())
+    }
+
     /// Adds an entry if its timestamp is above that of the newest one.
     pub fn maybe_append(&mut self, entry: TimestampOffset) -> io::Result<()> {
         let newest = self.last(OnMiss::Wait)?;

@@ -100,8 +100,13 @@ impl LogStore {
     }
 
     /// Tries all busy folders again.
-    pub(super) fn retry_busy_folders(&self) {
+    pub fn run_folder_renames(&self) {
         self.busy_folders.lock().retain(|folder| !self.retry(folder));
+    }
+
+    /// The same, and lets the logs that wait for a checkpoint try again.
+    pub(super) fn retry_busy_folders(&self) {
+        self.run_folder_renames();
         if self.awaits_checkpoint.swap(false, Ordering::AcqRel) {
             self.freed_name.notify_one();
         }
@@ -159,7 +164,10 @@ impl LogStore {
 
     /// A last attempt. A log that stays was not closed, so the next start must not trust its files.
     pub(super) fn leave_busy_folders(&self) {
-        self.retry_busy_folders();
+        self.options.disk.repeat_while_held(&|| {
+            self.retry_busy_folders();
+            self.busy_folders.lock().is_empty()
+        });
         for folder in self.busy_folders.lock().iter() {
             folder.rename.directory.not_clean();
         }

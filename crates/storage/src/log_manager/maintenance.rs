@@ -226,15 +226,20 @@ impl LogStore {
         for directory in self.online() {
             let here = written.iter().filter(|(_, of)| Arc::ptr_eq(of, directory));
             self.sync_closed(directory, &here.map(|(name, _)| name).collect::<Vec<_>>());
-            let _ = directory.attempt(|| {
-                directory.write_high_watermarks()?;
-                directory.write_recovery_points()?;
-                directory.write_log_starts()?;
-                if self.loaded.get().is_some() && directory.is_clean() {
-                    directory.write_clean_shutdown(broker_epoch)?;
+            // Each on its own: without the log starts, deleted records would return.
+            for write in [
+                LogDirectory::write_high_watermarks,
+                LogDirectory::write_recovery_points,
+                LogDirectory::write_log_starts,
+            ] {
+                if let Err(error) = directory.attempt(|| write(directory)) {
+                    tracing::warn!(dir = %directory.path().display(), %error, "cannot write a checkpoint");
+                    directory.not_clean();
                 }
-                Ok(())
-            });
+            }
+            if self.loaded.get().is_some() && directory.is_clean() {
+                let _ = directory.attempt(|| directory.write_clean_shutdown(broker_epoch));
+            }
         }
     }
 

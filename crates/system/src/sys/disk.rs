@@ -74,6 +74,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
         Ok(())
     }
 
+    /// Makes an attempt. Where other programs hold files, repeats it for a moment until it succeeds.
+    fn repeat_while_held(&self, attempt: &dyn Fn() -> bool) {
+        attempt();
+    }
+
     /// Shows the order for a file or directory that is renamed now, and deleted later as
     /// [`Order::Earlier`]. Only the disk of tests checks it.
     fn check_order(&self, _path: &Path, _why: Order) {}

@@ -431,6 +431,10 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().readonly(), !os::IS_WINDOWS);
         file.set_modified(1_700_000_000_123).unwrap();
         assert_eq!(file.modified().unwrap(), 1_700_000_000_123);
+        // Windows gets such files from other systems.
+        let mut permissions = fs::metadata(&path).unwrap().permissions();
+        permissions.set_readonly(true);
+        fs::set_permissions(&path, permissions).unwrap();
         RealDisk::default().remove_file(&path).unwrap();
     }
 

@@ -375,6 +375,7 @@ impl Segment {
         let file = self.log.existing()?;
         // Determined before the write, so that nothing can fail after it.
         self.largest(OnMiss::Wait)?;
+        self.times.load_newest()?;
         if let Err(error) = file.write_all_at(slices, self.size) {
             file.resize(self.size, Order::InterruptedWrite)?;
             return Err(error);

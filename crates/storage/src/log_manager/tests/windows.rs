@@ -155,6 +155,29 @@ fn a_start_fails_if_the_marker_of_a_clean_stop_stays_held() {
 }
 
 #[test]
+fn deleted_records_stay_deleted_if_another_checkpoint_is_held_at_the_stop() {
+    let (site, rules, store, held) = filled();
+    rules.hold(Path::new("/a/replication-offset-checkpoint"), HOUR);
+    fill(&mut held.0.lock(), 41);
+    held.0.lock().high_watermark_advanced(Offset(41));
+    held.0.lock().delete_records_before(Offset(3)).unwrap();
+    store.close_clean(1);
+    drop((held, store));
+    assert_eq!(read_all(&take(&site.loaded().0, 0).0.lock()), values(3..41));
+}
+
+#[test]
+fn a_stop_waits_for_the_folder_of_a_deleted_topic() {
+    let (site, rules, store, held) = filled();
+    rules.hold(Path::new(FIRST_SEGMENT), Duration::from_secs(1));
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
+    drop(held);
+    store.close_clean(1);
+    drop(store);
+    assert_eq!(site.loaded().1.strays, 0);
+}
+
+#[test]
 fn damaged_bytes_are_discarded() {
     let (site, rules, store, held) = filled();
     store.close_clean(1);

@@ -10,8 +10,8 @@
 //! | to rename a folder with an open file | the error is returned at once: see `log_manager/busy_folders.rs` |
 //!
 //! If a file stays held, the error is one for which [`is_held`] is true: nothing has changed, and the
-//! disk has not failed. But the renames of segments depend on each other, so their errors stay as they
-//! are. [`Disk::check_not_held`] comes before the first of them.
+//! disk has not failed. But the renames of segments depend on each other, so they wait longer, and then
+//! fail the disk. [`Disk::check_not_held`] comes before the first of them.
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +34,8 @@ use crate::types::SortedSet;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The same for a file that has outlasted one wait, so that it does not stall a thread again and again.
 const SHORT_PATIENCE: Duration = Duration::from_millis(3);
+/// The same for the rename of a segment, whose failure would stop the node.
+const LONG_PATIENCE: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of such files that are remembered.
@@ -185,11 +187,17 @@ impl Disk for WindowsDisk {
             Err(error) if is_busy(&error) && !self.is_folder(from) => {}
             result => return result,
         }
-        self.retry_for(PATIENCE, || {
+        let renamed = self.retry_for(LONG_PATIENCE, || {
             if has_extension(to, DELETED) && self.disk.exists(to) {
                 self.unlink(to, Order::Earlier)?;
             }
             rename()
+        });
+        renamed.map_err(|error| match is_busy(&error) {
+            true => {
+                io::Error::new(io::ErrorKind::ResourceBusy, held_if_busy(from, error).to_string())
+            }
+            false => error,
         })
     }
 
@@ -234,6 +242,11 @@ impl Disk for WindowsDisk {
     fn check_not_held(&self, path: &Path) -> io::Result<()> {
         let checked = self.retry(path, || self.disk.check_not_held(path));
         checked.map_err(|error| held_if_busy(path, error))
+    }
+
+    fn repeat_while_held(&self, attempt: &dyn Fn() -> bool) {
+        let act = || if attempt() { Ok(()) } else { Err(io::ErrorKind::ResourceBusy.into()) };
+        let _ = self.retry_for(PATIENCE, act);
     }
 
     fn check_order(&self, path: &Path, why: Order) {

@@ -75,11 +75,34 @@ fn a_file_that_stays_held_is_unchanged_and_costs_one_long_wait() {
 }
 
 #[test]
-fn a_folder_is_neither_waited_for_nor_deleted_as_a_file() {
+fn a_folder_is_not_deleted_as_a_file_and_its_rename_does_not_wait() {
     let path = Path::new("/d/a");
     let (_, rules, disk) = with_file(path);
     disk.remove_file(Path::new("/d")).unwrap_err();
     let _file = disk.open(path, Open::Read).unwrap();
     assert!(is_busy(&disk.rename(Path::new("/d"), Path::new("/e")).unwrap_err()));
     assert_eq!(rules.waited(), Duration::ZERO);
+}
+
+#[test]
+fn the_removal_of_a_folder_waits_until_its_files_are_closed() {
+    let path = Path::new("/d/a");
+    let (memory, rules, disk) = with_file(path);
+    let file = Mutex::new(disk.open(path, Open::Read).ok());
+    let close = move |_| *file.lock() = None;
+    let disk = WindowsDisk::wrap(Arc::new(rules), Random::from_seed(0), close);
+    disk.remove_dir_all(Path::new("/d")).unwrap();
+    assert!(!memory.exists(Path::new("/d")));
+}
+
+#[test]
+fn the_rename_of_a_segment_outlasts_a_slow_scanner_and_else_names_the_file() {
+    let swap = Path::new("/d/0.log.swap");
+    let live = Path::new("/d/0.log");
+    let (_, rules, disk) = with_file(swap);
+    rules.hold(swap, 5 * PATIENCE);
+    disk.rename(swap, live).unwrap();
+    rules.hold(live, HOUR);
+    let error = disk.rename(live, swap).unwrap_err();
+    assert!(!is_held(&error) && error.to_string().contains("0.log is in use"), "{error}");
 }

@@ -21,7 +21,7 @@ use windows_sys::Win32::Storage::FileSystem::{
 
 use crate::sys::os::{FileId, OtherOwner};
 
-pub use std::fs::{remove_dir_all, remove_file, rename};
+pub use std::fs::{remove_dir_all, rename};
 
 pub const EXHAUSTED: &[i32] = &[
     ERROR_TOO_MANY_OPEN_FILES as i32,
@@ -93,6 +93,17 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
 /// The attribute would also keep the file from being replaced, and Kafka from deleting it.
 pub fn set_read_only(_: &File) -> io::Result<()> {
     Ok(())
+}
+
+/// Snapshots from Linux are read-only. Only on volumes with POSIX semantics does `std` delete those.
+#[expect(clippy::permissions_set_readonly_false, reason = "here it only clears an attribute")]
+pub fn remove_file(path: &Path) -> io::Result<()> {
+    let Err(error) = fs::remove_file(path) else { return Ok(()) };
+    let permissions = fs::metadata(path).map(|metadata| metadata.permissions());
+    let mut permissions = permissions.ok().filter(|it| it.readonly()).ok_or(error)?;
+    permissions.set_readonly(false);
+    fs::set_permissions(path, permissions)?;
+    fs::remove_file(path)
 }
 
 pub fn check_deletable(path: &Path) -> io::Result<()> {

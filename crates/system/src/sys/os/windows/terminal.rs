@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use winapi_util::console::Console;
 use winapi_util::file::typ;
+use windows_sys::Win32::Foundation::ERROR_PIPE_NOT_CONNECTED;
 
 pub const END_OF_INPUT: &str = "Ctrl-Z";
 
@@ -26,14 +27,22 @@ struct Output {
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !self.is_terminal {
-            return self.inner.write(bytes);
+            return self.inner.write(bytes).map_err(with_broken_pipe);
         }
         self.inner.write_all(String::from_utf8_lossy(bytes).as_bytes())?;
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        self.inner.flush().map_err(with_broken_pipe)
+    }
+}
+
+/// Of the three codes for a reader that has left, the standard library knows two.
+fn with_broken_pipe(error: io::Error) -> io::Error {
+    match error.raw_os_error() == Some(ERROR_PIPE_NOT_CONNECTED as i32) {
+        true => io::Error::new(io::ErrorKind::BrokenPipe, error),
+        false => error,
     }
 }
 
