@@ -63,6 +63,8 @@ DEBIAN = {
     "buildah": "buildah",
     "skopeo": "skopeo",
     "docker-registry": "docker-registry",
+    "wine": "wine",
+    "x86_64-w64-mingw32-gcc": "gcc-mingw-w64-x86-64-win32",
 }
 # The same for macOS, as arguments of `brew install`. Checks that use other commands need Linux.
 HOMEBREW = {

@@ -1,0 +1,117 @@
+"""Runs programs for Windows under Wine, in a network namespace with only loopback. Needs root, on x86-64."""
+
+import contextlib
+import os
+import platform
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from rig import network, software
+from rig.environment import own_environment
+from rig.software import sh
+
+MINGW = "x86_64-w64-mingw32-gcc"
+# Rust's standard library takes random numbers from this library, which Wine 8 lacks.
+RANDOM_LIBRARY = "bcryptprimitives.dll"
+RANDOM_EXPORTS = "EXPORTS\nProcessPrng=advapi32.SystemFunction036\n"
+VARIABLES = {
+    "WINEDEBUG": "-all",
+    # Wine would offer to download .NET and a browser engine, and add entries to the user's menus.
+    "WINEDLLOVERRIDES": "mscoree,mshtml,winemenubuilder.exe=",
+    # The locale decides how Wine encodes the names of files.
+    "LC_ALL": "C.UTF-8",
+    "DISPLAY": "",
+}
+
+
+def install() -> None:
+    software.need_linux("Wine in a network namespace")
+    if platform.machine() != "x86_64":
+        raise software.Missing("needs an x86-64 processor, for Wine")
+    software.need("wine", MINGW, "ip")
+    if reason := network.missing():
+        raise software.Missing(reason)
+
+
+def runtime(package: str) -> Path:
+    """The directory of conda-forge's package for Windows."""
+    if not shutil.which("micromamba"):
+        raise software.Missing(f"needs micromamba, to install {package} for Windows from conda-forge")
+    directory = software.named("windows", package).resolve()
+    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--platform", "win-64", "--override-channels", "-c", "conda-forge", package]
+    return software.once(directory, package, lambda: sh(create, env={**os.environ, "CONDA_OVERRIDE_WIN": "10"})) / "env"
+
+
+def python() -> Path:
+    return runtime("python=3.11") / "python.exe"
+
+
+def java() -> Path:
+    return runtime("openjdk=17") / "Library/lib/jvm/bin/java.exe"
+
+
+def node() -> Path:
+    return runtime("nodejs=20") / "node.exe"
+
+
+def drive_c() -> Path:
+    return Path(os.environ["WINEPREFIX"]) / "drive_c"
+
+
+def windows_path(path: Path) -> str:
+    """What a program for Windows calls this file."""
+    path = path.absolute()
+    name = f"C:/{path.relative_to(drive_c())}" if path.is_relative_to(drive_c()) else f"Z:{path}"
+    return name.replace("/", "\\")
+
+
+def temporary_directory() -> Path:
+    """The directory that programs know as %TEMP%."""
+    return drive_c() / "Temp"
+
+
+def _run_detached(*command: str) -> None:
+    """Wine's services inherit the output of the command that starts them, so a pipe would never end."""
+    with tempfile.TemporaryFile("w+") as output:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=600, check=False)
+        if done.returncode != 0:
+            output.seek(0)
+            raise RuntimeError(f"{' '.join(command)} ended with {done.returncode}\n{output.read()}")
+
+
+def _configure() -> None:
+    _run_detached("wine", "winecfg", "-v", "win10")
+    library = drive_c() / "windows/system32" / RANDOM_LIBRARY
+    if not library.exists():
+        exports = library.with_suffix(".def")
+        exports.write_text(RANDOM_EXPORTS)
+        sh([MINGW, "-shared", "-o", library, exports])
+    # Its default place depends on the version of Wine.
+    for name in ("TEMP", "TMP"):
+        _run_detached("wine", "reg", "add", r"HKCU\Environment", "/f", "/v", name, "/d", windows_path(temporary_directory()))
+    temporary_directory().mkdir()
+
+
+@contextlib.contextmanager
+def running(prefix: Path | None = None) -> Iterator[None]:
+    """Within the block, the command `wine` runs programs as on Windows 10. Its end ends them all.
+
+    This thread and its processes reach only each other, so download everything before. Wine's files are in `prefix`, or else temporary."""
+    install()
+    with tempfile.TemporaryDirectory(prefix="ottla-wine-") as temporary, own_environment(), network.loopback_only():
+        prefix = prefix or Path(temporary)
+        prefix.mkdir(parents=True, exist_ok=True)
+        os.environ.update(VARIABLES, WINEPREFIX=str(prefix.resolve()))
+        # The server creates all sockets, so it has to start in this namespace. This fails if the prefix has one already.
+        _run_detached("wineserver", "--persistent")
+        try:
+            _run_detached("wine", "cmd", "/c", "exit")
+            if not temporary_directory().exists():
+                _configure()
+            yield
+        finally:
+            subprocess.run(["wineserver", "--kill"], check=False)
+            subprocess.run(["wineserver", "--wait"], check=False)
