@@ -19,7 +19,8 @@ main() {
     case $(uname -s) in
         Linux) system=unknown-linux-gnu ;;
         Darwin) system=apple-darwin ;;
-        *) fail "there is no binary for $(uname -s); on Windows, use WSL or Docker" ;;
+        MINGW* | MSYS* | CYGWIN*) fail "on Windows, unpack $archives-x86_64-pc-windows-gnu.zip. If this release lacks it, use WSL or Docker" ;;
+        *) fail "there is no binary for $(uname -s)" ;;
     esac
     case $(uname -m) in
         x86_64 | amd64) processor=x86_64 ;;

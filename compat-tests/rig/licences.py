@@ -7,12 +7,14 @@ from pathlib import Path
 from rig import software
 
 FILE = software.REPOSITORY / "THIRD-PARTY-LICENSES"
-TARGETS = [f"{processor}-{system}" for processor in ("x86_64", "aarch64") for system in ("unknown-linux-gnu", "apple-darwin")]
+TARGETS = [f"{processor}-{system}" for processor in ("x86_64", "aarch64") for system in ("unknown-linux-gnu", "apple-darwin")] + ["x86_64-pc-windows-gnu"]
 IS_LICENCE = re.compile(r"(?i)(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|py|sh|c|h|tpl)$)")
 # Crates with C code have its licences below their own.
 MAX_DEPTH = 4
 HEAD = """The ottla binary contains Rust's standard library (MIT OR Apache-2.0) and the crates below. The packages for Linux also contain the
-GNU C Library (LGPL-2.1-or-later), linked statically. Where a crate offers a choice of licences, the texts of all are given.
+GNU C Library (LGPL-2.1-or-later), linked statically. Those for Windows contain parts of GCC's runtime (GPL-3.0-or-later WITH
+GCC-exception-3.1) and of MinGW-w64's, whose licences are at the end of their copy of this file.
+Where a crate offers a choice of licences, the texts of all are given.
 
 `compat-tests/run dependencies --write` generates this file.
 """
