@@ -58,8 +58,8 @@ def checksums(release: Release) -> dict[str, str]:
 def github(release: Release, _work: Path, token: str) -> None:
     """Files are only added, so a download never meets the checksum of another build."""
     releases, bearer = f"{GITHUB_API}/repos/{release.names.repository}/releases", f"Bearer {token}"
-    files = [*release.files(f"ottla-{VERSION}-*.tar.gz"), *release.files(f"*-{VERSION}-*.whl", f"ottla_{VERSION}_*.deb"), *release.files("install.sh"),
-             *release.files(f"wheel-library/*-{VERSION}-*.whl")]
+    files = [*release.files(f"ottla-{VERSION}-*.tar.gz", f"ottla-{VERSION}-*.zip"), *release.files(f"*-{VERSION}-*.whl", f"ottla_{VERSION}_*.deb"),
+             *release.files("install.sh"), *release.files(f"wheel-library/*-{VERSION}-*.whl")]
     try:
         page = json.loads(call("GET", f"{releases}/tags/v{VERSION}", bearer))
     except NotFound:

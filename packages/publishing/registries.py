@@ -13,7 +13,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from .github import is_newest
-from .release import PLATFORMS, VERSION, Release
+from .release import PLATFORMS, VERSION, Release, count_required_platforms
 from .system import Failure, NotFound, call, login, notice, run
 
 PYPI_UPLOAD = os.environ.get("PYPI_UPLOAD_URL", "https://upload.pypi.org/legacy/")
@@ -39,9 +39,10 @@ def is_published(release: Release, *describe: str, cwd: Path, env: dict[str, str
 
 
 def require_all_platforms(release: Release, library: str, binaries: list[Path]) -> None:
-    if len(binaries) >= PLATFORMS:
+    count = count_required_platforms(binaries)
+    if count >= PLATFORMS:
         return
-    problem = f"{library} {VERSION} has the binaries of only {len(binaries)} of {PLATFORMS} platforms, and cannot be changed once it is published"
+    problem = f"{library} {VERSION} has the binaries of only {count} of {PLATFORMS} platforms, and cannot be changed once it is published"
     if not release.allow_missing_platforms:
         raise Failure(f"{problem}. Build the others, or publish with --allow-missing-platforms: see RELEASING.md")
     notice(problem, "warning")
@@ -76,10 +77,10 @@ def pypi(release: Release, work: Path, token: str) -> None:
         index = ""
     files = release.files(f"*-{VERSION}-*.whl")
     # The wheel without a binary comes last: pip would install it on a platform whose own wheel is not there yet.
-    if len(files) >= PLATFORMS or release.allow_missing_platforms:
+    if count_required_platforms(files) >= PLATFORMS or release.allow_missing_platforms:
         files += release.files(f"wheel-library/*-{VERSION}-*.whl")
     else:
-        notice(f"the wheel without a binary, which Windows needs, waits for the wheels of all {PLATFORMS} platforms")
+        notice(f"the wheel without a binary waits for the wheels of all {PLATFORMS} platforms")
     if wheels := [file for file in files if file.name not in index]:
         run(sys.executable, "-m", "venv", work)
         run(work / "bin/pip", "install", TWINE)

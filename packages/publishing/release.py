@@ -15,8 +15,9 @@ from .system import ROOT, Failure, run
 # Actions sets both.
 GITHUB = os.environ.get("GITHUB_SERVER_URL", "https://github.com")
 GITHUB_API = os.environ.get("GITHUB_API_URL", "https://api.github.com")
-# Linux and macOS, on x86-64 and arm64.
+# Linux and macOS, on x86-64 and arm64. A release is complete without Windows.
 PLATFORMS = 4
+WINDOWS = "x86_64-pc-windows-gnu"
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
@@ -42,8 +43,8 @@ class Release:
 
     def package(self, *words: str) -> None:
         names = self.names
-        variables = {"PACKAGES": str(self.directory), "HOME_PAGE": self.home, "PYPI_NAME": names.pypi, "NPM_NAME": names.npm,
-                     "NPM_SCOPE": names.npm_scope, "MAVEN_GROUP": names.maven_group}
+        variables = {"PACKAGES": str(self.directory), "HOME_PAGE": self.home if names.repository else "", "PYPI_NAME": names.pypi,
+                     "NPM_NAME": names.npm, "NPM_SCOPE": names.npm_scope, "MAVEN_GROUP": names.maven_group}
         subprocess.run([ROOT / "packages/build", *words], env=os.environ | {f"OTTLA_{key}": value for key, value in variables.items()}, check=True)
 
     def build(self, profile: str) -> None:
@@ -56,6 +57,12 @@ class Release:
         if is_linux and self.names.image:
             subprocess.run([ROOT / "docker/build", "--profile", profile], check=True)
             run("docker", "save", "--output", self.directory / f"image-{VERSION}-{os.uname().machine}.tar", "ottla")
+
+    def build_windows(self, binary: Path) -> None:
+        """Adds what contains a cross-compiled ottla.exe."""
+        for kind, is_wanted in {"archive": True, "wheel": True, "npm-binary": self.names.npm, "maven-binary": self.names.maven_group}.items():
+            if is_wanted:
+                self.package("--prebuilt", WINDOWS, str(binary), kind)
 
     def assemble(self) -> None:
         """Adds what is the same for all platforms, to the files of those that have been built."""
@@ -95,6 +102,12 @@ class Release:
                 shutil.copy(ROOT / "LICENSE", manifest.parent)
                 shutil.copy(ROOT / "NOTICE", manifest.parent)
         return renamed
+
+
+def count_required_platforms(packages: list[Path]) -> int:
+    """Of wheels, npm packages or Maven's version folders. One for Windows must not make up for a missing one."""
+    for_windows = ("*-win_*.whl", f"*-win32-x64-{VERSION}.tgz", f"ottla-binary-windows-x86_64/{VERSION}")
+    return sum(not any(map(package.match, for_windows)) for package in packages)
 
 
 def replace(file: Path, pattern: str, replacement: str) -> None:
