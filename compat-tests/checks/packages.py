@@ -15,7 +15,7 @@ from rig.steps import expect, run_steps, total
 
 PACKAGES = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "packages"
 UV = "uv==0.14.0"
-ON_WINDOWS = "Ottla does not run on Windows. Run these tests in WSL"
+ON_WINDOWS = "no binary for win32.* OTTLA_BINARY"
 # Only the library sees the other system: Python's own modules would look for Windows' libraries.
 AS_ON_WINDOWS = """
 import types, ottla._binary
@@ -49,6 +49,21 @@ def serves(binary, directory):
 
 def new_project(example, directory):
     return shutil.copytree(REPOSITORY / "examples" / example, directory / example, ignore=shutil.ignore_patterns("target", "node_modules"))
+
+
+def python_project(directory: Path) -> Path:
+    """The example, with the library's own tests."""
+    project = new_project("pytest", directory)
+    for test in REPOSITORY.glob("packages/python/*.py"):
+        shutil.copy(test, project)
+    return project
+
+
+def go_project(directory: Path, library: Path) -> Path:
+    project = new_project("go", directory)
+    shutil.copy(software.CLIENTS / "waits_test.go", project)
+    libraries.go("mod", "edit", "-replace", f"ottla/ottlatest={library}", cwd=project)
+    return project
 
 
 def replace_in(file, old, new):
@@ -88,9 +103,7 @@ def wheel(directory, profile):
     programs = directory / "venv/bin"
     sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.1"])
     serves(programs / "ottla", directory)
-    project = new_project("pytest", directory)
-    for test in REPOSITORY.glob("packages/python/test_*.py"):
-        shutil.copy(test, project)
+    project = python_project(directory)
     passes([programs / "pytest", "-q"], project)
     sh([programs / "pip", "uninstall", "-q", "-y", "ottla"])
     # Only such an environment allows --user.
@@ -179,9 +192,7 @@ def maven(directory, profile):
 def go(directory, profile):
     for package in "archive", "go":
         sh(["tar", "-xzf", build(package, "*.tar.gz", profile)], cwd=directory)
-    project = new_project("go", directory)
-    shutil.copy(software.CLIENTS / "waits_test.go", project)
-    libraries.go("mod", "edit", "-replace", f"ottla/ottlatest={directory}/ottlatest", cwd=project)
+    project = go_project(directory, directory / "ottlatest")
     libraries.go("vet", cwd=project)
     expect("--- PASS", passes([libraries.go_test_binary(project, directory / "shop.test"), "-test.v"], project, OTTLA_BINARY=directory / "ottla"))
 
