@@ -76,6 +76,66 @@ jobs:
       - run: compat-tests/run unit baseline
       - run: compat-tests/run packages --profile dev --step wheel
 
+  build-windows:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      PROFILE: ${{ (github.ref_type == 'tag' || github.event_name == 'workflow_dispatch') && 'dist' || 'dev' }}
+      CARGO_INCREMENTAL: "0"
+      CARGO_PROFILE_DEV_DEBUG: "false"
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal --target x86_64-pc-windows-gnu && rustup default 1.95
+      - run: sudo apt-get update -q && sudo apt-get install -y -q gcc-mingw-w64-x86-64-win32
+      - name: Compile, pack, and gather what the tests on Windows need
+        run: |
+          binary=$(docker/compile "$PROFILE" --windows)
+          compat-tests/windows-kit "$binary" target/windows
+      - uses: actions/upload-artifact@v4
+        with:
+          name: windows-packages
+          path: target/windows/publish
+          overwrite: true
+          retention-days: ${{ env.PROFILE == 'dist' && 30 || 1 }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: windows-kit
+          path: target/windows/kit
+          overwrite: true
+          retention-days: ${{ env.PROFILE == 'dist' && 30 || 1 }}
+
+  # The packages for Windows are published only if this job passes.
+  windows:
+    needs: build-windows
+    runs-on: windows-2025
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: 1.95-x86_64-pc-windows-gnu
+      CARGO_INCREMENTAL: "0"
+      CARGO_PROFILE_DEV_DEBUG: "false"
+    # One command in each step, since PowerShell goes on after a failure.
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: windows-kit
+          path: target/kit
+      - uses: actions/setup-python@v5
+        with:
+          # The kit's wheels are for this version.
+          python-version: "3.11"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 17
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update
+      - run: python compat-tests/run-on-windows target/kit
+      - if: ${{ !cancelled() }}
+        run: cargo test --locked --no-fail-fast
+
   # The other jobs run for a tag such as v1.2.3: see RELEASING.md. Each platform builds and tries its own packages, also in a run by hand.
   build-linux:
     if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
@@ -125,6 +185,7 @@ jobs:
       packages: write
     env:
       RUNNERS: ubuntu-*
+      WINDOWS_RESULT: skipped
       CHANNELS: github go image pypi
     steps: &publish
       - uses: actions/checkout@v4
@@ -135,6 +196,11 @@ jobs:
           pattern: ${{ env.RUNNERS }}
           path: target/publish
           merge-multiple: true
+      - if: env.WINDOWS_RESULT == 'success'
+        uses: actions/download-artifact@v4
+        with:
+          name: windows-packages
+          path: target/publish
       - uses: actions/setup-node@v4
         with:
           node-version: 24
@@ -154,8 +220,9 @@ jobs:
           MAVEN_SIGNING_KEY: ${{ secrets.MAVEN_SIGNING_KEY }}
 
   # It also runs if macOS or a channel has failed. npm and Maven then fail before they upload a version that lacks a platform.
+  # If Windows has failed, all channels are published without it.
   publish-all:
-    needs: [check, macos, build-linux, build-macos, publish-linux]
+    needs: [check, macos, windows, build-linux, build-macos, publish-linux]
     if: ${{ !cancelled() && needs.publish-linux.result != 'skipped' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -165,7 +232,9 @@ jobs:
       # For npm's trusted publishing.
       id-token: write
     env:
-      RUNNERS: ${{ needs.macos.result == 'success' && '*' || 'ubuntu-*' }}
+      # Not '*': the artifacts for Windows exist before they are tested.
+      RUNNERS: ${{ needs.macos.result == 'success' && '{ubuntu,macos}-*' || 'ubuntu-*' }}
+      WINDOWS_RESULT: ${{ needs.windows.result }}
       CHANNELS: github go homebrew image pypi npm maven
     steps: *publish
 

@@ -4,6 +4,7 @@ The commands for installing are those that `packages/release names` writes into 
 
 import contextlib
 import gzip
+import hashlib
 import importlib
 import io
 import json
@@ -22,7 +23,7 @@ from unittest import mock
 
 from checks.docker import Engine, NoEngine, docker, wait_until_healthy
 from checks.packages import maven_test, new_project, npm_installs_without_a_binary, replace_in, serves
-from rig import libraries, registries, software
+from rig import libraries, registries, software, wine
 from rig.registries import USER, token_of
 from rig.software import REPOSITORY, need, sh
 from rig.steps import expect, run_steps
@@ -35,6 +36,8 @@ DOWNLOADS = f"/rehearsal/broker/releases/download/v{VERSION}"
 # What the workflow publishes when Linux is built.
 EARLY = ("github", "go", "image", "pypi")
 LATE = ("homebrew", "npm", "maven")
+WINDOWS = "x86_64-pc-windows-gnu"
+WORKFLOW_TOOLS = ("@actions/expressions@0.3.61", "minimatch@9.0.8", "yaml@2.9.1")
 
 
 class Rehearsal:
@@ -81,6 +84,18 @@ class Rehearsal:
             raise RuntimeError(f"packages/release {' '.join(words)} ended with {done.returncode}, or has printed a secret\n{done.stdout}")
         return done.stdout
 
+    def pack_stand_in(self, platform: str) -> None:
+        variables = {"OTTLA_PACKAGES": str(self.files), "OTTLA_HOME_PAGE": f"{self.site.url}/{NAMES['repository']}", "OTTLA_NPM_NAME": NAMES["npm"],
+                     "OTTLA_NPM_SCOPE": NAMES["npm_scope"], "OTTLA_MAVEN_GROUP": NAMES["maven_group"], "OTTLA_PYPI_NAME": NAMES["pypi"]}
+        for kind in ("archive", "wheel", "npm-binary", "maven-binary"):
+            sh([REPOSITORY / "packages/build", "--prebuilt", platform, shutil.which("false"), kind], env=software.node_environment() | variables)
+
+    def pip_install(self, platform: str) -> Path:
+        root = Path(tempfile.mkdtemp(dir=self.directory))
+        sh([software.venv("pip"), "-m", "pip", "install", f"--index-url=http://{self.pypi}/simple", f"--platform={platform}", "--only-binary=:all:",
+            "--target", root, NAMES["pypi"]])
+        return root
+
     def instruction(self, start):
         """The command in the manual that begins so."""
         sys.path.append(str(REPOSITORY / "packages"))
@@ -117,6 +132,21 @@ def same(what, actual, expected):
 
 def the_workflow_is_valid(_):
     sh([software.conda("actionlint=1.7.12") / "actionlint"], cwd=REPOSITORY)
+
+
+def the_workflow_publishes_windows_only_after_its_tests(_: Rehearsal) -> None:
+    linux = ["ubuntu-24.04", "ubuntu-24.04-arm"]
+    macos = ["macos-15", "macos-15-intel"]
+    cases = [({}, [*linux, *macos, "windows-packages"]),
+             ({"windows": "failure"}, linux + macos),
+             ({"windows": "cancelled"}, linux + macos),
+             ({"build-windows": "failure"}, linux + macos),
+             ({"macos": "failure"}, [*linux, "windows-packages"])]
+    environment = software.node_environment() | {"NODE_PATH": str(software.node_modules(*WORKFLOW_TOOLS))}
+    for results, artifacts in cases:
+        downloads = json.loads(sh(["node", Path(__file__).with_name("publication.cjs"), json.dumps(results)], cwd=REPOSITORY, env=environment))
+        publishing = {job: names for job, names in downloads.items() if job.startswith("publish")}
+        same(f"with {results}", publishing, {"publish-linux": linux, "publish-all": artifacts, "publish-crates": []})
 
 
 def scripts_say_which_python_they_need(_):
@@ -293,12 +323,9 @@ def the_image_runs(it):
 
 def other_platforms_come_later(it):
     same("wheels that a Mac would take in place of its own", list((it.directory / "wheels").glob("*-any.whl")), [])
-    variables = {"OTTLA_PACKAGES": str(it.files), "OTTLA_HOME_PAGE": f"{it.site.url}/{NAMES['repository']}", "OTTLA_NPM_NAME": NAMES["npm"],
-                 "OTTLA_NPM_SCOPE": NAMES["npm_scope"], "OTTLA_MAVEN_GROUP": NAMES["maven_group"], "OTTLA_PYPI_NAME": NAMES["pypi"]}
     platforms = {f"{processor}-{system}" for processor in ("x86_64", "aarch64") for system in ("apple-darwin", "unknown-linux-gnu")}
     for platform in platforms - {f"{os.uname().machine}-unknown-linux-gnu"}:
-        for kind in ("archive", "wheel", "npm-binary", "maven-binary"):
-            sh([REPOSITORY / "packages/build", "--prebuilt", platform, shutil.which("false"), kind], env=software.node_environment() | variables)
+        it.pack_stand_in(platform)
     it.release("assemble")
     it.release("publish", *EARLY, *LATE, secrets=it.secrets)
     archives = re.findall(r'url "(.*)"\n *sha256 "(.*)"', sh(["git", "show", "HEAD:Formula/ottla.rb"], cwd=it.tap))
@@ -311,9 +338,7 @@ def each_platform_gets_its_wheel(it: Rehearsal) -> None:
     platforms = {"manylinux2014_x86_64": True, "musllinux_1_2_aarch64": True, "macosx_14_0_arm64": True, "macosx_14_0_x86_64": True,
                  "win_amd64": False, "win_arm64": False, "manylinux2014_s390x": False}
     for platform, has_binary in platforms.items():
-        root = it.directory / platform
-        sh([software.venv("pip"), "-m", "pip", "install", f"--index-url=http://{it.pypi}/simple", f"--platform={platform}", "--only-binary=:all:",
-            "--target", root, NAMES["pypi"]])
+        root = it.pip_install(platform)
         same(f"{platform} has the binary", (root / "bin/ottla").exists(), has_binary)
 
 
@@ -332,6 +357,68 @@ def maven_resolves(it):
         with zipfile.ZipFile(io.BytesIO(it.site.files[f"/maven/test/rehearsal/ottla-test/{VERSION}/ottla-test-{VERSION}-{suffix}.jar"])) as jar:
             expect(entry, " ".join(name for name in jar.namelist() if "OttlaBroker." in name))
     same("binaries", len(list(repository.glob("test/rehearsal/ottla-binary-*"))), 4)
+
+
+def what_windows_gets(it: Rehearsal) -> dict[str, str]:
+    """Installs as on Windows. For each channel that brings ottla.exe, returns the licences beside it. Fails on a dependency that is not published."""
+    found = {}
+    root = it.pip_install("win_amd64")
+    if (root / "bin/ottla.exe").exists():
+        found["pypi"] = next(root.rglob("THIRD-PARTY-LICENSES")).read_text()
+
+    (root / "package.json").write_text("{}")
+    (root / ".npmrc").write_text(f"@rehearsal:registry=http://{it.npm}\n")
+    it.as_user(root, f"{it.instruction('npm install')}; npm ci --os=win32 --cpu=x64")
+    listed = json.loads((root / "node_modules/ottla/package.json").read_text())["optionalDependencies"]
+    locked = json.loads((root / "package-lock.json").read_text())["packages"]
+    same("not on npm", [name for name in listed if "version" not in locked.get(f"node_modules/{name}", {})], [])
+    for binary in root.glob("node_modules/@rehearsal/*/ottla.exe"):
+        found["npm"] = binary.with_name("THIRD-PARTY-LICENSES").read_text()
+
+    pom = it.site.files[f"/maven/test/rehearsal/ottla-test/{VERSION}/ottla-test-{VERSION}.pom"].decode()
+    jars = [f"/maven/test/rehearsal/{name}/{VERSION}/{name}-{VERSION}.jar" for name in re.findall(r"ottla-binary-[\w-]+", pom)]
+    same("not on Maven Central", [jar for jar in jars if jar not in it.site.files], [])
+    for path in jars:
+        with zipfile.ZipFile(io.BytesIO(it.site.files[path])) as jar:
+            if "META-INF/ottla/windows-x86_64/ottla.exe" in jar.namelist():
+                found["maven"] = jar.read("META-INF/THIRD-PARTY-LICENSES").decode()
+
+    path = f"{DOWNLOADS}/ottla-{VERSION}-{WINDOWS}.zip"
+    if path in it.site.files:
+        # Go's library needs it.
+        expect(hashlib.sha256(it.site.files[path]).hexdigest(), it.site.files[f"{path}.sha256"].decode())
+        with zipfile.ZipFile(io.BytesIO(it.site.files[path])) as archive:
+            same("the archive has the binary", "ottla.exe" in archive.namelist(), True)
+            found["github"] = archive.read("THIRD-PARTY-LICENSES").decode()
+    return found
+
+
+def a_release_without_windows_installs_there(it: Rehearsal) -> None:
+    same("channels with ottla.exe", list(what_windows_gets(it)), [])
+
+
+def a_release_with_windows_brings_the_binary(it: Rehearsal) -> None:
+    with contextlib.ExitStack() as stack:
+        other = Rehearsal(stack, it.profile)
+        shutil.copytree(it.files, other.files, ignore=shutil.ignore_patterns("image-*", "*darwin-arm64*", "*darwin-aarch64*", "*macosx*arm64*"))
+        other.pack_stand_in(WINDOWS)
+        # Windows does not make up for a Mac.
+        output = other.release("publish", "pypi", "npm", "maven", secrets=other.secrets, status=1)
+        expect("(?s)without a binary waits.*npm failed: .*3 of 4 platforms.*maven failed: .*3 of 4 platforms", output)
+        other.pack_stand_in("aarch64-apple-darwin")
+        other.release("assemble")
+        other.release("publish", "github", "pypi", "npm", "maven", secrets=other.secrets)
+        found = what_windows_gets(other)
+        same("channels with ottla.exe", list(found), ["pypi", "npm", "maven", "github"])
+        for licences in found.values():
+            expect("(?s)windows-sys.*Tokio Contributors.*Lucent", licences)
+
+
+def windows_can_follow_on_pypi_and_github(it: Rehearsal) -> None:
+    it.pack_stand_in(WINDOWS)
+    it.release("assemble")
+    same("warnings", it.release("publish", *EARLY, *LATE, secrets=it.secrets).count("was published without"), 2)
+    same("channels with ottla.exe", list(what_windows_gets(it)), ["pypi", "github"])
 
 
 def the_crates_wait_for_the_limit(it):
@@ -367,10 +454,12 @@ def cargo_adds(it):
     expect("1 passed", sh(["cargo", "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"], cwd=project, env=environment))
 
 
-STEPS = [the_workflow_is_valid, scripts_say_which_python_they_need, the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
+STEPS = [the_workflow_is_valid, the_workflow_publishes_windows_only_after_its_tests,
+         scripts_say_which_python_they_need, the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
          pip_takes_the_wheel_for_alpine, npm_and_maven_wait_for_all_platforms, the_owner_can_publish_without_a_platform,
          channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
          pip_installs, go_gets, the_image_runs, other_platforms_come_later, each_platform_gets_its_wheel, npm_installs, maven_resolves,
+         a_release_without_windows_installs_there, a_release_with_windows_brings_the_binary, windows_can_follow_on_pypi_and_github,
          the_crates_wait_for_the_limit, a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
 
 
@@ -380,7 +469,7 @@ def options(parser):
 
 def run(arguments):
     software.need_linux("images and a package for Debian")
-    need("git", "curl", "gpg", "mvn", "javac", "busybox", "buildah", "skopeo", "dpkg-deb")
+    need("git", "curl", "gpg", "mvn", "javac", "busybox", "buildah", "skopeo", "dpkg-deb", wine.MINGW)
     with contextlib.ExitStack() as stack:
         try:
             stack.enter_context(Engine())
