@@ -126,7 +126,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 22
       - uses: actions/setup-java@v4
         with:
           distribution: temurin

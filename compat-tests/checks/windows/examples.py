@@ -1,23 +1,36 @@
 """Runs compat-tests/run-on-windows under Wine, as the workflow does on Windows."""
 
 import os
+import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
 from checks.windows import kit
 from rig import software, wine
 
+# Vitest needs 22.
+NODE = "nodejs=22"
+
 
 def run_kit(directory: Path, *options: str) -> None:
     python = wine.python()
     java = wine.java()
-    node = wine.node()
-    with wine.running():
+    node = wine.runtime(NODE) / "node.exe"
+    with wine.running(), tempfile.TemporaryDirectory(dir=wine.drive_c()) as temporary:
+        # On the drive Z:, Wine warns whenever a program asks for the volume.
+        copy = shutil.copytree(directory, Path(temporary, "kit"))
         # conda-forge's Python has some of its DLLs in Library/bin.
         path = [python.parent, python.parent / "Library/bin", java.parent, node.parent]
         environment = {**os.environ, "WINEPATH": ";".join(map(wine.windows_path, path)), "JAVA_HOME": wine.windows_path(java.parents[1])}
         script = wine.windows_path(software.HERE / "run-on-windows")
-        software.sh(["wine", python, script, wine.windows_path(directory), *options], env=environment, quiet=False)
+        command = ["wine", python, script, wine.windows_path(copy), *options]
+        # Under Wine 8, Python does not start if its output is a file of Linux.
+        with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace") as tests:
+            for line in tests.stdout:
+                print(f"      {line}", end="", flush=True)
+    if tests.returncode != 0:
+        raise RuntimeError(f"run-on-windows ended with {tests.returncode}")
 
 
 def examples_and_libraries_pass_from_the_packages(binary: Path) -> None:

@@ -80,6 +80,9 @@ def add_node(kit: Path, release: Release) -> None:
     sh([*install, "--package-lock-only", binary, f"ottla@file:{library}", *faults.NODE_FRAMEWORKS], cwd=project, env=environment)
     sh([*install, "--cache", kit / "npm-cache"], cwd=project, env=environment)
     shutil.rmtree(project / "node_modules")
+    # The library's tests have `await using`, which Node 22 lacks.
+    sh([libraries.node_package() / "node_modules/.bin/tsc", "--allowJs", "--noCheck", "--noResolve", "--target", "es2022", "--module", "preserve",
+        "--outDir", kit / "node-tests", *libraries.NPM.glob("test/*js")], cwd=kit, env=environment)
 
 
 def maven_distribution() -> Path:
