@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from rig import libraries, software
+from rig import libraries, software, wine
 from rig.broker import Broker
 from rig.software import REPOSITORY, need, sh
 from rig.steps import expect, run_steps, total
@@ -169,6 +169,17 @@ def npm(directory, profile):
     npm_installs_without_a_binary(project)
 
 
+def npm_for_windows(directory: Path, _profile: str) -> None:
+    """The package for a single platform, with the program `true` as ottla.exe. The check `windows` runs those of a release."""
+    software.need_linux("MinGW-w64's licences")
+    need(wine.MINGW)
+    environment = {**software.node_environment(), "OTTLA_PACKAGES": str(directory), "OTTLA_BINARY": ""}
+    sh([REPOSITORY / "packages/build", "--prebuilt", "x86_64-pc-windows-gnu", shutil.which("true"), "npm"], env=environment)
+    sh(["tar", "-xzf", next(directory.glob("*.tgz"))], cwd=directory)
+    (directory / "windows.cjs").write_text('Object.defineProperty(process, "platform", { value: "win32" });')
+    sh(["node", "--require=./windows.cjs", "package/ottla"], cwd=directory, env=environment)
+
+
 def private_repository(artifacts):
     """Installs Maven artifacts. Not in the user's own repository, where this build would hide the release with the same version."""
     repository = software.WORK / "maven"
@@ -225,7 +236,7 @@ def deb(directory, profile):
     serves(directory / "usr/bin/ottla", directory)
 
 
-STEPS = {step.__name__: step for step in (crate, git, archive, wheel, wheel_library, npm, maven, go, go_for_windows, rust, features, deb)}
+STEPS = {step.__name__: step for step in (crate, git, archive, wheel, wheel_library, npm, npm_for_windows, maven, go, go_for_windows, rust, features, deb)}
 
 
 def options(parser):
