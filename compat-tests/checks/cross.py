@@ -4,11 +4,8 @@ The program for macOS is not run, and its tests are only type-checked. Zig compi
 The standard libraries come from rustup if it has them, otherwise from conda-forge.
 On Linux, records of all codecs must survive kill -9. The check needs rustup's targets or micromamba."""
 
-import functools
-import os
 import random
 import shlex
-import shutil
 import struct
 import subprocess
 import tempfile
@@ -17,15 +14,13 @@ from pathlib import Path
 from rig import software
 from rig.broker import Broker
 from rig.software import sh
-from rig.steps import run_steps
+from rig.steps import require, run_steps
+from rig.toolchain import MACOS, TARGET_DIR, Toolchain
 
-MACOS = "aarch64-apple-darwin"
 LINUX = "aarch64-unknown-linux-gnu"
-TARGET_DIR = (software.WORK / "cross").resolve()
 SYSROOT = Path("/usr/aarch64-linux-gnu")
 # The linker of Zig 0.15 crashes on the objects of aws-lc for macOS.
 ZIG = ("ziglang==0.16.0", "cargo-zigbuild==0.24.1")
-CONDA_RUST = "1.96.0"
 # The magic number of 64-bit Mach-O, and CPU_TYPE_ARM64.
 MACH_O_ARM64 = struct.pack("<II", 0xFEEDFACF, 0x0100000C)
 # In the order of their numbers in a batch's attributes.
@@ -43,41 +38,15 @@ exports:
 """
 
 
-@functools.cache
-def conda_toolchain():
-    """The directory of a Rust from conda-forge; None if rustup has both targets."""
-    if shutil.which("rustup") and {MACOS, LINUX} <= set(sh(["rustup", "target", "list", "--installed"]).split()):
-        return None
-    if not shutil.which("micromamba"):
-        raise software.Missing(f"needs Rust for arm64; rustup target add {MACOS} {LINUX}")
-    host = sh(["rustc", "--print", "host-tuple"]).strip()
-    packages = [f"{name}={CONDA_RUST}" for name in ("rust", "rust-src", f"rust-std-{host}", f"rust-std-{MACOS}")]
-    recipe = " ".join(packages)
-    directory = software.named("rust", recipe).resolve()
-    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--override-channels", "-c", "conda-forge", "--no-deps", *packages]
-    return software.once(directory, recipe, lambda: sh(create)) / "env"
-
-
 def cargo(subcommand, target, *flags):
-    conda = conda_toolchain()
-    path = [software.venv(*ZIG).parent.resolve(), *([conda / "bin"] if conda else []), os.environ["PATH"]]
-    environment = {**os.environ, "PATH": os.pathsep.join(map(str, path)), "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
-    if conda:
-        # For both targets, or each would rebuild the macros that they share.
-        environment["RUSTC_BOOTSTRAP"] = "1"
-    if conda and target == LINUX:
-        flags = ("-Zbuild-std", *flags)
-    sh(["cargo-zigbuild", subcommand, "--locked", "--target", target, "--target-dir", TARGET_DIR, *flags], cwd=software.REPOSITORY, env=environment)
+    toolchain = Toolchain(MACOS, LINUX)
+    environment = toolchain.environment(software.venv(*ZIG).parent.resolve())
+    sh(["cargo-zigbuild", subcommand, *toolchain.flags(target), *flags], cwd=software.REPOSITORY, env=environment)
 
 
 def build(target, *rustc_flags):
     cargo("rustc", target, "--bin", "ottla", "--", *rustc_flags)
     return TARGET_DIR / target / "debug/ottla"
-
-
-def require(holds, message):
-    if not holds:
-        raise RuntimeError(message)
 
 
 def macos_binary_links():

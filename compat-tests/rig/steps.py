@@ -53,6 +53,11 @@ def run_steps(steps, *arguments):
     return total(counts)
 
 
+def require(holds: object, message: str) -> None:
+    if not holds:
+        raise RuntimeError(message)
+
+
 def expect(pattern, text):
     if not re.search(pattern, text):
         raise RuntimeError(f"{pattern!r} is not in\n{text[-2000:]}")
