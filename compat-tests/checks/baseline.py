@@ -13,12 +13,14 @@ from pathlib import Path
 
 from baseline import features
 from checks.operations import LAST_RELEASE, earlier_ottla
-from rig import software, wire
+from rig import software, wine, wire
 from rig.broker import Broker, free_ports
 from rig.steps import run_steps, until
 
 BASELINE = software.HERE / "baseline"
 DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
+# Their values come from /proc.
+LINUX_METRICS = ("GET /metrics kafka_server_kafkaserver_linux_", "GET /metrics process_open_fds")
 # Nothing expires, and the files stay small.
 SETTINGS = ["log.retention.ms=-1", f"offsets.retention.minutes={2**31 - 1}", "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
             "log.index.size.max.bytes=4096", "group.initial.rebalance.delay.ms=0", "ottla.http.view.write.enable=true"]
@@ -183,7 +185,8 @@ def compare(name, facts, arguments):
     file, facts = BASELINE / name, dict.fromkeys(facts)
     if arguments.record:
         file.write_text("".join(f"{fact}\n" for fact in dict.fromkeys([*file.read_text().splitlines(), *facts])))
-    if gone := [fact for fact in file.read_text().splitlines() if fact not in facts]:
+    unavailable = LINUX_METRICS if wine.is_launcher(arguments.binary) else ()
+    if gone := [fact for fact in file.read_text().splitlines() if fact not in facts and not fact.startswith(unavailable)]:
         raise RuntimeError("\n      ".join([f"gone or changed since {LAST_RELEASE}:", *gone]))
 
 

@@ -14,7 +14,7 @@ import threading
 import time
 from pathlib import Path
 
-from rig import live_groups, software
+from rig import live_groups, software, wine
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.security import Security
@@ -635,7 +635,9 @@ def native(steps, binary):
             printed.append("")
             continue
         begun = time.monotonic()
-        done = subprocess.run([f"kafka-{tool}", *arguments], executable=binary, input=text.replace("\\n", "\n"), text=True,
+        # A script cannot pass on the name under which it was called.
+        executable = binary.with_name(f"kafka-{tool}.exe") if wine.is_launcher(binary) else binary
+        done = subprocess.run([f"kafka-{tool}", *arguments], executable=executable, input=text.replace("\\n", "\n"), text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=100)
         seconds.append((time.monotonic() - begun, tool))
         printed.append((f"exit {done.returncode}: " if done.returncode else "") + done.stdout)

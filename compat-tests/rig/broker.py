@@ -7,7 +7,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from rig import software, wire
+from rig import software, wine, wire
 
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 STARTED = b"Kafka Server started"
@@ -131,7 +131,8 @@ class Broker:
         """Stops the broker with a signal; returns the exit code."""
         if self.process is None:
             return None
-        self.process.send_signal(signal.SIGTERM)
+        # Windows has no SIGTERM.
+        self.process.send_signal(signal.SIGINT if wine.is_launcher(self.binary) else signal.SIGTERM)
         try:
             return self.process.wait(STOP_SECONDS)
         except subprocess.TimeoutExpired:

@@ -1,8 +1,10 @@
 """Runs programs for Windows under Wine, in a network namespace with only loopback. Needs root, on x86-64."""
 
 import contextlib
+import functools
 import os
 import platform
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -54,7 +56,7 @@ def java() -> Path:
 
 
 def node() -> Path:
-    return runtime("nodejs=20") / "node.exe"
+    return runtime("nodejs=22") / "node.exe"
 
 
 def drive_c() -> Path:
@@ -71,6 +73,18 @@ def windows_path(path: Path) -> str:
 def temporary_directory() -> Path:
     """The directory that programs know as %TEMP%."""
     return drive_c() / "Temp"
+
+
+def launcher(program: Path, directory: Path) -> Path:
+    """A script with the program's name that runs it. The process stays the same: SIGKILL ends the program, and SIGINT is its Ctrl-C."""
+    script = directory / program.name
+    script.write_text(f'#!/bin/sh\nexec wine {shlex.quote(str(program.absolute()))} "$@"\n')
+    script.chmod(0o755)
+    return script
+
+
+def is_launcher(binary: Path | str | None) -> bool:
+    return str(binary).endswith(".exe")
 
 
 def _run_detached(*command: str) -> None:
@@ -95,14 +109,22 @@ def _configure() -> None:
     temporary_directory().mkdir()
 
 
+@functools.cache
+def _shared_prefix() -> tempfile.TemporaryDirectory:
+    """A prefix has 700 MB, so this process keeps one until it ends."""
+    return tempfile.TemporaryDirectory(prefix="ottla-wine-")
+
+
 @contextlib.contextmanager
 def running(prefix: Path | None = None) -> Iterator[None]:
     """Within the block, the command `wine` runs programs as on Windows 10. Its end ends them all.
 
     This thread and its processes reach only each other, so download everything before. Wine's files are in `prefix`, or else temporary."""
     install()
-    with tempfile.TemporaryDirectory(prefix="ottla-wine-") as temporary, own_environment(), network.loopback_only():
-        prefix = prefix or Path(temporary)
+    with own_environment(), network.loopback_only():
+        # With only 127.0.0.1, glibc resolves nothing for a client that asks for IPv4 with AI_ADDRCONFIG, as librdkafka can.
+        sh(["ip", "address", "add", "127.0.0.2/8", "dev", "lo"])
+        prefix = prefix or Path(_shared_prefix().name)
         prefix.mkdir(parents=True, exist_ok=True)
         os.environ.update(VARIABLES, WINEPREFIX=str(prefix.resolve()))
         # The server creates all sockets, so it has to start in this namespace. This fails if the prefix has one already.

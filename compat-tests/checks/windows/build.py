@@ -1,0 +1,46 @@
+"""Compiles the program and its tests for Windows, with MinGW."""
+
+import re
+from pathlib import Path
+
+from rig import software, wine
+from rig.steps import require
+from rig.toolchain import TARGET_DIR, Toolchain
+
+TARGET = "x86_64-pc-windows-gnu"
+# Parts of Windows 10. The libraries of MinGW and of Visual C++ are not.
+SYSTEM_LIBRARIES = {
+    "advapi32.dll", "api-ms-win-core-synch-l1-2-0.dll", "bcrypt.dll", "bcryptprimitives.dll", "crypt32.dll", "kernel32.dll", "msvcrt.dll",
+    "ntdll.dll", "user32.dll", "userenv.dll", "ws2_32.dll",
+}
+
+
+def cargo(subcommand: str, *flags: str) -> None:
+    toolchain = Toolchain(TARGET)
+    environment = {**toolchain.environment(), "CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER": "wine"}
+    software.sh(["cargo", subcommand, *toolchain.flags(TARGET), *flags], cwd=software.REPOSITORY, env=environment, quiet=False)
+
+
+def program() -> Path:
+    cargo("build", "--bin", "ottla")
+    return TARGET_DIR / TARGET / "debug/ottla.exe"
+
+
+def imports_only_system_libraries(binary: Path) -> None:
+    headers = software.sh(["x86_64-w64-mingw32-objdump", "--private-headers", binary])
+    imported = {name.lower() for name in re.findall(r"DLL Name: (\S+)", headers)}
+    require("kernel32.dll" in imported, "objdump has not listed the imports")
+    require(imported <= SYSTEM_LIBRARIES, f"it also needs {sorted(imported - SYSTEM_LIBRARIES)}")
+
+
+def clippy() -> None:
+    if not Toolchain(TARGET).conda:
+        software.need_rust_component("clippy", "clippy")
+    cargo("clippy", "--workspace", "--all-targets", "--", "-D", "warnings")
+
+
+def cargo_test() -> None:
+    # Cargo cannot download crates in Wine's namespace.
+    cargo("test", "--workspace", "--no-run")
+    with wine.running():
+        cargo("test", "--workspace", "--no-fail-fast", "--offline")

@@ -1,0 +1,80 @@
+"""How the broker's process ends, and what it keeps to itself while it runs."""
+
+import signal
+import socket
+from collections.abc import Callable
+from pathlib import Path, PureWindowsPath
+
+from checks.windows.program import CLEAN_SHUTDOWN, Server, installed, require_no_errors
+from rig import software, wine, wire
+from rig.broker import Broker
+from rig.steps import expect, require, until
+
+
+def is_listed() -> bool:
+    return "ottla.exe" in software.sh(["wine", "wmic", "process", "get", "name"], errors="ignore").replace("\0", "")
+
+
+def a_kill_is_abrupt_and_a_stop_is_clean(binary: Path) -> None:
+    """Other steps rely on this: the signals of `Broker` must reach the program, not only something that has started it."""
+    with installed(binary) as ottla, Broker(ottla.directory, binary=ottla.launcher) as broker:
+        wire.create_topic(broker.format().start().address, "orders")
+        require(is_listed(), "Wine does not list the running broker")
+        broker.kill()
+        until("Wine no longer lists the broker", lambda: not is_listed())
+        with socket.socket() as client:
+            require(client.connect_ex((broker.host, broker.ports[0])) != 0, "the port is open after a kill")
+        require(not (broker.data / CLEAN_SHUTDOWN).exists(), "the killed broker has shut down")
+
+        broker.start()
+        expect(r"Loaded 1 logs .*\(1 recovered", broker.log.read_text())
+        require(broker.stop() == 0, broker.tail())
+        broker.start()
+        expect(r"Loaded 1 logs .*\(0 recovered", broker.log.read_text())
+        require_no_errors(broker.log)
+
+
+def press_ctrl_c(server: Server) -> None:
+    server.process.send_signal(signal.SIGINT)
+    server.wait_for_clean_end()
+
+
+def leaves_no_temporary_data(binary: Path, stop: Callable[[Server], None]) -> None:
+    with installed(binary) as ottla:
+        temporary = wine.temporary_directory()
+        before = set(temporary.iterdir())
+        with ottla.serving("--temporary", "--port=0", "--schema-registry") as server:
+            ottla.round_trip(server, "orders")
+            data = temporary / PureWindowsPath(server.status["directory"]).name
+            require((data / "orders-0").is_dir(), f"the data is not in %TEMP%: {server.status}")
+            # A client that still waits for records must keep no file open.
+            reader = wire.Connection(server.address)
+            reader.send(wire.fetch("orders", {0: 1}, wait_ms=60_000))
+            stop(server)
+            reader.close()
+        left = set(temporary.iterdir()) - before
+        require(not left, f"left behind: {[*left, *data.rglob('*')]}")
+
+
+def temporary_data_is_gone_after_ctrl_c(binary: Path) -> None:
+    leaves_no_temporary_data(binary, press_ctrl_c)
+
+
+def temporary_data_is_gone_after_the_end_of_input(binary: Path) -> None:
+    leaves_no_temporary_data(binary, Server.close_input)
+
+
+def a_second_broker_on_the_directory_or_port_is_refused(binary: Path) -> None:
+    with installed(binary) as ottla, ottla.serving() as server:
+        expect("another process", ottla.run("--data-dir=OTTLA-DATA", "--port=0", code=1))
+        expect("(?s)9092.*in use.*--port", ottla.run("--temporary", code=1))
+        ottla.round_trip(server, "orders")
+        server.close_input()
+
+
+STEPS = [
+    a_kill_is_abrupt_and_a_stop_is_clean,
+    temporary_data_is_gone_after_ctrl_c,
+    temporary_data_is_gone_after_the_end_of_input,
+    a_second_broker_on_the_directory_or_port_is_refused,
+]
