@@ -9,14 +9,11 @@ from pathlib import Path
 from checks.windows import kit
 from rig import software, wine
 
-# Vitest needs 22.
-NODE = "nodejs=22"
-
 
 def run_kit(directory: Path, *options: str) -> None:
     python = wine.python()
     java = wine.java()
-    node = wine.runtime(NODE) / "node.exe"
+    node = wine.node()
     with wine.running(), tempfile.TemporaryDirectory(dir=wine.drive_c()) as temporary:
         # On the drive Z:, Wine warns whenever a program asks for the volume.
         copy = shutil.copytree(directory, Path(temporary, "kit"))

@@ -82,7 +82,7 @@ def add_node(kit: Path, release: Release) -> None:
     shutil.rmtree(project / "node_modules")
     # The library's tests have `await using`, which Node 22 lacks.
     sh([libraries.node_package() / "node_modules/.bin/tsc", "--allowJs", "--noCheck", "--noResolve", "--target", "es2022", "--module", "preserve",
-        "--outDir", kit / "node-tests", *libraries.NPM.glob("test/*js")], cwd=kit, env=environment)
+        "--rootDir", libraries.NPM / "test", "--outDir", kit / "node-tests", *libraries.NPM.glob("test/*js")], cwd=kit, env=environment)
 
 
 def maven_distribution() -> Path:
@@ -133,5 +133,7 @@ def add_java(kit: Path, release: Release) -> None:
 
 def add_go(kit: Path) -> None:
     with tempfile.TemporaryDirectory() as directory:
-        for name, module in {"example": go_project(Path(directory), libraries.GO), "library": libraries.GO}.items():
-            libraries.go("test", "-c", "-vet=off", "-o", kit / f"go/{name}.test.exe", cwd=module, GOOS="windows", GOARCH="amd64")
+        library = shutil.copytree(libraries.GO, Path(directory, "ottlatest"))
+        shutil.copy(Path(__file__).with_name("for_wine.go"), library)
+        for name, module in {"example": go_project(Path(directory), library), "library": library}.items():
+            libraries.go("test", "-c", "-vet=off", "-ldflags=-checklinkname=0", "-o", kit / f"go/{name}.test.exe", cwd=module, GOOS="windows", GOARCH="amd64")
