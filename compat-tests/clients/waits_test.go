@@ -3,6 +3,7 @@
 package shop
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -18,6 +19,9 @@ func TestWaitsOnOneNode(t *testing.T) {
 }
 
 func TestWaitsWithAPausedNode(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no clusters")
+	}
 	cluster := ottlatest.StartCluster(t, 3, billingTopics)
 	cluster.PauseNode(t, 1)
 	recordsAfterTheAssignmentArrive(t, cluster.Broker, cluster.Addrs()[1:])

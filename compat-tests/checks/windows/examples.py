@@ -1,5 +1,6 @@
 """Runs compat-tests/run-on-windows under Wine, as the workflow does on Windows."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -20,6 +21,7 @@ def run_kit(directory: Path, *options: str) -> None:
         # conda-forge's Python has some of its DLLs in Library/bin.
         path = [python.parent, python.parent / "Library/bin", java.parent, node.parent]
         environment = {**os.environ, "WINEPATH": ";".join(map(wine.windows_path, path)), "JAVA_HOME": wine.windows_path(java.parents[1])}
+        environment["NODE_OPTIONS"] = "--require " + json.dumps(wine.windows_path(Path(__file__).with_name("for_wine.cjs")), ensure_ascii=False)
         script = wine.windows_path(software.HERE / "run-on-windows")
         command = ["wine", python, script, wine.windows_path(copy), *options]
         # Under Wine 8, Python does not start if its output is a file of Linux.

@@ -70,7 +70,8 @@ def add_python(kit: Path) -> None:
 
 def add_node(kit: Path, release: Release) -> None:
     project = new_project("vitest", kit)
-    shutil.copy(software.CLIENTS / "node/waits.test.mjs", project)
+    # Only in TypeScript does Vitest translate `await using` for Node 22.
+    shutil.copy(software.CLIENTS / "node/waits.test.mjs", project / "waits.test.mts")
     [library] = release.files("npm-library/*.tgz")
     [binary] = release.files("npm-binaries/*.tgz")
     # --force, since npm applies --os only to optional packages. With addresses in the lock file, any npm finds the files in the cache.

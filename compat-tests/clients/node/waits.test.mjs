@@ -12,7 +12,8 @@ test("waits on one node", { timeout: 180_000 }, async () => {
   await recordsAfterTheAssignmentArrive(broker, broker.brokers);
 });
 
-test("waits with a paused node", { timeout: 180_000 }, async () => {
+// Windows has no clusters.
+test.skipIf(process.platform === "win32")("waits with a paused node", { timeout: 180_000 }, async () => {
   await using cluster = await startCluster({ topics });
   await sendEarlierRecords(cluster.brokers);
   await cluster.pauseNode(1);
