@@ -22,8 +22,9 @@ import ottla.OttlaBroker;
 import ottla.spring.OttlaKafkaBroker;
 
 /** Without a Spring context. With Spring Boot 3, the annotation asks for ZooKeeper. */
-@EmbeddedKafka(count = 3, topics = "orders")
+// In this order, since Spring starts the brokers when JUnit evaluates its annotation.
 @DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
+@EmbeddedKafka(count = 3, topics = "orders")
 class EmbeddedKafkaTest {
     @Test
     void runsOttlaWithSpringsDefaults(EmbeddedKafkaBroker broker) throws Exception {
