@@ -3,7 +3,7 @@
 import sys
 import uuid
 
-from confluent_kafka import (Consumer, ConsumerGroupState, ConsumerGroupTopicPartitions, ConsumerGroupType, KafkaException,
+from confluent_kafka import (Consumer, ConsumerGroupState, ConsumerGroupTopicPartitions, ConsumerGroupType, KafkaError, KafkaException,
                              Producer, TopicCollection, TopicPartition)
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic,
                                    OffsetSpec, ResourceType)
@@ -50,8 +50,15 @@ class Member:
         try:
             answers = self.consumer.commit(offsets=partitions, asynchronous=False)
         except KafkaException as error:
-            return error.args[0].name()
+            return self.cause(error.args[0]).name()
         return " ".join(answer.error.name() for answer in answers if answer.error) or "NO_ERROR"
+
+    def cause(self, error: KafkaError) -> KafkaError:
+        """If a heartbeat is fenced before the commit, librdkafka fails the commit itself, and gives the reason to the next poll."""
+        fenced = KafkaError(KafkaError.FENCED_INSTANCE_ID)
+        if error.code() == KafkaError._FATAL and any(fenced.str() in str(message.error()) for message in self.consumer.consume(1000, 1)):
+            return fenced
+        return error
 
     def committed(self, partitions):
         return [answer.offset for answer in self.consumer.committed([TopicPartition(*each) for each in partitions], 10)]
