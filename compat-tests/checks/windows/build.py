@@ -11,7 +11,7 @@ TARGET = "x86_64-pc-windows-gnu"
 # Parts of Windows 10. The libraries of MinGW and of Visual C++ are not.
 SYSTEM_LIBRARIES = {
     "advapi32.dll", "api-ms-win-core-synch-l1-2-0.dll", "bcrypt.dll", "bcryptprimitives.dll", "crypt32.dll", "kernel32.dll", "msvcrt.dll",
-    "ntdll.dll", "user32.dll", "userenv.dll", "ws2_32.dll",
+    "ncrypt.dll", "ntdll.dll", "secur32.dll", "user32.dll", "userenv.dll", "winmm.dll", "ws2_32.dll",
 }
 
 

@@ -77,16 +77,18 @@ def paths_in_properties_files_with_crlf(binary: Path) -> None:
         ottla.run("storage", "verify", "-c", properties)
 
 
-def clusters_and_zookeeper_are_refused_at_once(binary: Path) -> None:
+def clusters_and_the_import_from_zookeeper_are_refused_at_once(binary: Path) -> None:
     with installed(binary) as ottla, socket.create_server(("127.0.0.1", 0)) as zookeeper:
         settings = ["broker.id=1", "log.dirs=old", "listeners=PLAINTEXT://127.0.0.1:9092", f"zookeeper.connect=127.0.0.1:{zookeeper.getsockname()[1]}"]
         (ottla.directory / "old.properties").write_text("\n".join(settings))
-        before = set(ottla.directory.iterdir())
+        (ottla.directory / "old").mkdir()
+        (ottla.directory / "old/meta.properties").write_text(f"version=0\nbroker.id=1\ncluster.id={CLUSTER_ID}\n")
+        before = set(ottla.directory.rglob("*"))
         expect("not available on Windows", ottla.run("cluster", "--nodes", "3", code=1))
         expect("ZooKeeper.*not available on Windows", ottla.run("old.properties", code=1))
-        created = set(ottla.directory.iterdir()) - before
+        created = set(ottla.directory.rglob("*")) - before
         require(not created, f"created before the refusal: {created}")
         require(not select.select([zookeeper], [], [], 0)[0], "it has connected to ZooKeeper")
 
 
-STEPS = [everyday_commands_with_paths_in_flags, paths_in_properties_files_with_crlf, clusters_and_zookeeper_are_refused_at_once]
+STEPS = [everyday_commands_with_paths_in_flags, paths_in_properties_files_with_crlf, clusters_and_the_import_from_zookeeper_are_refused_at_once]

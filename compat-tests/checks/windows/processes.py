@@ -6,24 +6,24 @@ from collections.abc import Callable
 from pathlib import Path, PureWindowsPath
 
 from checks.windows.program import CLEAN_SHUTDOWN, Server, installed, require_no_errors
-from rig import software, wine, wire
+from rig import wine, wire
 from rig.broker import Broker
 from rig.steps import expect, require, until
 
 
-def is_listed() -> bool:
-    return "ottla.exe" in software.sh(["wine", "wmic", "process", "get", "name"], errors="ignore").replace("\0", "")
+def is_listening(broker: Broker) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex((broker.host, broker.ports[0])) == 0
 
 
 def a_kill_is_abrupt_and_a_stop_is_clean(binary: Path) -> None:
     """Other steps rely on this: the signals of `Broker` must reach the program, not only something that has started it."""
     with installed(binary) as ottla, Broker(ottla.directory, binary=ottla.launcher) as broker:
         wire.create_topic(broker.format().start().address, "orders")
-        require(is_listed(), "Wine does not list the running broker")
+        require(str(ottla.exe) in Path(f"/proc/{broker.process.pid}/maps").read_text(), "the program runs in another process")
         broker.kill()
-        until("Wine no longer lists the broker", lambda: not is_listed())
-        with socket.socket() as client:
-            require(client.connect_ex((broker.host, broker.ports[0])) != 0, "the port is open after a kill")
+        # Wine's server closes the sockets of a process that has ended.
+        until("the port is closed", lambda: not is_listening(broker))
         require(not (broker.data / CLEAN_SHUTDOWN).exists(), "the killed broker has shut down")
 
         broker.start()
