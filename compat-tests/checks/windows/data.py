@@ -14,7 +14,7 @@ from rig.registry import Registry, listener
 from rig.security import Security
 from rig.steps import expect, require, until
 
-EAGER_CLEANUP = ["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=50", "log.segment.delete.delay.ms=100"]
+EAGER_CLEANUP = ["log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=50", "log.segment.delete.delay.ms=100"]
 # For each start on a directory that moves: the system, and whether the broker is then killed. Each system follows a stop and a kill of the other.
 TURNS = [("linux", False), ("windows", False), ("linux", True), ("windows", True), ("linux", False)]
 
