@@ -598,9 +598,11 @@ def session(broker, lines, foreign=0):
     _, controller = broker.ports
     words = {"BROKER": broker.address, "CONTROLLER": f"127.0.0.1:{controller}", "FOREIGN": f"127.0.0.1:{foreign}",
              "LISTENER": f"PLAINTEXT://{broker.address}"}
+    # As the broker names it, inside a string of JSON.
+    data = wine.windows_path(broker.data).replace("\\", "\\\\") if wine.is_launcher(broker.binary) else str(broker.data)
     for name, text in FILES.items():
         path = broker.directory / name
-        path.write_text(text.replace("DATA", str(broker.data)))
+        path.write_text(text.replace("DATA", data))
         words[name] = str(path)
     steps = []
     for line in lines.strip().splitlines():
@@ -670,6 +672,7 @@ def dumps(data):
 OUT = [
     (r"(localhost|127\.0\.0\.1)[: ]+\d+", "HOST:PORT"),
     (r"/tmp/[A-Za-z0-9_./-]*", "DIR"),
+    (r"Z:\\+tmp\\[A-Za-z0-9_.\\-]*", "DIR"),
     (r"TopicId: \S{22}", "TopicId: ID"),
     (r"(?ms)^(Option .*?Description|Usage: ).*", ""),
     (r"(?m)^\s*Suppressed: .*", ""),
