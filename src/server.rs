@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
@@ -10,11 +11,15 @@ use tracing::{error, info, warn};
 use crate::config::Config;
 use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
+use crate::sys::clock::within;
 use crate::sys::descriptors;
 use crate::sys::os::{process, terminal};
 use crate::sys::signals::{Quit, Signals};
 
 const END_OF_INPUT: &str = "the end of the standard input";
+
+/// How long the start of a test broker may go on after it was told to stop.
+const REST_OF_START: Duration = Duration::from_secs(5);
 
 const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start a second one with \
                              --port 9192 --data-dir DIRECTORY";
@@ -64,10 +69,15 @@ async fn serve(
         }
     });
     let has_flags = !is_of_library && !config.has_file() && config.container().is_none();
+    let mut start = pin!(Broker::start(config));
     let started = tokio::select! {
-        started = Broker::start(config) => started,
+        started = &mut start => started,
         signal = &mut stop => {
             info!("Stopped by {} during the start", signal.unwrap_or(END_OF_INPUT));
+            // The threads of an abandoned start would still create files while the data is removed.
+            if is_of_library && let Some(Ok(broker)) = within(REST_OF_START, start).await {
+                broker.stop().await;
+            }
             return Ok(());
         }
     };

@@ -84,6 +84,17 @@ fn a_chosen_directory_is_never_called_temporary() {
 }
 
 #[test]
+fn a_stop_during_the_start_leaves_no_data() {
+    let temporary = tempfile::tempdir().unwrap();
+    let mut command = ottla(&FIXTURE);
+    command.env("TMPDIR", temporary.path()).env("TMP", temporary.path()).stdin(Stdio::null());
+    for _ in 0..5 {
+        assert!(command.output().unwrap().status.success());
+        assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
+    }
+}
+
+#[test]
 fn a_failed_start_gives_its_reason_and_leaves_no_data() {
     let temporary = tempfile::tempdir().unwrap();
     for command in COMMANDS {
