@@ -110,7 +110,8 @@ jobs:
     runs-on: windows-2025
     timeout-minutes: 120
     env:
-      RUSTUP_TOOLCHAIN: 1.95-x86_64-pc-windows-gnu
+      # What users of the Rust library have. The kit covers the build with MinGW.
+      RUSTUP_TOOLCHAIN: 1.95-x86_64-pc-windows-msvc
       CARGO_INCREMENTAL: "0"
       CARGO_PROFILE_DEV_DEBUG: "false"
     # One command in each step, since PowerShell goes on after a failure.
