@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
+use std::path::Path;
 use std::time::Duration;
 
 use crate::types::SortedMap;
@@ -196,9 +197,10 @@ fn split_url(url: &str) -> Option<[String; 3]> {
     let names = KINDS.iter().find(|names| names.scheme == scheme)?;
     if names.kind == Kind::Directory {
         let root = percent_encoding::percent_decode_str(rest).decode_utf8().ok()?;
-        return rest
-            .starts_with('/')
-            .then(|| [class_name(names), file_of_url(&root).to_owned(), String::new()]);
+        let root = file_of_url(&root);
+        return Path::new(rest)
+            .has_root()
+            .then(|| [class_name(names), root.to_owned(), String::new()]);
     }
     let folder = format!("{}/", rest.trim_end_matches('/'));
     let (bucket, prefix) = folder.split_once('/').filter(|_| !rest.contains('@'))?;
