@@ -204,6 +204,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(windows, ignore = "the image has the paths of Linux")]
     fn in_the_image_a_single_broker_starts_without_a_topic_that_needs_more() {
         let directory = tempfile::tempdir().unwrap();
         let env = [

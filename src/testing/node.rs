@@ -63,7 +63,7 @@ impl Node {
         let entries = std::fs::read_dir(self.directory.path().join("data").join(partition));
         for entry in entries.unwrap() {
             let file = std::fs::File::open(entry.unwrap().path()).unwrap();
-            file.sync_all().unwrap();
+            crate::sys::os::files::sync(&file).unwrap();
             crate::sys::os::evict(&file);
         }
     }

@@ -130,7 +130,9 @@ impl SecuredCluster {
         ];
         let all = login.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let all = all.into_iter().chain(self.authority.trust()).chain(more.iter().cloned());
-        let lines = all.map(|(key, value)| format!("{key}={}\n", value.replace('\n', "\\n")));
+        let lines = all.map(|(key, value)| {
+            format!("{key}={}\n", value.replace('\r', "").replace('\n', "\\n"))
+        });
         let path = tempfile::tempdir_in(self.directory.path()).unwrap().keep().join("client");
         std::fs::write(&path, lines.collect::<String>()).unwrap();
         path

@@ -1,6 +1,6 @@
 //! What `ottla produce` takes for a record, what `ottla consume` selects and prints, and copies.
 
-use std::io::{BufBufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 #[cfg(unix)]
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;

@@ -371,7 +371,7 @@ fn a_secured_cluster_needs_no_flags() {
 fn help_names_a_tool_as_it_was_called() {
     let text = |command: &mut Command| {
         let done = finish(command, "");
-        done.out + &done.err
+        (done.out + &done.err).replace("ottla.exe", "ottla")
     };
     let listed = text(&mut ottla("tools"));
     for name in listed.lines().chain(["produce", "consume", "storage format", "cluster cluster-id"])

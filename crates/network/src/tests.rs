@@ -395,7 +395,8 @@ async fn large_frames_of_a_connection_reuse_one_buffer() {
     }
     // It is read after the previous response has been sent.
     is_answered(&mut stream, b"small one").await;
-    assert_eq!(server.budget.buffers_kept(), 1);
+    // Otherwise the first frame has outgrown two buffers.
+    assert_eq!(server.budget.buffers_kept(), if sys::os::MAPS_ARE_LAZY { 1 } else { 3 });
 }
 
 #[tokio::test]

@@ -123,6 +123,6 @@ mod tests {
     fn a_failed_directory_has_no_contents() {
         let failed = describe(directory(Some("broken")), &|_| true, &[]);
         assert_eq!((failed.error_code, failed.topics.len()), (56, 0));
-        assert_eq!(&*failed.log_dir, "/data");
+        assert_eq!(&*failed.log_dir, std::path::absolute("/data").unwrap().as_os_str());
     }
 }

@@ -283,7 +283,8 @@ async fn errors_contain_the_directory_that_cannot_be_written() {
     let wanted = file.join("data");
     let refused = Broker::start(config(&wanted)).await.unwrap_err().to_string();
     assert!(refused.contains(wanted.to_str().unwrap()), "{refused}");
-    assert!(refused.contains("Not a directory"), "{refused}");
+    let cause = std::fs::create_dir_all(&wanted).unwrap_err().to_string();
+    assert!(refused.contains(&cause), "{refused}");
 }
 
 #[tokio::test]

@@ -108,7 +108,7 @@ fn the_login_for_another_registry_gives_a_user_no_more_rights() {
     let other = broker(&[REGISTRY, ("ottla.http.ssl.enable", "true")]);
     let url = other.node(1).schema_registry_url().unwrap();
     let line = |(key, value): (String, String)| {
-        format!("schema.registry.{key}={}\n", value.replace('\n', "\\n"))
+        format!("schema.registry.{key}={}\n", value.replace('\r', "").replace('\n', "\\n"))
     };
     let trust: String = other.authority.trust().into_iter().map(line).collect();
     for (settings, problem) in [(LOGIN, "certificate"), (&trust, "status 401")] {

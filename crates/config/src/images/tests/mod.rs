@@ -140,6 +140,7 @@ fn data_of_earlier_images_is_found() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "the image has the paths of Linux")]
 fn data_of_earlier_images_keeps_its_node_id() {
     assert_eq!(container(&["BROKER_ID=2", "KAFKA_LOG_DIRS=/a"]).data("/a").load().node().id, 1);
     let file = "opt/kafka/config/server.properties";

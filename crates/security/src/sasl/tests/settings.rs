@@ -91,7 +91,10 @@ fn what_is_missing_is_named() {
         assert!(refusal(mechanism, &[]).contains(&key));
     }
     assert!(
-        refusal("PLAIN", &[(FILE, "/no/such")]).starts_with("JAAS file /no/such: No such file")
+        refusal("PLAIN", &[(FILE, "/no/such")]).starts_with(&format!(
+            "JAAS file /no/such: {}",
+            std::fs::read("/no/such").unwrap_err()
+        ))
     );
     assert!(refusal("", &[]).contains("no supported mechanism"));
     let entry = format!("{PLAIN} username=a;");

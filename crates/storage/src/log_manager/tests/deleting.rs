@@ -98,7 +98,7 @@ fn a_log_that_is_no_longer_used_does_not_blame_its_directory() {
         // A partition does this before the store forgets its log, so jobs still find it.
         end(&mut held.0.lock());
         let error = store.retain_now(&name(0)).unwrap_err();
-        assert_eq!(error, "/a/t-0: the log was deleted, moved or closed");
+        assert_eq!(error.replace('\\', "/"), "/a/t-0: the log was deleted, moved or closed");
     }
 }
 

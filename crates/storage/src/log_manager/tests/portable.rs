@@ -5,7 +5,7 @@ use super::*;
 use crate::sys::disk::{DiskFile, DiskLock, Entry};
 use crate::sys::removal::Order;
 
-const EACCES: i32 = 13;
+const EACCES: i32 = if cfg!(windows) { 5 } else { 13 };
 const NEW_TOPIC: TopicId = TopicId::from_u128(9999);
 
 #[derive(Debug)]
