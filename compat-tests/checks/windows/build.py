@@ -38,7 +38,8 @@ def imports_only_system_libraries(binary: Path) -> None:
 def clippy() -> None:
     if not Toolchain(TARGET).conda:
         software.need_rust_component("clippy", "clippy")
-    cargo("clippy", "--workspace", "--all-targets", "--", "-D", "warnings")
+    # No other crate has code for only one system. With MinGW, the allowed lint also reports initializers that are `const`.
+    cargo("clippy", "--package", "ottla-system", "--no-deps", "--", "-D", "warnings", "-A", "clippy::missing_const_for_thread_local")
 
 
 def cargo_test() -> None:
