@@ -143,7 +143,10 @@ impl WindowsDisk {
             Err(_) => return self.disk.delete_file(path, why),
         }
         let delete = || self.disk.delete_file(&unlinked, Order::Earlier);
-        if let Err(error) = self.retry_for(PATIENCE, delete) {
+        // If its topic was deleted meanwhile, the file goes with the renamed folder.
+        if let Err(error) = self.retry_for(PATIENCE, delete)
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(path = %unlinked.display(), %error, "cannot remove a deleted file; the next start tries again");
         }
         Ok(())
