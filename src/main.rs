@@ -8,7 +8,7 @@ use ottla::{logging, server};
 use ottla_system::sys::os::{process, terminal};
 
 fn main() -> ExitCode {
-    process::run_program(run)
+    process::run_program(run, cfg!(target_feature = "crt-static"))
 }
 
 fn run() -> ExitCode {

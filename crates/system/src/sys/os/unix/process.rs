@@ -8,10 +8,13 @@ use std::process::ExitCode;
 use rustix::process::{WaitOptions, getpid, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs the program, after the preparations that a library must leave to its host.
-pub fn run_program(main: fn() -> ExitCode) -> ExitCode {
-    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
-    super::resolver::static_glibc::avoid_modules();
+/// Runs the program, after the preparations that a library must leave to its host. Only the last crate
+/// knows whether it is linked statically.
+pub fn run_program(main: fn() -> ExitCode, is_static: bool) -> ExitCode {
+    if is_static {
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        super::resolver::static_glibc::avoid_modules();
+    }
     main()
 }
 

@@ -11,7 +11,7 @@ use windows_sys::Win32::Media::timeBeginPeriod;
 const MAIN_STACK_BYTES: usize = 8 << 20;
 
 #[expect(unsafe_code, reason = "no library of ours has timeBeginPeriod")]
-pub fn run_program(main: fn() -> ExitCode) -> ExitCode {
+pub fn run_program(main: fn() -> ExitCode, _is_static: bool) -> ExitCode {
     // Otherwise a wait of 1 ms takes up to 16. Windows 11 may ignore this for a hidden window.
     // SAFETY: the call takes only a number.
     unsafe { timeBeginPeriod(1) };
