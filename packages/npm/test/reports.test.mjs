@@ -57,7 +57,15 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
       cpSync(each, join(cwd, "node_modules/ottla", each), { recursive: true });
     }
     for (const each of ["vitest", "jest", "jest-environment-node"]) {
-      symlinkSync(join(FRAMEWORKS, each), join(cwd, "node_modules", each), "junction");
+      try {
+        symlinkSync(join(FRAMEWORKS, each), join(cwd, "node_modules", each), "junction");
+      } catch (error) {
+        if (error.code !== "ENOTSUP") {
+          throw error;
+        }
+        t.skip("needs links, which Wine 8 lacks");
+        return;
+      }
     }
     for (const each of ["failing.cjs", "system.cjs"]) {
       cpSync(join("test", each), join(cwd, each));

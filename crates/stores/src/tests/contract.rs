@@ -10,7 +10,8 @@ use crate::sys::object_store::ObjectStore;
 use crate::sys::real_disk::RealDisk;
 use crate::sys::removal::Order;
 
-const ODD_PREFIX: &str = "a+b%20&é#?*~/c-";
+/// No folder of Windows can have a wildcard in its name.
+const ODD_PREFIX: &str = if cfg!(windows) { "a+b%20&é#~/c-" } else { "a+b%20&é#?*~/c-" };
 
 pub fn file_of(bytes: &[u8]) -> Arc<dyn DiskFile> {
     let dir = tempfile::tempdir().unwrap();
