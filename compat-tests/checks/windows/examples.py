@@ -22,6 +22,8 @@ def run_kit(directory: Path, *options: str) -> None:
         path = [python.parent, python.parent / "Library/bin", java.parent, node.parent]
         environment = {**os.environ, "WINEPATH": ";".join(map(wine.windows_path, path)), "JAVA_HOME": wine.windows_path(java.parents[1])}
         environment["NODE_OPTIONS"] = "--require " + json.dumps(wine.windows_path(Path(__file__).with_name("for_wine.cjs")), ensure_ascii=False)
+        # Under Wine 8, the JVM sometimes crashes in ntdll's heap. That has not been seen with this selector; the job on Windows keeps the default.
+        environment["JAVA_TOOL_OPTIONS"] = "-Djava.nio.channels.spi.SelectorProvider=sun.nio.ch.WindowsSelectorProvider"
         script = wine.windows_path(software.HERE / "run-on-windows")
         command = ["wine", python, script, wine.windows_path(copy), *options]
         # Under Wine 8, Python does not start if its output is a file of Linux.
