@@ -598,11 +598,11 @@ def session(broker, lines, foreign=0):
     _, controller = broker.ports
     words = {"BROKER": broker.address, "CONTROLLER": f"127.0.0.1:{controller}", "FOREIGN": f"127.0.0.1:{foreign}",
              "LISTENER": f"PLAINTEXT://{broker.address}"}
-    # As the broker names it, inside a string of JSON.
+    # As the broker names it, inside a string of JSON. Other files keep the path of Linux, since the tools of Kafka create it.
     data = wine.windows_path(broker.data).replace("\\", "\\\\") if wine.is_launcher(broker.binary) else str(broker.data)
     for name, text in FILES.items():
         path = broker.directory / name
-        path.write_text(text.replace("DATA", data))
+        path.write_text(text.replace("DATA", data if text.startswith("{") else str(broker.data)))
         words[name] = str(path)
     steps = []
     for line in lines.strip().splitlines():
