@@ -97,6 +97,8 @@ class RecordTasks:
         for field in ["city=Oslo, total=5", "(paid)", "city=Oslo&total>1", 'city="Oslo', 'items=["a","b"]']:
             same([field, self.found("cities", field=field)], [field, []])
         self.page.go("topics/cities?field=city!=Oslo,total=5", "was taken as one condition. Join conditions")
+        for route, field, status in [("count", "city!=Oslo", 200), ("count", "city!=Oslo,total=5", 400), ("resend", "city!=Oslo,total=5", 400)]:
+            same(post(self.page.address, route, topic="cities", name="cities", partition=0, start=0, end=3, field=field)[0], status)
         texts = ["/a?b=1&c=2", "CN=a,O=b", "a b=c", "x or y=1", "'quoted'", "[1]"]
         self.tasks.write("notes", [{"value": json.dumps({"note": text})} for text in texts])
         for offset, text in enumerate(texts):

@@ -81,6 +81,16 @@ impl<'q> Filter<'q> {
         })
     }
 
+    /// For a replay, which must not write the many records that a misread comparison can match.
+    pub fn check_unambiguous(&self) -> Result<(), Refusal> {
+        match (&self.field_note, &self.field) {
+            (Some(note), Some(field)) if !field.is_equality() => {
+                Err(Refusal::new(StatusCode::BAD_REQUEST, note.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// How the filter for headers was understood, for the case that nothing matches.
     pub fn header_note(&self) -> Option<String> {
         Some(match Expression::parse(self.query.header.as_ref()?) {

@@ -144,6 +144,7 @@ fn scan(
     let name = TopicPartition::new(range.topic.as_str(), range.partition);
     let (start, end) = bounds(source, &name, &range)?;
     let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
+    reader.rows.filter.check_unambiguous()?;
     if start >= end {
         return Ok(Step { next: range.end, ..Step::default() });
     }
