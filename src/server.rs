@@ -18,7 +18,7 @@ use crate::sys::signals::{Quit, Signals};
 
 const END_OF_INPUT: &str = "the end of the standard input";
 
-/// How long the start of a test broker may go on after it was told to stop.
+/// How long the start of a temporary broker may go on after it was told to stop.
 const REST_OF_START: Duration = Duration::from_secs(5);
 
 const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start a second one with \
@@ -28,14 +28,16 @@ const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start
 /// stop, 1 when the broker does not start or fails.
 pub fn run(config: Config) -> ExitCode {
     let (_, never) = oneshot::channel();
-    run_until(config, false, never, &mut |_| {}).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    run_until(config, false, false, never, &mut |_| {})
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 /// As [`run`], but also stops when `stdin_closed` gets a value. Calls `on_ready` when the broker serves
-/// clients. The error has been logged.
+/// clients. The error has been logged. `removes_data` says that the caller does so afterwards.
 pub(crate) fn run_until(
     config: Config,
     is_of_library: bool,
+    removes_data: bool,
     stdin_closed: oneshot::Receiver<()>,
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
@@ -47,12 +49,13 @@ pub(crate) fn run_until(
         Err(error) => return failed(&StartError::Thread(error), ""),
     };
     runtime.spawn(process::reap_orphans());
-    runtime.block_on(serve(config, is_of_library, stdin_closed, on_ready))
+    runtime.block_on(serve(config, is_of_library, removes_data, stdin_closed, on_ready))
 }
 
 async fn serve(
     config: Config,
     is_of_library: bool,
+    removes_data: bool,
     stdin_closed: oneshot::Receiver<()>,
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
@@ -75,7 +78,7 @@ async fn serve(
         signal = &mut stop => {
             info!("Stopped by {} during the start", signal.unwrap_or(END_OF_INPUT));
             // The threads of an abandoned start would still create files while the data is removed.
-            if is_of_library && let Some(Ok(broker)) = within(REST_OF_START, start).await {
+            if removes_data && let Some(Ok(broker)) = within(REST_OF_START, start).await {
                 broker.stop().await;
             }
             return Ok(());

@@ -58,7 +58,8 @@ pub fn run(
             let _ = print_addresses(broker, temporary_dir, out);
         }
     };
-    match server::run_until(config, is_of_library, fixture.watch_stdin()?, &mut announce) {
+    let stdin_closed = fixture.watch_stdin()?;
+    match server::run_until(config, is_of_library, *temporary, stdin_closed, &mut announce) {
         Ok(()) => Ok(Action::Exit(0)),
         Err(_) if tracing::enabled!(target: "ottla::server", Level::ERROR) => Ok(Action::Exit(1)),
         // The caller's RUST_LOG must not hide the reason.

@@ -86,9 +86,10 @@ fn a_chosen_directory_is_never_called_temporary() {
 #[test]
 fn a_stop_during_the_start_leaves_no_data() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut command = ottla(&FIXTURE);
-    command.env("TMPDIR", temporary.path()).env("TMP", temporary.path()).stdin(Stdio::null());
-    for _ in 0..5 {
+    let without_json = ["--port=0", "--temporary", "--stop-with-stdin"];
+    for flags in [&FIXTURE[..], &without_json].repeat(5) {
+        let mut command = ottla(flags);
+        command.env("TMPDIR", temporary.path()).env("TMP", temporary.path()).stdin(Stdio::null());
         assert!(command.output().unwrap().status.success());
         assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
     }
