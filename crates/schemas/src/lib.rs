@@ -9,6 +9,7 @@ mod comparison;
 pub mod json;
 mod json_schema;
 pub mod limits;
+mod notation;
 mod path;
 mod protobuf;
 #[cfg(test)]
@@ -17,6 +18,7 @@ mod tests;
 use std::fmt;
 
 pub use self::limits::Budget;
+pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};
 pub use self::protobuf::imports as protobuf_imports;
 
 /// The language of a schema.
@@ -204,18 +206,17 @@ impl Schema {
 
     /// A record as JSON. `payload` is what follows the schema's id, with Protobuf's message indexes.
     pub fn decode(&self, payload: &[u8]) -> Result<String> {
-        match &self.0 {
-            Parsed::Avro(schema) => schema.decode(payload),
-            Parsed::Json(_) => json_schema::decode(payload),
-            Parsed::Protobuf(schema) => schema.decode(payload),
-        }
+        self.decode_as(payload, Notation::Plain)
     }
 
-    /// As [`decode`](Self::decode), with the fields that Protobuf leaves out when they are zero.
-    pub fn decode_with_defaults(&self, payload: &[u8]) -> Result<String> {
+    pub fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<String> {
         match &self.0 {
-            Parsed::Protobuf(schema) => schema.decode_with_defaults(payload),
-            _ => self.decode(payload),
+            Parsed::Avro(schema) => schema.decode(payload, notation),
+            Parsed::Json(_) => json_schema::decode(payload),
+            Parsed::Protobuf(schema) if notation == Notation::WithDefaults => {
+                schema.decode_with_defaults(payload)
+            }
+            Parsed::Protobuf(schema) => schema.decode(payload),
         }
     }
 
@@ -250,12 +251,21 @@ impl Schema {
 
     /// The reverse of [`decode`](Self::decode). `message` selects a Protobuf message other than the first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        self.encode_as(json, message, Notation::Plain).map(|encoded| encoded.bytes)
+    }
+
+    pub fn encode_as(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        notation: Notation,
+    ) -> Result<Encoded> {
         limits::check_record_size(json.len())?;
         match &self.0 {
-            Parsed::Protobuf(schema) => schema.encode(json, message),
+            Parsed::Protobuf(schema) => schema.encode(json, message).map(Encoded::from),
             _ if message.is_some() => bail!("only a Protobuf schema has messages to choose from"),
-            Parsed::Avro(schema) => schema.encode(json),
-            Parsed::Json(schema) => schema.encode(json),
+            Parsed::Avro(schema) => schema.encode(json, notation),
+            Parsed::Json(schema) => schema.encode(json).map(Encoded::from),
         }
     }
 }

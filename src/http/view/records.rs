@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_tools::schemas::Decoder;
+use ottla_tools::schemas::{Decoder, Notation};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{Filter, FilterQuery};
@@ -290,7 +290,7 @@ impl<'r, 's> Reader<'r, 's> {
         let decoder = source.registry().ok().map(|registry| {
             Decoder::new(registry, topic, Arc::clone(source.client.clock()))
                 .with_time_limit(TIMEOUT)
-                .with_defaults()
+                .with_notation(Notation::WithDefaults)
         });
         let clock = Arc::clone(source.client.clock());
         let deadline = clock.monotonic() + TIMEOUT;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_tools::InternalDecoder;
-use ottla_tools::schemas::{Decoded, Decoder, Part, SchemaFile};
+use ottla_tools::schemas::{Decoded, Decoder, Notation, Part, SchemaFile};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{Filter, MAX_QUERY_BYTES, fields};
@@ -209,7 +209,7 @@ impl RowMaker<'_, '_> {
 
     fn by_file(&self, file: &SchemaFile, bytes: &[u8]) -> Content {
         let decoded = match self.clock.monotonic() < self.deadline {
-            true => file.decode(bytes, true),
+            true => file.decode(bytes, Notation::WithDefaults),
             false => Err("the records before it have used up the time for decoding".into()),
         };
         let is_framed = matches!(decoded, Ok((_, true)));

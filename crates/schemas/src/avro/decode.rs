@@ -1,20 +1,22 @@
 //! From Avro's binary encoding to JSON. `[P]`
 //!
-//! A union is its plain value. Only if another branch could be meant is it `{"type": value}`, as in
-//! Avro's own JSON encoding. Bytes are the characters U+0000 to U+00FF.
+//! A union is its plain value. Only if another branch could be meant is it `{"type": value}`, as it
+//! always is in [`Notation::Avro`]. Bytes are the characters U+0000 to U+00FF.
 
-use std::fmt::Write as _;
+use std::fmt::{Debug, LowerExp, Write as _};
 
+use super::defaults::java_double;
 use super::{Kind, Logical, Schema, Type, TypeId, is_non_finite};
 use crate::json::{write_comma, write_key, write_string};
 use crate::limits::{check_record_size, deeper};
 use crate::path::within;
-use crate::{Budget, Result, bail};
+use crate::{Budget, Notation, Result, bail};
 
 impl Schema {
-    pub fn decode(&self, payload: &[u8]) -> Result<String> {
+    pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
         let budget = Budget::default();
-        let mut decoder = Decoder { types: &self.types, rest: payload, out: String::new(), budget };
+        let mut decoder =
+            Decoder { types: &self.types, rest: payload, out: String::new(), notation, budget };
         match &self.types[self.root] {
             // Confluent's serializers write these without a length.
             root @ Type { kind: Kind::Bytes, .. } => decoder.bytes(root, payload.len())?,
@@ -32,6 +34,7 @@ struct Decoder<'a> {
     types: &'a [Type],
     rest: &'a [u8],
     out: String,
+    notation: Notation,
     budget: Budget,
 }
 
@@ -58,6 +61,10 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    fn logical(&self, this: &Type) -> Option<Logical> {
+        this.logical.filter(|_| self.notation != Notation::Avro)
+    }
+
     fn scalar(&mut self, this: &Type) -> Result<()> {
         match &this.kind {
             Kind::Boolean => match self.take(1)? {
@@ -70,7 +77,7 @@ impl<'a> Decoder<'a> {
                 if matches!(this.kind, Kind::Int) && i32::try_from(number).is_err() {
                     bail!("{number} is too large for an int");
                 }
-                if let Some(Logical::Temporal(temporal, unit)) = this.logical
+                if let Some(Logical::Temporal(temporal, unit)) = self.logical(this)
                     && let Some(text) = temporal.format(number, unit)
                 {
                     write_string(&mut self.out, &text);
@@ -78,15 +85,13 @@ impl<'a> Decoder<'a> {
                     _ = write!(self.out, "{number}");
                 }
             }
-            Kind::Float | Kind::Double => {
-                let text = match this.kind {
-                    Kind::Float => format!("{:?}", f32::from_bits(self.little_endian(4)? as u32)),
-                    _ => format!("{:?}", f64::from_bits(self.little_endian(8)?)),
-                };
-                match text.replace("inf", "Infinity") {
-                    word if is_non_finite(&word) => write_string(&mut self.out, &word),
-                    number => self.out.push_str(&number),
-                }
+            Kind::Float => {
+                let bits = self.little_endian(4)?;
+                self.float(f32::from_bits(bits as u32));
+            }
+            Kind::Double => {
+                let bits = self.little_endian(8)?;
+                self.float(f64::from_bits(bits));
             }
             Kind::String => self.string()?,
             Kind::Bytes => {
@@ -104,6 +109,16 @@ impl<'a> Decoder<'a> {
             _ => self.out.push_str("null"),
         }
         Ok(())
+    }
+
+    fn float(&mut self, number: impl Debug + LowerExp) {
+        if self.notation == Notation::Avro {
+            return java_double(&format!("{number:e}")).write(&mut self.out);
+        }
+        match format!("{number:?}").replace("inf", "Infinity") {
+            word if is_non_finite(&word) => write_string(&mut self.out, &word),
+            number => self.out.push_str(&number),
+        }
     }
 
     fn blocks(&mut self, id: TypeId, is_map: bool, depth: usize) -> Result<()> {
@@ -138,7 +153,7 @@ impl<'a> Decoder<'a> {
             let branch = &self.types[*id];
             first_key == Some(branch.label()) || (id != chosen && may_encode(branch, json))
         });
-        if is_ambiguous {
+        if is_ambiguous || self.notation == Notation::Avro && json != "null" {
             let mut head = "{".to_owned();
             write_key(&mut head, self.types[*chosen].label());
             self.out.insert_str(start, &head);
@@ -156,7 +171,7 @@ impl<'a> Decoder<'a> {
 
     fn bytes(&mut self, this: &Type, length: usize) -> Result<()> {
         let bytes = self.take(length)?;
-        if let Some(value) = this.logical.and_then(|logical| logical.decode(bytes)) {
+        if let Some(value) = self.logical(this).and_then(|logical| logical.decode(bytes)) {
             value.write(&mut self.out);
             return self.budget.spend(length * length / 16);
         }

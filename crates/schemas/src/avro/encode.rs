@@ -2,30 +2,37 @@
 //!
 //! A union takes `{"type": value}`, or a plain value for the first branch that it fits. A missing field
 //! gets its default; an unknown one is an error, since its value would be lost.
+//!
+//! Both notations are read alike, except for the one case in which they contradict each other: text in
+//! the place of a decimal.
 
 use super::{Fields, Kind, Logical, Schema, Type, TypeId, is_non_finite};
 use crate::json::{self, Object, Value};
 use crate::limits::{check_record_size, deeper};
 use crate::path::{mismatch, within};
-use crate::{Budget, Result, SchemaError, bail};
+use crate::{Budget, Doubt, DoubtKind, Encoded, Notation, Result, SchemaError, bail};
 
 impl Schema {
-    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+    pub fn encode(&self, json: &str, notation: Notation) -> Result<Encoded> {
         let value = json::parse(json)?;
-        let budget = Budget::default();
-        let mut encoder =
-            Encoder { types: &self.types, out: Vec::new(), is_default: false, budget };
+        let mut encoder = Encoder { types: &self.types, notation, ..Encoder::default() };
         match &self.types[self.root] {
             // Confluent's deserializers expect these without a length.
-            root @ Type { kind: Kind::Bytes, .. } => encoder.bytes(root, &value, None),
-            _ => encoder.value(self.root, &value, 0).map(|()| encoder.out),
+            root @ Type { kind: Kind::Bytes, .. } => {
+                encoder.out = encoder.bytes(root, &value, None)?
+            }
+            _ => encoder.value(self.root, &value, 0)?,
         }
+        Ok(Encoded { bytes: encoder.out, doubts: encoder.doubts })
     }
 }
 
+#[derive(Default)]
 struct Encoder<'a> {
     types: &'a [Type],
+    notation: Notation,
     out: Vec<u8>,
+    doubts: Vec<Doubt>,
     /// Within a default, which has neither logical notations nor named branches.
     is_default: bool,
     budget: Budget,
@@ -84,13 +91,26 @@ impl Encoder<'_> {
                 let number = float()?.parse::<f64>().ok().filter(|n| is_word || n.is_finite())?;
                 self.out.extend(number.to_bits().swap_bytes().to_be_bytes());
             }
-            (Kind::String, Value::String(text)) => self.with_length(text.as_bytes()),
+            (Kind::String, Value::String(text)) => {
+                if let Some(uuid @ Logical::Uuid) = self.logical(this)
+                    && uuid.encode(value, None) == Ok(None)
+                {
+                    self.doubt(DoubtKind::InvalidUuid, value);
+                }
+                self.with_length(text.as_bytes());
+            }
             (Kind::Enum { symbols, .. }, Value::String(text)) => {
                 self.long(symbols.get_index_of(text)? as i64)
             }
             _ => return None,
         }
         Some(())
+    }
+
+    fn doubt(&mut self, kind: DoubtKind, value: &Value) {
+        if self.doubts.iter().all(|doubt| doubt.kind != kind) {
+            self.doubts.push(Doubt { kind, value: value.describe() });
+        }
     }
 
     fn logical(&self, this: &Type) -> Option<Logical> {
@@ -107,15 +127,28 @@ impl Encoder<'_> {
     }
 
     fn bytes(&mut self, this: &Type, value: &Value, size: Option<usize>) -> Result<Vec<u8>> {
-        let logical = self.logical(this).map(|logical| logical.encode(value, size));
-        let bytes = if let Some(bytes) = logical.transpose()?.flatten() {
+        let logical = self.logical(this);
+        let is_decimal_text =
+            matches!((logical, value), (Some(Logical::Decimal { .. }), Value::String(_)));
+        let encoded = match logical {
+            Some(_) if is_decimal_text && self.notation == Notation::Avro => None,
+            Some(logical) => logical.encode(value, size)?,
+            None => None,
+        };
+        let bytes = if let Some(bytes) = encoded {
+            if is_decimal_text {
+                self.doubt(DoubtKind::DecimalAsDigits, value);
+            }
             self.budget.spend(bytes.len().pow(2) / 16)?;
             bytes
         } else {
             let text = value.as_str().ok_or_else(|| unexpected(this, value))?;
-            let Ok(bytes) = text.chars().map(u8::try_from).collect() else {
+            let Ok(bytes) = text.chars().map(u8::try_from).collect::<Result<Vec<_>, _>>() else {
                 bail!("bytes are written as the characters U+0000 to U+00FF");
             };
+            if logical.is_some_and(|logical| !logical.allows(&bytes)) {
+                self.doubt(DoubtKind::DecimalAsBytes, value);
+            }
             bytes
         };
         match size {
@@ -158,6 +191,7 @@ impl Encoder<'_> {
         let is_null = |index: &usize| matches!(types[branches[*index]].kind, Kind::Null);
         let plain = (0..branches.len()).filter(|index| is_null(index) == (*value == Value::Null));
         let start = self.out.len();
+        let earlier_doubts = self.doubts.len();
         let mut problems = Vec::new();
         for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {
             self.long(index as i64);
@@ -166,6 +200,7 @@ impl Encoder<'_> {
                 Some(problem) => problems.push(problem),
             }
             self.out.truncate(start);
+            self.doubts.truncate(earlier_doubts);
         }
         if named.is_some() || problems.len() == 1 {
             return Err(SchemaError::Invalid(problems.swap_remove(0)));

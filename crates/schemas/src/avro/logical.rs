@@ -55,9 +55,9 @@ impl Logical {
             ("local-timestamp-millis", Kind::Long) => Self::Temporal(Local, MILLISECOND),
             ("local-timestamp-micros", Kind::Long) => Self::Temporal(Local, MICROSECOND),
             ("local-timestamp-nanos", Kind::Long) => Self::Temporal(Local, 1),
-            ("uuid", Kind::Fixed(16)) => Self::Uuid,
+            ("uuid", Kind::Fixed(16) | Kind::String) => Self::Uuid,
             ("duration", Kind::Fixed(12)) => Self::Duration,
-            ("uuid", Kind::String) | ("big-decimal", Kind::Bytes) => Self::Plain,
+            ("big-decimal", Kind::Bytes) => Self::Plain,
             ("decimal", Kind::Bytes | Kind::Fixed(1..=MAX_DECIMAL_BYTES)) => {
                 let number = |value: &Value| value.as_number()?.parse::<usize>().ok();
                 let precision = number(object.get("precision")?)?;
@@ -99,15 +99,27 @@ impl Logical {
         }
     }
 
+    /// False for the bytes of a decimal that has no digits, or too many.
+    pub fn allows(self, bytes: &[u8]) -> bool {
+        let Self::Decimal { precision, .. } = self else { return true };
+        (1..=MAX_DECIMAL_BYTES).contains(&bytes.len())
+            && decode_decimal(bytes, 0).digits.len() <= precision
+    }
+
     /// `None` if `value` is not in this type's own notation. `size` is that of a fixed.
     pub fn encode(self, value: &Value, size: Option<usize>) -> Result<Option<Vec<u8>>> {
         Ok(match (self, value) {
-            // A string is never taken for the bytes of a decimal: "12" would be either.
+            // Text is not taken for bytes here, even if it is no number: "12" could be either, so
+            // some values of a file would be right and others wrong.
             (Self::Decimal { precision, scale }, Value::Number(text) | Value::String(text)) => {
-                let Ok(Value::Number(number)) = json::parse(text) else {
-                    bail!("expected a decimal number, found {}", value.describe());
-                };
-                let mut unscaled = Decimal::reduced(&number);
+                if !json::is_number(text) {
+                    bail!(
+                        "expected a decimal number, found {}. If that is Avro's own JSON, which \
+                         has the bytes of a decimal, use --avro-json",
+                        value.describe()
+                    );
+                }
+                let mut unscaled = Decimal::reduced(text);
                 if !unscaled.digits.is_empty() {
                     unscaled.exponent += scale.min(i32::MAX as usize) as i64;
                 }
@@ -115,7 +127,7 @@ impl Logical {
                     || unscaled.whole_digits() > precision.min(MAX_DECIMAL_DIGITS) as i64
                 {
                     bail!(
-                        "{number} does not fit a decimal of precision {precision} and scale {scale}"
+                        "{text} does not fit a decimal of precision {precision} and scale {scale}"
                     );
                 }
                 Some(encode_integer(&unscaled, size.unwrap_or(1)))

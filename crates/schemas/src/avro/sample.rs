@@ -4,7 +4,7 @@
 
 use super::{Kind, Logical, Schema, Type, TypeId};
 use crate::limits::{SAMPLE_VALUES, check_record_size, deeper};
-use crate::{Budget, Result};
+use crate::{Budget, Notation, Result};
 
 /// As zigzag varints.
 const ZERO: u8 = 0;
@@ -16,7 +16,7 @@ impl Schema {
     pub fn sample(&self) -> Result<String> {
         let mut sampler = Sampler { types: &self.types, ..Sampler::default() };
         sampler.value(self.root)?;
-        self.decode(&sampler.out)
+        self.decode(&sampler.out, Notation::Plain)
     }
 }
 

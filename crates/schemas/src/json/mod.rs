@@ -14,7 +14,7 @@ use ottla_types::Sort as _;
 
 pub(crate) use self::decimal::Decimal;
 pub use self::parse::parse;
-pub(crate) use self::parse::{parse_first, parse_with_comments};
+pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};
 use crate::{Result, SchemaError};
 
 /// Of equal keys, the first gives the position and the last the value.

@@ -22,6 +22,12 @@ pub fn parse_first(text: &str) -> Result<Value> {
     Parser { text, at: 0, allows_comments: false }.value(0)
 }
 
+/// True for a number with nothing around it, not even blanks.
+pub fn is_number(text: &str) -> bool {
+    let mut parser = Parser { text, at: 0, allows_comments: false };
+    parser.number().is_ok() && parser.rest().is_empty()
+}
+
 struct Parser<'a> {
     text: &'a str,
     at: usize,

@@ -21,8 +21,8 @@ use crate::client::groups::committed;
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
-use crate::schemas::Decoder;
 use crate::schemas::options::{FileOptions, RegistryOption};
+use crate::schemas::{Decoder, Notation};
 use crate::sys::clock::wall_now;
 use crate::sys::thread::{Priority, spawn};
 use crate::types::{SortedSet, TopicPartition};
@@ -101,6 +101,9 @@ pub struct Options {
     /// Prints keys and values that have a schema as JSON; --schema-registry implies it.
     #[arg(short, long)]
     decode: bool,
+    /// Decodes Avro to its own JSON: unions name their branch, times are numbers, decimals bytes.
+    #[arg(long, help_heading = "Schemas")]
+    avro_json: bool,
     #[command(flatten)]
     registry: RegistryOption,
     #[command(flatten)]
@@ -128,9 +131,9 @@ impl Tool for Options {
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
         let mut config = ClientConfig::new(&self.properties()?);
-        let decodes = self.decode || self.registry.is_given();
-        let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let files = self.files.read()?;
+        let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
+        let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let mut consumer = self.consumer(config, console)?;
         let _watch = end_soon_after_signal(consumer.client())?;
         let format = match self.json {
@@ -146,7 +149,9 @@ impl Tool for Options {
         let mut printer = Printer::new(format, self.max_records, false);
         let clock = Arc::clone(consumer.client().clock());
         let decoder = registry.map(|it| Decoder::new(it, "", clock));
-        printer.decoding = (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files));
+        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        printer.decoding =
+            (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation));
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;

@@ -6,7 +6,7 @@ use ottla_records::record::Record;
 
 use crate::Failure;
 use crate::escape::visible;
-use crate::schemas::{Decoder, Part, RegistryError, SchemaFile};
+use crate::schemas::{Decoder, Notation, Part, RegistryError, SchemaFile};
 use crate::types::TopicPartition;
 
 /// Further failures are only counted.
@@ -16,14 +16,20 @@ pub struct Decoding {
     decoder: Option<Decoder<'static>>,
     /// They come before the registry.
     files: Vec<(Part, SchemaFile)>,
+    notation: Notation,
     failures: u64,
     /// Why a schema that may well exist was not available.
     registry_error: Option<RegistryError>,
 }
 
 impl Decoding {
-    pub fn new(decoder: Option<Decoder<'static>>, files: Vec<(Part, SchemaFile)>) -> Self {
-        Self { decoder, files, failures: 0, registry_error: None }
+    pub fn new(
+        decoder: Option<Decoder<'static>>,
+        files: Vec<(Part, SchemaFile)>,
+        notation: Notation,
+    ) -> Self {
+        let decoder = decoder.map(|decoder| decoder.with_notation(notation));
+        Self { decoder, files, notation, failures: 0, registry_error: None }
     }
 
     /// `None` if that part is to be printed as it is.
@@ -54,7 +60,7 @@ impl Decoding {
     ) -> Option<Result<String, String>> {
         if let Some((_, file)) = self.files.iter().find(|(of, _)| *of == part) {
             let bytes = if part == Part::Key { record.key } else { record.value };
-            let json = file.decode(bytes?, false).map(|(json, _)| json);
+            let json = file.decode(bytes?, self.notation).map(|(json, _)| json);
             return Some(json.map_err(|error| format!("{}: {error}", file.name)));
         }
         let decoder = self.decoder.as_mut()?;

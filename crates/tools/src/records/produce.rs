@@ -22,7 +22,7 @@ use crate::progress::Messages;
 use crate::protocol::ErrorCode;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::{EncodingOptions, Registry};
-use crate::schemas::{Encoder, Part};
+use crate::schemas::{Encoder, Notation, Part};
 use crate::sys::os::terminal::{CONVERT_UTF16, END_OF_INPUT};
 use crate::types::Timestamp;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
@@ -86,6 +86,9 @@ pub struct Options {
     compression: Option<String>,
     #[command(flatten)]
     encoding: EncodingOptions,
+    /// The input is Avro's own JSON, in which a decimal is written as its bytes.
+    #[arg(long)]
+    avro_json: bool,
     /// The first line whose timestamp seems to count seconds.
     #[arg(skip)]
     line_with_seconds: OnceCell<usize>,
@@ -125,6 +128,8 @@ impl Tool for Options {
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
         let mut settings = config.producer(&usual)?;
         let encoders = self.encoding.encoders(self.topic(), &mut config)?;
+        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        let encoders = Vec::from_iter(encoders.into_iter().map(|it| it.with_notation(notation)));
         self.is_json = self.json || self.documents || !encoders.is_empty();
         let topic = self.topic();
         let expansion = if self.json || !encoders.is_empty() { MAX_EXPANSION } else { 1 };
@@ -326,7 +331,10 @@ impl Options {
             copier.rewrite(origin, &mut record, &mut buffers).map_err(|it| invalid(&it))?;
         } else {
             for (encoder, buffer) in encoders.iter().zip(&mut buffers) {
-                encoder.encode(&mut record, buffer).map_err(|reason| invalid(&visible(&reason)))?;
+                let encoded = encoder.encode(&mut record, buffer);
+                for warning in encoded.map_err(|reason| invalid(&visible(&reason)))? {
+                    warn(&format!("in line {number}, {}.", visible(&warning)));
+                }
             }
         }
         if record.value.is_some()

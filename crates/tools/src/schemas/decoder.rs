@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_records::record::Record;
-use ottla_schemas::Schema;
+use ottla_schemas::{Notation, Schema};
 
 use super::client::invalid;
 use super::{Part, RegistryClient, RegistryError, SchemaId, wire};
@@ -55,7 +55,7 @@ pub struct Decoder<'t> {
     topic: String,
     clock: Arc<dyn Clock>,
     deadline: Option<Duration>,
-    with_defaults: bool,
+    notation: Notation,
     cache: SortedMap<(Part, SchemaId), Lookup>,
     /// The keys of the cache, the oldest first.
     order: VecDeque<(Part, SchemaId)>,
@@ -70,7 +70,7 @@ impl<'t> Decoder<'t> {
             topic: topic.to_owned(),
             clock,
             deadline: None,
-            with_defaults: false,
+            notation: Notation::Plain,
             cache: SortedMap::new(),
             order: VecDeque::new(),
             cached_bytes: 0,
@@ -83,9 +83,8 @@ impl<'t> Decoder<'t> {
         Self { deadline: Some(self.clock.monotonic() + limit), ..self }
     }
 
-    /// Also prints the fields that Protobuf leaves out when they are zero.
-    pub fn with_defaults(self) -> Self {
-        Self { with_defaults: true, ..self }
+    pub fn with_notation(self, notation: Notation) -> Self {
+        Self { notation, ..self }
     }
 
     /// Forgets the schemas of another topic, whose ids may count in another context.
@@ -103,10 +102,7 @@ impl<'t> Decoder<'t> {
         let (id, payload) = wire::split(bytes?, header.and_then(|(_, value)| value))?;
         let schema = self.schema(part, id);
         let json = schema.clone().and_then(|writer| {
-            let json = match self.with_defaults {
-                true => writer.schema.decode_with_defaults(&payload),
-                false => writer.schema.decode(&payload),
-            };
+            let json = writer.schema.decode_as(&payload, self.notation);
             json.map_err(|error| invalid(&error.to_string()))
         });
         let message = schema.as_ref().ok().and_then(|it| it.schema.message_of(&payload));

@@ -1,6 +1,8 @@
 //! Turns JSON into keys or values with a schema.
 
-use ottla_schemas::Schema;
+use std::cell::RefCell;
+
+use ottla_schemas::{DoubtKind, Format, Notation, Schema};
 
 use super::client::invalid;
 use super::wire::MAGIC_ID;
@@ -13,6 +15,9 @@ pub struct Encoder {
     framing: Framing,
     schema: Schema,
     message: Option<String>,
+    notation: Notation,
+    /// Each kind gets one warning.
+    doubted: RefCell<Vec<DoubtKind>>,
 }
 
 enum Framing {
@@ -34,17 +39,35 @@ impl Encoder {
         let found = registry.version(subject, version)?;
         let id = found.id.ok_or_else(|| invalid("the registry has not told the schema's id"))?;
         let (schema, _) = registry.load(&found)?;
-        Ok(Self {
-            part,
-            framing: Framing::Registry { id },
-            schema,
-            message: message.map(str::to_owned),
-        })
+        Ok(Self::of(part, Framing::Registry { id }, schema, message.map(str::to_owned)))
     }
 
     pub fn from_file(part: Part, file: SchemaFile) -> Self {
         let framing = Framing::File { name: file.name, index_bytes: file.indexes.len() };
-        Self { part, framing, schema: file.schema, message: file.message }
+        Self::of(part, framing, file.schema, file.message)
+    }
+
+    fn of(part: Part, framing: Framing, schema: Schema, message: Option<String>) -> Self {
+        Self {
+            part,
+            framing,
+            schema,
+            message,
+            notation: Notation::Plain,
+            doubted: RefCell::default(),
+        }
+    }
+
+    pub fn with_notation(self, notation: Notation) -> Self {
+        Self { notation, ..self }
+    }
+
+    pub fn part(&self) -> Part {
+        self.part
+    }
+
+    pub fn format(&self) -> Format {
+        self.schema.format()
     }
 
     /// JSON with the schema's fields, to fill in.
@@ -52,23 +75,26 @@ impl Encoder {
         self.schema.sample(self.message.as_deref()).map_err(|error| error.to_string())
     }
 
-    /// Replaces the JSON in a record by bytes, which `buffer` keeps. Null stays null.
+    /// Replaces the JSON in a record by bytes, which `buffer` keeps. Null stays null. Returns warnings
+    /// for the user, each only for the first record that it is about.
     pub fn encode<'r>(
         &self,
         record: &mut NewRecord<'r>,
         buffer: &'r mut Vec<u8>,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<String>, String> {
         let name = self.part.name();
         let field = if self.part == Part::Key { &mut record.key } else { &mut record.value };
-        let Some(json) = *field else { return Ok(()) };
+        let Some(json) = *field else { return Ok(Vec::new()) };
         let json = str::from_utf8(json).map_err(|_| format!("the {name} is not UTF-8"))?;
-        let payload = self.schema.encode(json, self.message.as_deref()).map_err(|error| {
+        let encoded = self.schema.encode_as(json, self.message.as_deref(), self.notation);
+        let mut encoded = encoded.map_err(|error| {
             let schema = match &self.framing {
                 Framing::Registry { id } => format!("schema {id}"),
                 Framing::File { name, .. } => name.clone(),
             };
             invalid(&format!("the {name} does not fit {schema}: {error}")).to_string()
         })?;
+        let payload = encoded.bytes;
         *buffer = match self.framing {
             Framing::Registry { id } => [&[MAGIC_ID][..], &id.to_be_bytes(), &payload].concat(),
             Framing::File { index_bytes, .. } => payload[index_bytes..].to_vec(),
@@ -76,6 +102,9 @@ impl Encoder {
         *field = Some(buffer);
         // A copied record can have the id of its old schema there, which readers would prefer.
         record.headers.retain(|(name, _)| *name != self.part.header());
-        Ok(())
+        let mut doubted = self.doubted.borrow_mut();
+        encoded.doubts.retain(|doubt| !doubted.contains(&doubt.kind));
+        doubted.extend(encoded.doubts.iter().map(|doubt| doubt.kind));
+        Ok(encoded.doubts.iter().map(ToString::to_string).collect())
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ottla_schemas::limits::MAX_REFERENCES;
-use ottla_schemas::{Format, Reference, Schema, protobuf_imports};
+use ottla_schemas::{Format, Notation, Reference, Schema, protobuf_imports};
 use serde::Deserialize;
 
 use super::wire;
@@ -100,11 +100,8 @@ impl SchemaFile {
     }
 
     /// The JSON, and whether the record had an id or a fingerprint in front.
-    pub fn decode(&self, bytes: &[u8], with_defaults: bool) -> Result<(String, bool), String> {
-        let decode = |payload: &[u8]| match with_defaults {
-            true => self.schema.decode_with_defaults(payload),
-            false => self.schema.decode(payload),
-        };
+    pub fn decode(&self, bytes: &[u8], notation: Notation) -> Result<(String, bool), String> {
+        let decode = |payload: &[u8]| self.schema.decode_as(payload, notation);
         let error = match decode(&[&self.indexes, bytes].concat()) {
             Ok(json) => return Ok((json, false)),
             Err(error) => error,

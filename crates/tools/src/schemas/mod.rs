@@ -16,6 +16,8 @@ mod remote;
 mod tests;
 mod wire;
 
+pub use ottla_schemas::Notation;
+
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;

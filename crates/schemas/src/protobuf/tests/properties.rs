@@ -125,7 +125,7 @@ fn all_forms_of_a_schema_mean_the_same() {
         let original = schema(&text);
         assert_stable(&original);
         let record = original.encode(&json, None).unwrap();
-        let with_defaults = original.decode_with_defaults(&record).unwrap();
+        let with_defaults = original.decode_as(&record, crate::Notation::WithDefaults).unwrap();
         assert_eq!(original.encode(&with_defaults, None).unwrap(), record, "{text}");
         assert_eq!(original.encode(&original.sample(None).unwrap(), None).err(), None, "{text}");
         for form in [original.text(), original.normalized(), original.formatted("serialized")] {
