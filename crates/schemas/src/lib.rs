@@ -209,6 +209,12 @@ impl Schema {
         self.decode_as(payload, Notation::Plain)
     }
 
+    /// Takes the first of several Avro records that follow each other, as in a container file.
+    pub fn decode_next(&self, records: &mut &[u8]) -> Result<String> {
+        let Parsed::Avro(schema) = &self.0 else { bail!("only Avro records tell where they end") };
+        schema.decode_next(records)
+    }
+
     pub fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<String> {
         match &self.0 {
             Parsed::Avro(schema) => schema.decode(payload, notation),

@@ -14,9 +14,7 @@ use crate::{Budget, Notation, Result, bail};
 
 impl Schema {
     pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
-        let budget = Budget::default();
-        let mut decoder =
-            Decoder { types: &self.types, rest: payload, out: String::new(), notation, budget };
+        let mut decoder = self.decoder(payload, notation);
         match &self.types[self.root] {
             // Confluent's serializers write these without a length.
             root @ Type { kind: Kind::Bytes, .. } => decoder.bytes(root, payload.len())?,
@@ -27,6 +25,23 @@ impl Schema {
         }
         check_record_size(decoder.out.len())?;
         Ok(decoder.out)
+    }
+
+    pub fn decode_next(&self, records: &mut &[u8]) -> Result<String> {
+        let mut decoder = self.decoder(records, Notation::Plain);
+        decoder.value(self.root, 0)?;
+        *records = &records[records.len() - decoder.rest.len()..];
+        Ok(decoder.out)
+    }
+
+    fn decoder<'a>(&'a self, rest: &'a [u8], notation: Notation) -> Decoder<'a> {
+        Decoder {
+            types: &self.types,
+            rest,
+            out: String::new(),
+            notation,
+            budget: Budget::default(),
+        }
     }
 }
 

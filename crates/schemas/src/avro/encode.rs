@@ -7,14 +7,14 @@
 //! the place of a decimal.
 
 use super::{Fields, Kind, Logical, Schema, Type, TypeId, is_non_finite};
-use crate::json::{self, Object, Value};
+use crate::json::{MemberMap, Node};
 use crate::limits::{check_record_size, deeper};
 use crate::path::{mismatch, within};
 use crate::{Budget, Doubt, DoubtKind, Encoded, Notation, Result, SchemaError, bail};
 
 impl Schema {
     pub fn encode(&self, json: &str, notation: Notation) -> Result<Encoded> {
-        let value = json::parse(json)?;
+        let value = Node::parse(json)?;
         let mut encoder = Encoder { types: &self.types, notation, ..Encoder::default() };
         match &self.types[self.root] {
             // Confluent's deserializers expect these without a length.
@@ -39,22 +39,24 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn value(&mut self, id: TypeId, value: &Value, depth: usize) -> Result<()> {
-        self.budget.spend_on(value.as_str().or_else(|| value.as_number()).unwrap_or(""))?;
+    fn value(&mut self, id: TypeId, value: &Node<'_>, depth: usize) -> Result<()> {
+        self.budget.spend(value.steps())?;
         let this = &self.types[id];
         match (&this.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, value, deeper(depth)?)?,
-            (Kind::Record { fields, .. }, Value::Object(object)) => {
-                self.record(fields, object, deeper(depth)?)?
+            (Kind::Record { fields, .. }, Node::Object(object)) => {
+                self.record(fields, &object.to_map(), deeper(depth)?)?
             }
-            (Kind::Array(id), Value::Array(items)) => {
-                self.begin_block(items.len());
-                for (index, item) in items.iter().enumerate() {
-                    self.value(*id, item, deeper(depth)?).map_err(|error| within(error, &index))?;
+            (Kind::Array(id), Node::Array(items)) => {
+                self.begin_block(items.clone().count());
+                for (index, item) in items.clone().enumerate() {
+                    self.value(*id, &item, deeper(depth)?)
+                        .map_err(|error| within(error, &index))?;
                 }
                 self.long(0);
             }
-            (Kind::Map(id), Value::Object(entries)) => {
+            (Kind::Map(id), Node::Object(entries)) => {
+                let entries = entries.to_map();
                 self.begin_block(entries.len());
                 for (key, item) in entries.iter() {
                     self.budget.spend_on(key)?;
@@ -74,13 +76,13 @@ impl Encoder<'_> {
         check_record_size(self.out.len())
     }
 
-    fn scalar(&mut self, this: &Type, value: &Value) -> Option<()> {
+    fn scalar(&mut self, this: &Type, value: &Node<'_>) -> Option<()> {
         let float =
             || value.as_number().or_else(|| value.as_str().filter(|text| is_non_finite(text)));
         let is_word = value.as_str().is_some();
         match (&this.kind, value) {
-            (Kind::Null, Value::Null) => {}
-            (Kind::Boolean, Value::Bool(value)) => self.out.push((*value).into()),
+            (Kind::Null, Node::Null) => {}
+            (Kind::Boolean, Node::Bool(value)) => self.out.push((*value).into()),
             (Kind::Int, _) => self.long(i32::try_from(self.integer(this, value)?).ok()?.into()),
             (Kind::Long, _) => self.long(self.integer(this, value)?),
             (Kind::Float, _) => {
@@ -91,7 +93,7 @@ impl Encoder<'_> {
                 let number = float()?.parse::<f64>().ok().filter(|n| is_word || n.is_finite())?;
                 self.out.extend(number.to_bits().swap_bytes().to_be_bytes());
             }
-            (Kind::String, Value::String(text)) => {
+            (Kind::String, Node::String(text)) => {
                 if let Some(uuid @ Logical::Uuid) = self.logical(this)
                     && uuid.encode(value, None) == Ok(None)
                 {
@@ -99,15 +101,15 @@ impl Encoder<'_> {
                 }
                 self.with_length(text.as_bytes());
             }
-            (Kind::Enum { symbols, .. }, Value::String(text)) => {
-                self.long(symbols.get_index_of(text)? as i64)
+            (Kind::Enum { symbols, .. }, Node::String(text)) => {
+                self.long(symbols.get_index_of(&**text)? as i64)
             }
             _ => return None,
         }
         Some(())
     }
 
-    fn doubt(&mut self, kind: DoubtKind, value: &Value) {
+    fn doubt(&mut self, kind: DoubtKind, value: &Node<'_>) {
         if self.doubts.iter().all(|doubt| doubt.kind != kind) {
             self.doubts.push(Doubt { kind, value: value.describe() });
         }
@@ -117,19 +119,19 @@ impl Encoder<'_> {
         this.logical.filter(|_| !self.is_default)
     }
 
-    fn integer(&self, this: &Type, value: &Value) -> Option<i64> {
+    fn integer(&self, this: &Type, value: &Node<'_>) -> Option<i64> {
         match (value, self.logical(this)) {
-            (Value::String(text), Some(Logical::Temporal(temporal, unit))) => {
+            (Node::String(text), Some(Logical::Temporal(temporal, unit))) => {
                 temporal.parse(text, unit)
             }
             _ => value.as_number()?.parse().ok(),
         }
     }
 
-    fn bytes(&mut self, this: &Type, value: &Value, size: Option<usize>) -> Result<Vec<u8>> {
+    fn bytes(&mut self, this: &Type, value: &Node<'_>, size: Option<usize>) -> Result<Vec<u8>> {
         let logical = self.logical(this);
         let is_decimal_text =
-            matches!((logical, value), (Some(Logical::Decimal { .. }), Value::String(_)));
+            matches!((logical, value), (Some(Logical::Decimal { .. }), Node::String(_)));
         let encoded = match logical {
             Some(_) if is_decimal_text && self.notation == Notation::Avro => None,
             Some(logical) => logical.encode(value, size)?,
@@ -159,21 +161,26 @@ impl Encoder<'_> {
         }
     }
 
-    fn record(&mut self, fields: &Fields, object: &Object, depth: usize) -> Result<()> {
+    fn record(&mut self, fields: &Fields, object: &MemberMap<'_>, depth: usize) -> Result<()> {
         for key in object.keys() {
             self.budget.spend_on(key)?;
-            if !self.is_default && !fields.contains_key(key) {
+            if !self.is_default && !fields.contains_key(&**key) {
                 return Err(within(SchemaError::invalid("the schema has no such field"), key));
             }
         }
         let was_default = self.is_default;
         for (name, field) in fields {
             self.budget.spend_on(name)?;
-            let given = object.get(name);
+            let given = object.get(&**name);
             self.is_default |= given.is_none();
-            let result = match given.or(field.default.as_ref()) {
-                Some(value) => self.value(field.type_id, value, depth),
-                None => Err(SchemaError::invalid("the field is missing and has no default")),
+            let result = match (given, &field.default) {
+                (Some(value), _) => self.value(field.type_id, value, depth),
+                (None, Some(default)) => {
+                    self.value(field.type_id, &Node::parse(&default.to_string())?, depth)
+                }
+                (None, None) => {
+                    Err(SchemaError::invalid("the field is missing and has no default"))
+                }
             };
             self.is_default = was_default;
             result.map_err(|error| within(error, name))?;
@@ -181,15 +188,15 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn union(&mut self, branches: &[TypeId], value: &Value, depth: usize) -> Result<()> {
+    fn union(&mut self, branches: &[TypeId], value: &Node<'_>, depth: usize) -> Result<()> {
         self.budget.spend(branches.len() / 4)?;
         let types = self.types;
-        let wrapper = value.as_object().filter(|object| object.len() == 1 && !self.is_default);
-        let named = wrapper.and_then(Object::first).and_then(|(label, inner)| {
+        let wrapper = value.only_member().filter(|_| !self.is_default);
+        let named = wrapper.as_ref().and_then(|(label, inner)| {
             Some((branches.iter().position(|id| types[*id].label() == label)?, inner))
         });
         let is_null = |index: &usize| matches!(types[branches[*index]].kind, Kind::Null);
-        let plain = (0..branches.len()).filter(|index| is_null(index) == (*value == Value::Null));
+        let plain = (0..branches.len()).filter(|index| is_null(index) == (*value == Node::Null));
         let start = self.out.len();
         let earlier_doubts = self.doubts.len();
         let mut problems = Vec::new();
@@ -230,7 +237,7 @@ impl Encoder<'_> {
     }
 }
 
-fn unexpected(expected: &Type, found: &Value) -> SchemaError {
+fn unexpected(expected: &Type, found: &Node<'_>) -> SchemaError {
     let logical =
         expected.logical.and_then(|_| expected.notes.properties.get("logicalType")?.as_str());
     let what = logical.unwrap_or_else(|| expected.label());

@@ -6,7 +6,7 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Kind;
-use crate::json::{self, Decimal, Object, Value};
+use crate::json::{self, Decimal, Node, Object, Value};
 use crate::{Result, bail};
 
 /// Longer decimals stay bytes: the conversion takes quadratic time.
@@ -107,11 +107,13 @@ impl Logical {
     }
 
     /// `None` if `value` is not in this type's own notation. `size` is that of a fixed.
-    pub fn encode(self, value: &Value, size: Option<usize>) -> Result<Option<Vec<u8>>> {
+    pub fn encode(self, value: &Node<'_>, size: Option<usize>) -> Result<Option<Vec<u8>>> {
         Ok(match (self, value) {
             // Text is not taken for bytes here, even if it is no number: "12" could be either, so
             // some values of a file would be right and others wrong.
-            (Self::Decimal { precision, scale }, Value::Number(text) | Value::String(text)) => {
+            (Self::Decimal { precision, scale }, _)
+                if let Some(text) = value.as_number().or_else(|| value.as_str()) =>
+            {
                 if !json::is_number(text) {
                     bail!(
                         "expected a decimal number, found {}. If that is Avro's own JSON, which \
@@ -132,7 +134,7 @@ impl Logical {
                 }
                 Some(encode_integer(&unscaled, size.unwrap_or(1)))
             }
-            (Self::Uuid, Value::String(text))
+            (Self::Uuid, Node::String(text))
                 if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) =>
             {
                 let mut digits = text.chars().filter(|c| *c != '-');
@@ -140,7 +142,10 @@ impl Logical {
                     digits.try_fold(0, |sum, c| Some(sum << 4 | u128::from(c.to_digit(16)?)));
                 number.map(|number| number.to_be_bytes().to_vec())
             }
-            (Self::Duration, Value::Object(object)) if object.len() == DURATION_PARTS.len() => {
+            (Self::Duration, Node::Object(members))
+                if members.clone().count() == DURATION_PARTS.len() =>
+            {
+                let object = members.to_map();
                 let part = |name: &str| object.get(name)?.as_number()?.parse::<u32>().ok();
                 let parts =
                     DURATION_PARTS.iter().map(|name| Some(part(name)?.swap_bytes().to_be_bytes()));

@@ -4,6 +4,7 @@
 //! all other JSON in the program.
 
 mod decimal;
+mod node;
 mod parse;
 
 use std::cmp::Ordering;
@@ -13,6 +14,7 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_types::Sort as _;
 
 pub(crate) use self::decimal::Decimal;
+pub use self::node::{Items, MemberMap, Members, Node};
 pub use self::parse::parse;
 pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};
 use crate::{Result, SchemaError};

@@ -1,6 +1,8 @@
 //! Reads JSON (RFC 8259). `[P]`
 
-use super::{Object, Value};
+use std::borrow::Cow;
+
+use super::{Items, Members, Node, Object, Value};
 use crate::limits::deeper;
 use crate::{Result, SchemaError};
 
@@ -9,45 +11,53 @@ const MAX_NUMBER_LENGTH: usize = 1000;
 
 /// Reads one value, with nothing but blanks around it.
 pub fn parse(text: &str) -> Result<Value> {
-    Parser { text, at: 0, allows_comments: false }.document()
+    Parser::new(text).whole(Parser::value)
 }
 
 /// Avro's schemas may have comments as in Java.
 pub fn parse_with_comments(text: &str) -> Result<Value> {
-    Parser { text, at: 0, allows_comments: true }.document()
+    Parser { allows_comments: true, ..Parser::new(text) }.whole(Parser::value)
 }
 
 /// Ignores what follows the first value, as Confluent's registry does in a JSON Schema.
 pub fn parse_first(text: &str) -> Result<Value> {
-    Parser { text, at: 0, allows_comments: false }.value(0)
+    Parser::new(text).value(0)
 }
 
 /// True for a number with nothing around it, not even blanks.
 pub fn is_number(text: &str) -> bool {
-    let mut parser = Parser { text, at: 0, allows_comments: false };
+    let mut parser = Parser::new(text);
     parser.number().is_ok() && parser.rest().is_empty()
 }
 
-struct Parser<'a> {
-    text: &'a str,
-    at: usize,
-    allows_comments: bool,
+pub(super) struct Parser<'a> {
+    pub text: &'a str,
+    pub at: usize,
+    pub first_line: usize,
+    pub allows_comments: bool,
+    /// Half of a surrogate pair is an error.
+    pub is_strict: bool,
 }
 
 impl<'a> Parser<'a> {
-    fn document(&mut self) -> Result<Value> {
-        let value = self.value(0)?;
+    pub fn new(text: &'a str) -> Self {
+        Self { text, at: 0, first_line: 1, allows_comments: false, is_strict: false }
+    }
+
+    /// Reads one value, with nothing but blanks around it.
+    pub fn whole<T>(&mut self, read: fn(&mut Self, usize) -> Result<T>) -> Result<T> {
+        let value = read(self, 0)?;
         self.skip_blanks();
         if self.rest().is_empty() { Ok(value) } else { Err(self.expected("the end")) }
     }
 
-    fn rest(&self) -> &'a str {
+    pub fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
     fn expected(&self, what: &str) -> SchemaError {
         let before = &self.text[..self.at];
-        let line = before.split('\n').count();
+        let line = self.first_line + before.matches('\n').count();
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
         SchemaError::invalid(format!(
             "invalid JSON at line {line}, column {column}: expected {what}"
@@ -62,13 +72,23 @@ impl<'a> Parser<'a> {
         found
     }
 
-    fn take_token(&mut self, word: &str) -> bool {
+    fn peek(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at).copied()
+    }
+
+    fn take_byte(&mut self, byte: u8) -> bool {
+        let found = self.peek() == Some(byte);
+        self.at += usize::from(found);
+        found
+    }
+
+    fn take_token(&mut self, byte: u8) -> bool {
         self.skip_blanks();
-        self.take(word)
+        self.take_byte(byte)
     }
 
     fn skip_blanks(&mut self) {
-        loop {
+        while let Some(..=b' ' | b'/') = self.peek() {
             let rest = self.rest();
             self.at += match rest.as_bytes() {
                 [b' ' | b'\t' | b'\n' | b'\r', ..] => 1,
@@ -86,63 +106,132 @@ impl<'a> Parser<'a> {
 
     fn value(&mut self, depth: usize) -> Result<Value> {
         self.skip_blanks();
-        match self.rest().bytes().next() {
-            Some(b'{') => self.object(deeper(depth)?),
-            Some(b'[') => self.array(deeper(depth)?),
-            Some(b'"') => self.string().map(Value::String),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ if self.take("null") => Ok(Value::Null),
-            _ if self.take("true") => Ok(Value::Bool(true)),
-            _ if self.take("false") => Ok(Value::Bool(false)),
+        Ok(match self.peek() {
+            Some(b'{') => {
+                let mut object = Box::<Object>::default();
+                self.entries(b'}', depth, &mut |this, depth| {
+                    object.insert(this.key()?.into_owned(), this.value(depth)?);
+                    Ok(())
+                })?;
+                object.shrink_to_fit();
+                Value::Object(object)
+            }
+            Some(b'[') => {
+                let mut items = Vec::new();
+                self.entries(b']', depth, &mut |this, depth| {
+                    this.value(depth).map(|item| items.push(item))
+                })?;
+                items.shrink_to_fit();
+                Value::Array(items)
+            }
+            _ => match self.node(depth)? {
+                Node::Bool(value) => Value::Bool(value),
+                Node::Number(text) => Value::Number(text.to_owned()),
+                Node::String(text) => Value::String(text.into_owned()),
+                _ => Value::Null,
+            },
+        })
+    }
+
+    /// Checks the next value, and keeps nothing of an array or object but its place.
+    pub fn node(&mut self, depth: usize) -> Result<Node<'a>> {
+        self.skip_blanks();
+        let start = self.at;
+        match self.peek() {
+            Some(b'{') => {
+                self.entries(b'}', depth, &mut |this, depth| {
+                    this.key().and_then(|_| this.skip(depth))
+                })?;
+                Ok(Node::Object(Members(&self.text[start..self.at])))
+            }
+            Some(b'[') => {
+                self.entries(b']', depth, &mut Self::skip)?;
+                Ok(Node::Array(Items(&self.text[start..self.at])))
+            }
+            Some(b'"') => self.string().map(Node::String),
+            Some(b'-' | b'0'..=b'9') => self.number().map(Node::Number),
+            _ if self.take("null") => Ok(Node::Null),
+            _ if self.take("true") => Ok(Node::Bool(true)),
+            _ if self.take("false") => Ok(Node::Bool(false)),
             _ => Err(self.expected("a value")),
         }
     }
 
-    fn object(&mut self, depth: usize) -> Result<Value> {
-        self.at += 1;
-        let mut object = Box::<Object>::default();
-        while !self.take_token("}") {
-            if !object.is_empty() && !self.take(",") {
-                return Err(self.expected("',' or '}'"));
-            }
-            let key = self.string()?;
-            if !self.take_token(":") {
-                return Err(self.expected("':'"));
-            }
-            object.insert(key, self.value(depth)?);
+    /// Checks the next value without copying a string.
+    fn skip(&mut self, depth: usize) -> Result<()> {
+        if !self.take_token(b'"') {
+            return self.node(depth).map(drop);
         }
-        Ok(Value::Object(object))
+        while self.string_part()?.1.is_some() {}
+        Ok(())
     }
 
-    fn array(&mut self, depth: usize) -> Result<Value> {
-        self.at += 1;
-        let mut items = Vec::new();
-        while !self.take_token("]") {
-            if !items.is_empty() && !self.take(",") {
-                return Err(self.expected("',' or ']'"));
-            }
-            items.push(self.value(depth)?);
-        }
-        Ok(Value::Array(items))
-    }
-
-    fn number(&mut self) -> Result<Value> {
+    /// The next value of a text that was checked before. Each level of a record is passed once for
+    /// each level around it, so this only counts brackets.
+    pub fn valid_node(&mut self) -> Option<Node<'a>> {
+        self.skip_blanks();
         let start = self.at;
-        self.take("-");
-        if !self.take("0") {
+        let first @ (b'{' | b'[') = self.peek()? else { return self.node(0).ok() };
+        let bytes = self.text.as_bytes();
+        let mut depth = 0;
+        let mut is_in_string = false;
+        while self.at == start || depth > 0 {
+            match bytes[self.at] {
+                b'"' => is_in_string = !is_in_string,
+                b'\\' => self.at += 1,
+                b'{' | b'[' if !is_in_string => depth += 1,
+                b'}' | b']' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            self.at += 1;
+        }
+        let text = &self.text[start..self.at];
+        Some(if first == b'{' { Node::Object(Members(text)) } else { Node::Array(Items(text)) })
+    }
+
+    /// Calls `read` for each item or member, up to the bracket `end`.
+    fn entries(
+        &mut self,
+        end: u8,
+        depth: usize,
+        read: &mut dyn FnMut(&mut Self, usize) -> Result<()>,
+    ) -> Result<()> {
+        let depth = deeper(depth)?;
+        self.at += 1;
+        let mut is_first = true;
+        while !self.take_token(end) {
+            if !is_first && !self.take_byte(b',') {
+                return Err(self.expected(&format!("',' or '{}'", char::from(end))));
+            }
+            is_first = false;
+            read(self, depth)?;
+        }
+        Ok(())
+    }
+
+    /// Also takes the colon after it.
+    pub fn key(&mut self) -> Result<Cow<'a, str>> {
+        let key = self.string()?;
+        if self.take_token(b':') { Ok(key) } else { Err(self.expected("':'")) }
+    }
+
+    fn number(&mut self) -> Result<&'a str> {
+        let start = self.at;
+        self.take_byte(b'-');
+        if !self.take_byte(b'0') {
             self.digits()?;
         }
-        if self.take(".") {
+        if self.take_byte(b'.') {
             self.digits()?;
         }
-        if self.take("e") || self.take("E") {
-            _ = self.take("+") || self.take("-");
+        if self.take_byte(b'e') || self.take_byte(b'E') {
+            _ = self.take_byte(b'+') || self.take_byte(b'-');
             self.digits()?;
         }
         if self.at - start > MAX_NUMBER_LENGTH {
             return Err(self.expected("a number of at most 1000 characters"));
         }
-        Ok(Value::Number(self.text[start..self.at].to_owned()))
+        Ok(&self.text[start..self.at])
     }
 
     fn digits(&mut self) -> Result<()> {
@@ -151,29 +240,39 @@ impl<'a> Parser<'a> {
         if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
     }
 
-    fn string(&mut self) -> Result<String> {
-        if !self.take_token("\"") {
+    fn string(&mut self) -> Result<Cow<'a, str>> {
+        if !self.take_token(b'"') {
             return Err(self.expected("a name in double quotes"));
         }
         let mut text = String::new();
         loop {
-            let rest = self.rest();
-            let plain =
-                rest.bytes().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..b' ')).count();
-            text.push_str(&rest[..plain]);
-            self.at += plain;
-            if self.take("\"") {
-                return Ok(text);
+            match self.string_part()? {
+                (plain, None) if text.is_empty() => return Ok(plain.into()),
+                (plain, None) => return Ok((text + plain).into()),
+                (plain, Some(escaped)) => {
+                    text.push_str(plain);
+                    text.push(escaped);
+                }
             }
-            if !self.take("\\") {
-                return Err(self.expected("'\"'"));
-            }
-            text.push(self.escape()?);
         }
     }
 
+    /// Plain text, and the escaped character after it; `None` at the end of the string.
+    fn string_part(&mut self) -> Result<(&'a str, Option<char>)> {
+        let start = self.at;
+        let bytes = self.text.as_bytes();
+        while self.at < bytes.len() && !matches!(bytes[self.at], b'"' | b'\\' | ..b' ') {
+            self.at += 1;
+        }
+        let plain = &self.text[start..self.at];
+        if self.take_byte(b'\\') {
+            return Ok((plain, Some(self.escape()?)));
+        }
+        if self.take_byte(b'"') { Ok((plain, None)) } else { Err(self.expected("'\"'")) }
+    }
+
     fn escape(&mut self) -> Result<char> {
-        let c = match self.rest().bytes().next() {
+        let c = match self.peek() {
             Some(b'u') => return self.code_point(),
             Some(b'n') => '\n',
             Some(b'r') => '\r',
@@ -199,6 +298,9 @@ impl<'a> Parser<'a> {
             self.at += 6;
             code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
         }
-        Ok(char::from_u32(code).unwrap_or('?'))
+        match char::from_u32(code) {
+            None if self.is_strict => Err(self.expected("both halves of a surrogate pair")),
+            found => Ok(found.unwrap_or('?')),
+        }
     }
 }

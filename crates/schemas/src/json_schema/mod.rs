@@ -241,5 +241,5 @@ impl Schema {
 pub fn decode(payload: &[u8]) -> Result<String> {
     check_record_size(payload.len())?;
     let Ok(text) = str::from_utf8(payload) else { bail!("the record is not UTF-8") };
-    Ok(json::parse(text)?.to_string())
+    Ok(json::Node::parse(text)?.to_string())
 }

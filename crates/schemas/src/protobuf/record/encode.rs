@@ -7,7 +7,7 @@ use ottla_types::Sort as _;
 use super::well_known::{
     NULL_VALUE, VALUE, WellKnown, message_of_url, parse_duration, parse_timestamp, snake_case,
 };
-use crate::json::{Object, Value};
+use crate::json::{MemberMap, Node};
 use crate::limits::{check_record_size, deeper};
 use crate::protobuf::ast::MAX_FIELD_NUMBER;
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types};
@@ -15,7 +15,7 @@ use crate::protobuf::wire::{WireType, Writer, zigzag};
 use crate::protobuf::{BASE64, within};
 use crate::{Result, SchemaError, bail};
 
-pub fn from_json(types: &Types, message: &Type, value: &Value) -> Result<Vec<u8>> {
+pub fn from_json(types: &Types, message: &Type, value: &Node<'_>) -> Result<Vec<u8>> {
     Ok(Encoder { types }.message(message, value, 0)?.0)
 }
 
@@ -24,7 +24,7 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn message(&self, message: &Type, value: &Value, depth: usize) -> Result<Writer> {
+    fn message(&self, message: &Type, value: &Node<'_>, depth: usize) -> Result<Writer> {
         let depth = deeper(depth)?;
         let mut out = Writer::default();
         match (WellKnown::of(message), value) {
@@ -32,17 +32,21 @@ impl Encoder<'_> {
             (Some(WellKnown::Value), _) => {
                 self.field(&mut out, field_named(message, field_for(value))?, value, depth)?;
             }
-            (Some(WellKnown::Any), Value::Object(object)) if object.contains_key("@type") => {
-                return self.any(object, depth);
+            (Some(WellKnown::Any), Node::Object(object))
+                if object.clone().any(|(name, _)| name == "@type") =>
+            {
+                return self.any(&object.to_map(), depth);
             }
-            (_, Value::Object(object)) => return self.members(message, object, None, depth),
+            (_, Node::Object(object)) => {
+                return self.members(message, &object.to_map(), None, depth);
+            }
             (Some(WellKnown::Timestamp), _) => {
                 return time(value, parse_timestamp, "a time such as \"2030-01-31T12:00:00Z\"");
             }
             (Some(WellKnown::Duration), _) => {
                 return time(value, parse_duration, "a duration such as \"1.5s\"");
             }
-            (Some(WellKnown::FieldMask), Value::String(paths)) => {
+            (Some(WellKnown::FieldMask), Node::String(paths)) => {
                 paths.split_terminator(',').for_each(|path| out.string(1, &snake_case(path)));
             }
             _ => return Err(expected("an object", value)),
@@ -50,7 +54,7 @@ impl Encoder<'_> {
         Ok(out)
     }
 
-    fn any(&self, object: &Object, depth: usize) -> Result<Writer> {
+    fn any(&self, object: &MemberMap<'_>, depth: usize) -> Result<Writer> {
         let url = object["@type"].as_str().unwrap_or_default();
         let Some(message) = message_of_url(self.types, url) else {
             return Err(expected("a message of the schema as @type", &object["@type"]));
@@ -71,17 +75,17 @@ impl Encoder<'_> {
     fn members(
         &self,
         message: &Type,
-        object: &Object,
+        object: &MemberMap<'_>,
         ignored: Option<&str>,
         depth: usize,
     ) -> Result<Writer> {
         let mut members = Vec::new();
-        for (name, value) in object.iter().filter(|(name, _)| Some(name.as_str()) != ignored) {
+        for (name, value) in object.iter().filter(|(name, _)| Some(name.as_ref()) != ignored) {
             let field = field_named(message, name)?;
             let holds_null = || {
                 !field.is_repeated() && matches!(self.types.name(field.kind), VALUE | NULL_VALUE)
             };
-            if *value != Value::Null || holds_null() {
+            if *value != Node::Null || holds_null() {
                 members.push((field, value));
             }
         }
@@ -95,7 +99,7 @@ impl Encoder<'_> {
         Ok(out)
     }
 
-    fn field(&self, out: &mut Writer, field: &Field, value: &Value, depth: usize) -> Result<()> {
+    fn field(&self, out: &mut Writer, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
         if let Some(kinds) = self.types.map(field) {
             return self.map(out, field.number, kinds, value, deeper(depth)?);
         }
@@ -110,10 +114,11 @@ impl Encoder<'_> {
         check_record_size(out.0.len())
     }
 
-    fn list(&self, out: &mut Writer, field: &Field, value: &Value, depth: usize) -> Result<()> {
+    fn list(&self, out: &mut Writer, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
         let mut packed = Vec::new();
-        for item in value.as_array().ok_or_else(|| expected("an array", value))? {
-            let mut bytes = self.value(field.kind, item, depth)?;
+        let Node::Array(items) = value else { return Err(expected("an array", value)) };
+        for item in items.clone() {
+            let mut bytes = self.value(field.kind, &item, depth)?;
             if field.is_packed {
                 packed.append(&mut bytes);
             } else {
@@ -132,13 +137,14 @@ impl Encoder<'_> {
         out: &mut Writer,
         number: i32,
         kinds: (Kind, Kind),
-        value: &Value,
+        value: &Node<'_>,
         depth: usize,
     ) -> Result<()> {
-        for (key, value) in value.as_object().ok_or_else(|| expected("an object", value))? {
+        let Node::Object(members) = value else { return Err(expected("an object", value)) };
+        for (key, value) in &members.to_map() {
             let key = match (kinds.0, key.parse()) {
-                (Kind::Scalar(Scalar::Bool), Ok(key)) => Value::Bool(key),
-                _ => Value::String(key.clone()),
+                (Kind::Scalar(Scalar::Bool), Ok(key)) => Node::Bool(key),
+                _ => Node::String(key.clone()),
             };
             let mut entry = Writer::default();
             entry.field(1, kinds.0.wire_type(), &self.value(kinds.0, &key, depth)?);
@@ -150,25 +156,26 @@ impl Encoder<'_> {
     }
 
     /// Without tag and length.
-    fn value(&self, kind: Kind, value: &Value, depth: usize) -> Result<Vec<u8>> {
+    fn value(&self, kind: Kind, value: &Node<'_>, depth: usize) -> Result<Vec<u8>> {
         let bits = match (kind, value) {
             (Kind::Message(id) | Kind::Group(id), _) => {
                 return Ok(self.message(self.types.get(id), value, depth)?.0);
             }
-            (Kind::Scalar(Scalar::String), Value::String(text)) => return Ok(text.clone().into()),
-            (Kind::Scalar(Scalar::Bytes), Value::String(text)) => {
+            (Kind::Scalar(Scalar::String), Node::String(text)) => {
+                return Ok(text.as_bytes().into());
+            }
+            (Kind::Scalar(Scalar::Bytes), Node::String(text)) => {
                 let standard = text.replace('-', "+").replace('_', "/");
                 return BASE64.decode(standard).map_err(|_| expected("base64", value));
             }
-            (Kind::Scalar(Scalar::Bool), Value::Bool(value)) => Some((*value).into()),
-            (Kind::Scalar(scalar), Value::Number(text) | Value::String(text)) => {
-                number(scalar, text)
+            (Kind::Scalar(Scalar::Bool), Node::Bool(value)) => Some((*value).into()),
+            (Kind::Scalar(scalar), Node::Number(text)) => number(scalar, text),
+            (Kind::Scalar(scalar), Node::String(text)) => number(scalar, text),
+            (Kind::Enum(id), Node::String(name)) => {
+                self.types.get(id).numbers.get(&**name).map(|number| *number as u64)
             }
-            (Kind::Enum(id), Value::String(name)) => {
-                self.types.get(id).numbers.get(name).map(|number| *number as u64)
-            }
-            (Kind::Enum(_), Value::Number(text)) => number(Scalar::Int32, text),
-            (Kind::Enum(_), Value::Null) if self.types.name(kind) == NULL_VALUE => Some(0),
+            (Kind::Enum(_), Node::Number(text)) => number(Scalar::Int32, text),
+            (Kind::Enum(_), Node::Null) if self.types.name(kind) == NULL_VALUE => Some(0),
             _ => None,
         };
         let mut out = Writer::default();
@@ -177,7 +184,7 @@ impl Encoder<'_> {
     }
 }
 
-fn expected(what: &str, value: &Value) -> SchemaError {
+fn expected(what: &str, value: &Node<'_>) -> SchemaError {
     SchemaError::invalid(format!("expected {what}, but found {:.60}", value.to_string()))
 }
 
@@ -190,19 +197,19 @@ fn field_named<'a>(message: &'a Type, name: &str) -> Result<&'a Field> {
 }
 
 /// The field of a `google.protobuf.Value` that holds `value`.
-fn field_for(value: &Value) -> &'static str {
+fn field_for(value: &Node<'_>) -> &'static str {
     match value {
-        Value::Null => "null_value",
-        Value::Bool(_) => "bool_value",
-        Value::Number(_) => "number_value",
-        Value::String(_) => "string_value",
-        Value::Array(_) => "list_value",
-        Value::Object(_) => "struct_value",
+        Node::Null => "null_value",
+        Node::Bool(_) => "bool_value",
+        Node::Number(_) => "number_value",
+        Node::String(_) => "string_value",
+        Node::Array(_) => "list_value",
+        Node::Object(_) => "struct_value",
     }
 }
 
 /// `members` is sorted by number.
-fn check_members(message: &Type, members: &[(&Field, &Value)]) -> Result<()> {
+fn check_members(message: &Type, members: &[(&Field, &Node<'_>)]) -> Result<()> {
     if let Some(pair) = members.windows(2).find(|pair| pair[0].0.number == pair[1].0.number) {
         bail!("the field {} is set twice", pair[0].0.name);
     }
@@ -220,7 +227,7 @@ fn check_members(message: &Type, members: &[(&Field, &Value)]) -> Result<()> {
     Ok(())
 }
 
-fn time(value: &Value, parse: fn(&str) -> Option<(i64, i32)>, what: &str) -> Result<Writer> {
+fn time(value: &Node<'_>, parse: fn(&str) -> Option<(i64, i32)>, what: &str) -> Result<Writer> {
     let (seconds, nanos) = value.as_str().and_then(parse).ok_or_else(|| expected(what, value))?;
     let mut out = Writer::default();
     for (number, value) in [(1, seconds), (2, nanos.into())] {

@@ -35,7 +35,7 @@ pub fn split<'s, 'p>(schema: &'s Schema, payload: &'p [u8]) -> Result<(&'s Type,
 
 pub fn encode(schema: &Schema, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
     let (message, mut out) = select(schema, message)?;
-    out.append(&mut encode::from_json(&schema.types, message, &json::parse(json)?)?);
+    out.append(&mut encode::from_json(&schema.types, message, &json::Node::parse(json)?)?);
     check_record_size(out.len())?;
     Ok(out)
 }
