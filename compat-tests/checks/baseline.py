@@ -1,7 +1,9 @@
 """The commands, flags, settings and HTTP routes of earlier releases still exist, and data directories that they wrote open.
 
-The files in baseline/ have one fact a line. New facts pass; one that is gone or changed fails. tests/public_api does the same for the Rust API."""
+The files in baseline/ have one fact a line. New facts pass; one that is gone or changed fails. tests/public_api does the same for the Rust API.
+The command lines in baseline/commands keep their exit codes, standard output and stored records."""
 
+import argparse
 import contextlib
 import http.client
 import json
@@ -11,11 +13,11 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from baseline import features
+from baseline import features, transcripts
 from checks.operations import LAST_RELEASE, earlier_ottla
 from rig import software, wine, wire
 from rig.broker import Broker, free_ports
-from rig.steps import run_steps, until
+from rig.steps import run_steps, select_steps, until
 
 BASELINE = software.HERE / "baseline"
 DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
@@ -66,11 +68,19 @@ GET /api/group?name=streams
 GET /api/consumers?name=orders
 GET /api/subjects
 GET /api/subject?name=AVRO&version=1
+GET /api/sample?subject=PROTOBUF&version=1&message=Order
+POST /api/sample?schema={"files":[{"name":"a.avsc","text":"[\\"int\\"]"}]}
+GET /api/count?topic=orders&partition=0&start=0&end=5&text=1
+GET /report?since=99999999999999
+GET /wait/records?topic=orders&count=5
 GET /api/acls
 GET /api/users
 GET /api/quotas
 GET /api/reset-offsets?name=idle&to=earliest&topic=orders
 POST /api/reset-offsets?name=idle&to=earliest&topic=orders
+POST /api/reset-offsets?name=idle&to=latest&topic=orders
+GET /wait/committed?group=idle&topic=orders&timeout_ms=20000&since=0
+GET /wait/assigned?members=1
 POST /api/check-schema?name=JSON&schema={"schemaType":"JSON","schema":"{}"}
 POST /api/register-schema?name=new&schema={"schemaType":"JSON","schema":"{}"}
 POST /api/delete-schema?name=new&version=1
@@ -81,6 +91,13 @@ POST /api/delete-user?name=eve&mechanism=SCRAM-SHA-512
 POST /api/set-quota?user=bob&key=consumer_byte_rate&value=1000
 POST /api/set-broker-setting?name=1&key=message.max.bytes&value=2000000
 POST /api/set-topic-setting?name=gap&key=max.message.bytes&value=54321
+POST /api/resend?name=gap&topic=orders&partition=0&start=0&end=1&repartition=true&original=true
+POST /api/produce?name=gap&value={"item":"a"}&subject=PROTOBUF&version=1&message=Order&key="k"&key-subject=AVRO&headers=a=1&partition=0&lines=true
+POST /api/produce?name=gap&value=1&schema={"files":[{"name":"a.avsc","text":"[\\"int\\"]"}]}
+POST /api/produce?name=gap&record={"value":"a"}
+POST /api/produce?name=gap&records={"value":"a"}%0A{"value":"b","partition":7}&first-line=3&repartition=true
+POST /api/produce?name=gap&records={"value":"a"}&check=true
+POST /api/produce?name=gap&records={"vaule":"a"}
 POST /api/empty-topic?name=gap&before=0:1
 POST /api/add-partitions?name=gap&partitions=2
 POST /faults/rules?{"api":"Produce","effect":"error","error":"NOT_ENOUGH_REPLICAS","topic":"gap","times":1}
@@ -254,14 +271,23 @@ def groups_users_schemas_and_remote_segments_are_kept(arguments):
                 raise RuntimeError(broker.tail())
 
 
+def command_lines_keep_their_results(arguments: argparse.Namespace) -> None:
+    files = sorted(transcripts.DIRECTORY.glob("*.txt"))
+    if changed := [line for file in files for line in transcripts.differences(file, arguments.binary, arguments.record)]:
+        raise RuntimeError("\n      ".join([f"changed since {LAST_RELEASE}:", *changed]))
+
+
 def options(parser):
+    parser.add_argument("--step", action="append", help="only the steps with this text in their names")
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
     parser.add_argument("--record", action="store_true", help=f"add to the files in baseline/, with a build of {LAST_RELEASE}")
 
 
 def run(arguments):
     arguments.binary = (arguments.binary or (earlier_ottla(LAST_RELEASE) if arguments.record else software.ottla())).resolve()
-    if arguments.record:
+    if arguments.record and not arguments.step:
         record_data(arguments.binary)
         record_features(arguments.binary)
-    return run_steps([flags_are_kept, settings_are_kept, data_and_http_routes_are_kept, groups_users_schemas_and_remote_segments_are_kept], arguments)
+    steps = [flags_are_kept, settings_are_kept, data_and_http_routes_are_kept, groups_users_schemas_and_remote_segments_are_kept,
+             command_lines_keep_their_results]
+    return run_steps(select_steps(steps, arguments.step), arguments)

@@ -314,3 +314,6 @@ const _: Key<i32> = keys::REMOTE_LOG_READER_THREADS;
 const _: Key<Option<String>> = keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME;
 const _: Key<String> = keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX;
 const _: Key<bool> = keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
+
+// Since a28bb9f.
+const _: Key<bool> = keys::OTTLA_KAFKA3_ENABLE;

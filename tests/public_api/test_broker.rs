@@ -1,11 +1,13 @@
-//! Brokers for tests, as commit 41b4951 has them.
+//! Brokers for tests, as commit a28bb9f has them.
 
 use std::fmt::Debug;
 use std::io;
+use std::time::Duration;
 
 use ottla::config::ConfigError;
 use ottla::faults::{FaultError, Faults};
 use ottla::{StartError, TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster};
+use ottla::{Wait, WaitError};
 
 use crate::{AutoTraits, has_type};
 
@@ -33,6 +35,32 @@ fn _cluster() {
     let _: fn(&mut TestCluster, i32) = TestCluster::stop_node;
     let _: fn(&mut TestCluster, i32) -> Result<(), TestBrokerError> = TestCluster::restart_node;
     implements!(TestCluster: Debug + Send + Sync + Unpin);
+}
+
+fn _wait() {
+    fn _of_broker(
+        it: &TestBroker,
+        wait: Wait,
+    ) -> impl Future<Output = Result<(), WaitError>> + Send {
+        it.wait(wait)
+    }
+    fn _of_cluster(
+        it: &TestCluster,
+        wait: Wait,
+    ) -> impl Future<Output = Result<(), WaitError>> + Send {
+        it.wait(wait)
+    }
+    let _: fn(&TestBroker, Wait) -> Result<(), WaitError> = TestBroker::wait_blocking;
+    let _: fn(&TestCluster, Wait) -> Result<(), WaitError> = TestCluster::wait_blocking;
+    let _: fn(&TestBroker) -> String = TestBroker::report;
+    let _: fn(&TestCluster) -> String = TestCluster::report;
+    let _: fn(&str, usize) -> Wait = Wait::for_assignment;
+    let _: fn(&str) -> Wait = Wait::for_commit;
+    let _: fn(&str, u64) -> Wait = Wait::for_records;
+    let _: fn(Wait, &str) -> Wait = Wait::topic;
+    let _: fn(Wait, Duration) -> Wait = Wait::timeout;
+    implements!(Wait: Clone + Debug + AutoTraits);
+    implements!(WaitError: Clone + std::error::Error + AutoTraits);
 }
 
 fn _error() {
