@@ -186,8 +186,15 @@ impl std::fmt::Debug for HttpState {
 const FORM: usize = 256 << 10;
 /// The same for forms with records or schema files. A byte of a record takes up to four.
 const LARGE_FORM: usize = 5 << 20;
-const LARGE_FORM_PATHS: [&str; 6] =
-    ["/api/produce", "/api/resend", "/api/records", "/api/record", "/api/count", "/api/sample"];
+const LARGE_FORM_PATHS: [&str; 7] = [
+    "/api/produce",
+    "/api/upload",
+    "/api/resend",
+    "/api/records",
+    "/api/record",
+    "/api/count",
+    "/api/sample",
+];
 
 const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";
 

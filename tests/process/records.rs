@@ -27,9 +27,9 @@ fn a_document_is_not_cut_into_lines_silently() {
     for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\n"] {
         assert!(written(&tools, "warned", "", input).0.contains("--documents"), "{input}");
     }
-    tools.run("produce t --json", PRETTY).fails(1, "--documents");
+    tools.run("produce t --json", PRETTY).fails(1, "leave out --json");
     assert_eq!(written(&tools, "brace", "", "{\n").1, "{|");
-    assert_eq!(tools.out("consume t -e"), "");
+    assert_eq!(tools.out("topics list"), "brace\nwarned\n");
     assert_eq!(written(&tools, "a", "--lines", "{\n}"), (String::new(), "{|}|".into()));
     let (warnings, values) = written(&tools, "b", "", "{}\n{\"a\":\n[1,\n");
     assert!(warnings.contains("line 2 is") && warnings.lines().count() == 1, "{warnings}");
@@ -427,7 +427,7 @@ fn a_copy_names_what_it_cannot_keep() {
     }
     target.run("schemas register taken-value - -t avro", "\"int\"").ok();
     copy(&source, "t", &target, "taken --raw key").fails(1, "compatibility level in the target");
-    assert_eq!(target.out("consume taken -e"), "");
+    assert!(!target.out("topics list").contains("taken"));
     target.out("topics create late --config message.timestamp.type=LogAppendTime");
     assert!(copy(&source, "t", &target, "late --raw key").err.contains("replaces timestamps"));
     let settings = "late --schemas-from-config /missing";

@@ -27,7 +27,9 @@ const SETTINGS: [&str; 6] = [
 pub struct Finished {
     pub code: Option<i32>,
     pub out: String,
+    /// Without the line that names the cluster.
     pub err: String,
+    pub cluster: Option<String>,
 }
 
 impl Finished {
@@ -59,7 +61,11 @@ pub fn finish(command: &mut Command, input: &str) -> Finished {
     file.rewind().unwrap();
     let done = command.stdin(file).output().unwrap();
     let [out, err] = [done.stdout, done.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-    Finished { code: done.status.code(), out, err }
+    let line = err.lines().find(|line| line.starts_with("Writing to "));
+    let cluster =
+        line.and_then(|it| it.strip_suffix('.')?.split_once(" at ")).map(|it| it.1.into());
+    let err = line.map_or_else(|| err.clone(), |line| err.replace(&format!("{line}\n"), ""));
+    Finished { code: done.status.code(), out, err, cluster }
 }
 
 #[track_caller]
@@ -243,7 +249,7 @@ fn errors_name_their_cause() {
     tools.run("produce t", &format!("e\n{:300}\nf\n", "")).fails(1, "line 2");
     assert_eq!(tools.out("consume t -e"), "a\nd\ne\nf\n");
     let seconds = tools.run("produce t --json", r#"{"value": "", "timestamp": 1700000000}"#);
-    assert!(seconds.err.contains("line 1 is in 1970"), "{seconds:?}");
+    assert!(seconds.err.contains("line 1, the timestamp is in 1970"), "{seconds:?}");
     tools.run(r#"produce t -X acks="all""#, "").fails(1, r#"Invalid value "all""#);
     for tool in ["produce", "consume"] {
         tools.run(&format!("{tool} other"), "a").fails(1, "Topic 'other' does not exist");

@@ -17,6 +17,7 @@ mod tests;
 
 use std::fmt;
 
+pub use self::avro::long as avro_long;
 pub use self::limits::Budget;
 pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};
 pub use self::protobuf::imports as protobuf_imports;

@@ -16,6 +16,7 @@ mod json_output;
 mod load;
 mod pattern;
 mod progress;
+pub mod reader;
 mod records;
 pub mod schemas;
 mod security;
@@ -49,7 +50,6 @@ use ottla_types as types;
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};
 pub use self::records::internal_records::Decoder as InternalDecoder;
-pub use self::records::json_lines::JsonRecord;
 pub use self::security::scram::scram_upsertion;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;

@@ -4,6 +4,7 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use crate::Failure;
+use crate::reader::Utf16;
 
 /// The text of a file, without a byte-order mark.
 pub fn read_text(path: &Path) -> Result<String, Failure> {
@@ -19,20 +20,15 @@ pub fn read_input() -> Result<String, Failure> {
 }
 
 /// UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes for `>`.
-fn decoded(bytes: Vec<u8>) -> Result<String, String> {
-    let unit: fn([u8; 2]) -> u16 = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            let text = String::from_utf8(bytes).map_err(|error| {
-                let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-                format!("line {} is not UTF-8", 1 + valid.filter(|byte| **byte == b'\n').count())
-            })?;
-            return Ok(text.trim_start_matches('\u{feff}').to_owned());
-        }
+pub fn decoded(bytes: Vec<u8>) -> Result<String, String> {
+    let invalid = |valid: &[u8], encoding: &str| {
+        format!("line {} is not {encoding}", valid.split(|byte| *byte == b'\n').count())
     };
-    let units: Vec<u16> = bytes.as_chunks().0.iter().skip(1).copied().map(unit).collect();
-    String::from_utf16(&units).map_err(|error| error.to_string())
+    if let Some((mut utf16, rest)) = Utf16::after_mark(&bytes) {
+        return utf16.decode(rest).map_err(|text| invalid(text.as_bytes(), "UTF-16"));
+    }
+    let text = str::from_utf8(&bytes).map_err(|it| invalid(&bytes[..it.valid_up_to()], "UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 #[cfg(test)]

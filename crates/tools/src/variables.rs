@@ -9,8 +9,8 @@ use std::path::Path;
 use crate::text_file::read_text;
 use crate::{Failure, Properties, parse_properties};
 
-const SERVERS: &str = "OTTLA_BOOTSTRAP_SERVER";
-const CONFIG: &str = "OTTLA_COMMAND_CONFIG";
+pub const SERVERS: &str = "OTTLA_BOOTSTRAP_SERVER";
+pub const CONFIG: &str = "OTTLA_COMMAND_CONFIG";
 const REGISTRY: &str = "OTTLA_SCHEMA_REGISTRY";
 
 pub const REGISTRY_SETTING: &str = "schema.registry.url";

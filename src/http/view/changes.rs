@@ -130,8 +130,10 @@ fn apply_to_resource(
         "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`, and `records` has several; `check=true` writes nothing
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`, and `records` has several; `check=true` writes nothing
         "produce" => return produce(source, fields),
+        // POST /api/upload name data [format] [file] [more] [state] [repartition] [check]: writes the records of a file in base64, with the schema fields of `/api/produce`; `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`, and without it the response only suggests one; with `more=true`, the next piece of the file follows with the `state` of the response
+        "upload" => return super::upload::upload(source, fields),
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
     Ok(json!({}))

@@ -32,6 +32,7 @@ mod tests;
 mod tiers;
 mod topics;
 mod transactions;
+mod upload;
 mod users;
 
 use std::sync::Arc;

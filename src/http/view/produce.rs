@@ -1,8 +1,8 @@
 //! Writes the records of the page's form.
 
 use hyper::StatusCode;
-use ottla_tools::JsonRecord;
-use ottla_tools::schemas::{Encoder, Part};
+use ottla_tools::reader::JsonRecord;
+use ottla_tools::schemas::{Encoder, Encoding, Notation, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ const MAX_RECORDS: usize = 1000;
 const MAX_HEADERS: usize = 100;
 /// Of all records together: each repeats key and headers, and a schema adds its defaults. It is below
 /// what a topic takes by default.
-const MAX_BYTES: usize = 1_000_000;
+pub const MAX_BYTES: usize = 1_000_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -56,10 +56,17 @@ pub struct Schemas {
     subject: Option<String>,
     version: Option<i32>,
     message: Option<String>,
+    key_message: Option<String>,
+    #[serde(default)]
+    avro_json: bool,
 }
 
 fn invalid(reason: impl std::fmt::Display) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, format!("Nothing was written: {reason}."))
+}
+
+fn too_large() -> Refusal {
+    invalid(format!("the records have more than {MAX_BYTES} bytes"))
 }
 
 /// The lines that are not blank, with their numbers.
@@ -108,11 +115,17 @@ impl Form {
             return Err(invalid(format!("a form takes up to {MAX_RECORDS} records")));
         }
         let mut records = Vec::new();
+        // An object of headers can be far shorter than what it stands for.
+        let mut bytes = 0;
         for (number, text) in texts {
-            let mut record =
-                JsonRecord::parse(text.as_bytes()).map_err(|it| self.invalid_line(number, &it))?;
+            let mut record = JsonRecord::parse(text.as_bytes(), self.line_in_file(number))
+                .map_err(|it| self.invalid_line(number, &it))?;
             if self.repartition || self.record.is_some() {
                 record.partition = None;
+            }
+            bytes += size(&NewRecord { key: None, value: None, ..record.record() });
+            if bytes > MAX_BYTES {
+                return Err(too_large());
             }
             records.push((number, record));
         }
@@ -134,12 +147,14 @@ impl Form {
 
 impl Schemas {
     fn encoders(&self, source: &Source<'_>) -> Result<Vec<Encoder>, Refusal> {
-        if self.subject.is_none() && (self.version.is_some() || self.message.is_some()) {
+        if self.subject.is_none() && (self.version.is_some() || self.message.is_some())
+            || self.key_subject.is_none() && self.key_message.is_some()
+        {
             return Err(invalid("a version or message needs a subject"));
         }
         let mut encoders = Vec::new();
         for (part, files, subject, version, message) in [
-            (Part::Key, &self.key_schema, &self.key_subject, None, None),
+            (Part::Key, &self.key_schema, &self.key_subject, None, self.key_message.as_deref()),
             (Part::Value, &self.schema, &self.subject, self.version, self.message.as_deref()),
         ] {
             encoders.push(match (parse_files(files.as_deref())?, subject) {
@@ -151,7 +166,19 @@ impl Schemas {
                 (Some(_), Some(_)) => return Err(invalid("there is a subject and a schema file")),
             });
         }
-        Ok(encoders)
+        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        Ok(encoders.into_iter().map(|encoder| encoder.with_notation(notation)).collect())
+    }
+
+    /// With `advises`, it also asks the registry whether consumers can read the values.
+    pub fn encoding<'s>(
+        &self,
+        source: &Source<'s>,
+        topic: &str,
+        advises: bool,
+    ) -> Result<Encoding<'s>, Refusal> {
+        let adviser = source.registry().ok().filter(|_| advises);
+        Ok(Encoding::new(self.encoders(source)?, MAX_BYTES, topic, adviser))
     }
 }
 
@@ -178,7 +205,7 @@ pub fn check_partition(
 pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     let topic = source.topic(Operation::Write, &form.name)?;
-    let encoders = parsed::<Schemas>(fields)?.encoders(source)?;
+    let mut encoding = parsed::<Schemas>(fields)?.encoding(source, &topic.name, form.check)?;
     let json = form.json_records()?;
     let mut records = match &json {
         Some(all) => all.iter().map(|(number, json)| (*number, json.record())).collect(),
@@ -188,24 +215,27 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     (0..records.len()).try_for_each(|it| check_partition(source, &topic.name, partition(it)))?;
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
+    let doubt = json.iter().flatten().find_map(|(_, record)| record.doubt);
+    let mut warnings = Vec::from_iter(doubt.map(str::to_owned));
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {
-        for (encoder, buffer) in encoders.iter().zip(buffers) {
-            encoder.encode(record, buffer).map_err(|reason| form.invalid_line(*number, &reason))?;
-        }
-        let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
-        bytes += len(record.key) + len(record.value);
-        bytes += record.headers.iter().map(|(name, value)| name.len() + len(*value)).sum::<usize>();
+        warnings.extend(
+            encoding
+                .apply(record, buffers)
+                .map_err(|reason| form.invalid_line(*number, &reason))?,
+        );
+        bytes += size(record);
         if bytes > MAX_BYTES {
-            return Err(invalid(format!("the records have more than {MAX_BYTES} bytes")));
+            return Err(too_large());
         }
         if clock.monotonic() > deadline {
             return Err(invalid(format!("encoding the records takes more than {TIMEOUT:?}")));
         }
     }
+    let done = if warnings.is_empty() { json!({}) } else { json!({ "warnings": warnings }) };
     if form.check {
-        return Ok(json!({}));
+        return Ok(done);
     }
     let mut producer = producer(source, &topic.name)?;
     for (index, (number, record)) in records.iter().enumerate() {
@@ -216,18 +246,25 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
             form.line_in_file(*number) as i64,
         )?;
     }
-    let delivery = flush(producer)?;
-    // The parts of a file are added up by the page.
+    let delivery = Delivery { warnings, ..flush(producer)? };
+    // The caller adds up the parts of a file.
     if form.records.is_some() {
         return Ok(json!(delivery));
     }
-    let Some(error) = delivery.error else { return Ok(json!({})) };
+    let Some(error) = delivery.error else { return Ok(done) };
     let mut refusal = Refusal::from(error);
     if delivery.count > 0 {
         refusal.reason =
             format!("Only {} of the records were written: {}", delivery.count, refusal.reason);
     }
     Err(refusal)
+}
+
+/// The bytes of key, value and headers.
+pub fn size(record: &NewRecord<'_>) -> usize {
+    let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+    let headers = record.headers.iter().map(|(name, value)| name.len() + len(*value));
+    len(record.key) + len(record.value) + headers.sum::<usize>()
 }
 
 /// The caller checks the user's right to write.
@@ -252,6 +289,8 @@ pub struct Delivery {
     failed: Vec<i64>,
     /// The text of `error`, which is the first.
     reason: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(skip)]
     error: Option<ClientError>,
 }

@@ -210,16 +210,22 @@ impl<'a> Decoder<'a> {
     }
 
     fn long(&mut self) -> Result<i64> {
-        let mut zigzag = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte < if shift == 63 { 2 } else { 0x80 } {
-                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
-            }
-        }
-        bail!("a number has more than 64 bits")
+        let Some(number) = long(&mut self.rest)? else { bail!("the record ends too early") };
+        Ok(number)
     }
+}
+
+/// Takes a number in Avro's encoding from the start; `None` if the bytes end within it.
+pub fn long(bytes: &mut &[u8]) -> Result<Option<i64>> {
+    let mut zigzag = 0;
+    for shift in (0..64).step_by(7) {
+        let Some(&byte) = bytes.split_off_first() else { return Ok(None) };
+        zigzag |= u64::from(byte & 0x7f) << shift;
+        if byte < if shift == 63 { 2 } else { 0x80 } {
+            return Ok(Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64)));
+        }
+    }
+    bail!("a number has more than 64 bits")
 }
 
 /// Whether the encoder takes this kind of JSON value for `branch`.

@@ -16,6 +16,7 @@ mod sample;
 
 use indexmap::{IndexMap, IndexSet};
 
+pub use self::decode::long;
 use self::logical::Logical;
 use crate::json::{self, Object, Value};
 use crate::{Result, bail};

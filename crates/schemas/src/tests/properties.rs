@@ -6,6 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::Format::{Avro, Json};
+use crate::Notation;
 
 // Grammars with one alternative in each word. `@` is any alternative, and `%` a digit.
 const AVRO: &str = "'null' 'boolean' 'int' 'long' 'float' 'double' 'bytes' 'string' 'R%'
@@ -74,12 +75,15 @@ fn decoded_avro_can_be_encoded_again() {
     let rng = &mut StdRng::seed_from_u64(3);
     let mut decoded = 0;
     for schema in schemas(rng, Avro, 500) {
-        for length in (0..10).cycle().take(100) {
+        for length in (0..10).cycle().take(200) {
             let bytes = (0..length).map(|at| {
                 if at % 2 == 1 && rng.random() { rng.random() } else { rng.random_range(0..3) * 2 }
             });
-            let Ok(json) = schema.decode(&Vec::from_iter(bytes)) else { continue };
-            let again = schema.encode(&json, None).and_then(|bytes| schema.decode(&bytes));
+            let bytes = Vec::from_iter(bytes);
+            let notation = if rng.random() { Notation::Plain } else { Notation::Avro };
+            let Ok(json) = schema.decode_as(&bytes, notation) else { continue };
+            let again = schema.encode_as(&json, None, notation);
+            let again = again.and_then(|encoded| schema.decode_as(&encoded.bytes, notation));
             // Parsed, because random maps can have a key twice.
             assert_eq!(
                 again.and_then(|json| crate::json::parse(&json)),
@@ -90,7 +94,20 @@ fn decoded_avro_can_be_encoded_again() {
             decoded += 1;
         }
     }
-    assert!(decoded > 3000, "{decoded}");
+    assert!(decoded > 6000, "{decoded}");
+}
+
+#[test]
+fn json_in_place_is_read_as_a_tree_is() {
+    let rng = &mut StdRng::seed_from_u64(5);
+    for _ in 0..3000 {
+        let mut text = generate(rng, VALUE, 3).replace(',', " ,\n").replace(']', " ]");
+        let noise = ["", " ", "\"", "\\\"", "\\\\", "[", "]", "}", ","];
+        let at = text.floor_char_boundary(rng.random_range(0..=text.len()));
+        text.insert_str(at, noise.choose(rng).unwrap());
+        let tree = crate::json::parse(&text).map(|value| value.to_string());
+        assert_eq!(crate::json::Node::parse(&text).map(|node| node.to_string()), tree, "{text}");
+    }
 }
 
 #[test]

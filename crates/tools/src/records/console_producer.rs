@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, write_lines};
+use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin, write_lines};
 use super::lines::LineFormat;
 use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
+use crate::reader::{Layout, Place};
+use crate::types::Timestamp;
 use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };
@@ -120,7 +122,7 @@ impl Tool for Options {
         let mut reading = self.reader_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
         reading.extend(pairs(&self.reader_property));
         reading.extend(pairs(&self.property));
-        let format = LineFormat::new(&reading).map_err(Failure::Told)?;
+        let mut format = LineFormat::new(&reading).map_err(Failure::Told)?;
         warn_of_others(&reading, &LineFormat::PROPERTIES, console.err)?;
         let properties = self.properties(given)?;
         let mut config = ClientConfig::new(&properties);
@@ -136,15 +138,25 @@ impl Tool for Options {
         let input = LineInput {
             topic,
             max_len: settings.max_request_size,
-            unit: Unit::CrLine,
-            prepare: None,
+            origin: Origin::StandardInput,
+            layout: Layout::RawLines,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
-            send: &|producer, line, number, now| {
-                let record = format.record(line, number).map_err(Failure::Told)?;
-                Ok(producer.send(&record, now, number)?)
-            },
+            sender: &mut format,
         };
         write_lines(Producer::new(client, topic, settings)?, input, console.err).map(drop)
+    }
+}
+
+impl ItemSender for LineFormat {
+    fn send(
+        &mut self,
+        producer: &mut Producer<usize>,
+        line: &[u8],
+        place: Place,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let record = self.record(line, place.number).map_err(Failure::Told)?;
+        Ok(producer.send(&record, now, place.number)?)
     }
 }
 

@@ -1,6 +1,8 @@
 //! `ottla consume`: prints the records of topics as text or JSON.
 
+use std::fs::File;
 use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -41,7 +43,7 @@ const SIGNAL_POLL: Duration = Duration::from_millis(100);
   ottla consume orders --decode
   ottla consume orders --schema-file order.proto
   ottla consume orders payments --format '%t %o %k %s\\n'
-  ottla consume orders --stop-at-end --json > orders.jsonl")]
+  ottla consume orders --stop-at-end --json --output orders.jsonl")]
 pub struct Options {
     /// The names of the topics.
     #[arg(value_name = "TOPIC", required_unless_present_any = ["topic", "include"])]
@@ -98,6 +100,9 @@ pub struct Options {
     /// Prints each record as a line of JSON, which `ottla produce --json` reads.
     #[arg(long, group = "output")]
     json: bool,
+    /// Writes to this file in place of the standard output, and replaces what it has.
+    #[arg(long = "output", value_name = "FILE")]
+    output_file: Option<PathBuf>,
     /// Prints keys and values that have a schema as JSON; --schema-registry implies it.
     #[arg(short, long)]
     decode: bool,
@@ -135,6 +140,14 @@ impl Tool for Options {
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let mut consumer = self.consumer(config, console)?;
+        // A mistake in the other options must not empty the file.
+        let mut file = self.output().map(create).transpose()?;
+        let out: &mut dyn io::Write = match &mut file {
+            Some(file) => file,
+            None => console.out,
+        };
+        let console =
+            &mut Console { out, err: console.err, spelling: console.spelling, has_failed: false };
         let _watch = end_soon_after_signal(consumer.client())?;
         let format = match self.json {
             true => Format::Json,
@@ -143,7 +156,7 @@ impl Tool for Options {
                 template: self.format.clone(),
                 is_verbose: self.verbose,
                 names_topic: self.names.len() != 1,
-                escapes: io::stdout().is_terminal(),
+                escapes: self.output().is_none() && io::stdout().is_terminal(),
             }),
         };
         let mut printer = Printer::new(format, self.max_records, false);
@@ -163,6 +176,10 @@ impl Tool for Options {
     }
 }
 
+fn create(path: &Path) -> Result<File, Failure> {
+    File::create(path).map_err(|error| Failure::Told(format!("{}: {error}", path.display())))
+}
+
 /// A write to a full pipe goes on after a signal, so another thread ends the process unless the
 /// caller finishes in time. It shows that by dropping the result.
 fn end_soon_after_signal(client: &Client) -> io::Result<Sender<()>> {
@@ -180,6 +197,10 @@ fn end_soon_after_signal(client: &Client) -> io::Result<Sender<()>> {
 }
 
 impl Options {
+    fn output(&self) -> Option<&Path> {
+        self.output_file.as_deref().filter(|path| *path != Path::new("-"))
+    }
+
     fn exact_offset(&self) -> Option<i64> {
         self.offset.as_ref()?.parse().ok()
     }
@@ -307,7 +328,8 @@ impl Options {
     ) -> Result<(), Failure> {
         let clock = Arc::clone(consumer.client().clock());
         let timeout = consumer.client().api_timeout();
-        let mut progress = Progress::beside_output();
+        let mut progress =
+            if self.output().is_some() { Progress::new(true) } else { Progress::beside_output() };
         let mut last_fetched = clock.monotonic();
         while printer.wants_more() {
             let count = printer.count;

@@ -1,14 +1,11 @@
-//! Whether a topic can hold the records of `ottla produce --json`, with their partitions and times.
+//! The topic of `ottla produce`: when it is created, and whether it can hold the partitions and times of
+//! a copy.
 
-use std::cell::Cell;
-use std::io::BufRead;
 use std::time::Duration;
 
-use serde::Deserialize;
-
-use super::lines::{Line, LineSplitter};
 use super::produce::{tell, warn};
 use super::topic_options::check_partition;
+use crate::Failure;
 use crate::client::producer::Producer;
 use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{Resource, alter, describe};
@@ -17,6 +14,7 @@ use crate::protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
 use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use crate::reader::Place;
 use crate::types::Timestamp;
 
 /// A higher partition is more likely a mistake than a reason to create so many.
@@ -28,38 +26,71 @@ pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub struct CopyTarget {
     topic: String,
-    /// This command has created it, so nobody relies on its number of partitions yet.
+    /// This command creates it, so nobody relies on its number of partitions yet.
     is_new: bool,
     /// If records are deleted by their own timestamps; until the warning.
-    retention_ms: Cell<Option<i64>>,
-    has_told_partitions: Cell<bool>,
+    retention_ms: Option<i64>,
+    has_told_partitions: bool,
+    is_open: bool,
+    /// Records come with their own times.
+    is_copy: bool,
+    /// That of all records.
+    fixed_partition: Option<i32>,
+    /// Of the records so far.
+    highest_partition: i32,
 }
 
 impl CopyTarget {
-    pub fn look_up(client: &mut Client, topic: &str, is_new: bool) -> Self {
+    pub fn new(topic: &str, is_new: bool, is_copy: bool, fixed_partition: Option<i32>) -> Self {
+        Self { topic: topic.to_owned(), is_new, is_copy, fixed_partition, ..Self::default() }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Connects the producer, unless that was done. The broker creates a topic that is new.
+    pub fn open(&mut self, producer: &mut Producer<usize>) -> Result<(), Failure> {
+        if self.is_open {
+            return Ok(());
+        }
+        let topic = &self.topic;
+        producer.connect().map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Failure::Told(format!(
+                "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \
+                 topics --create --topic {topic}`."
+            )),
+            _ => error.into(),
+        })?;
+        self.is_open = true;
+        if self.is_new {
+            tell(&format!("Created topic {topic}."));
+        }
+        if self.is_copy {
+            self.read_settings(&mut producer.client().fork());
+        }
+        check_partition(self.fixed_partition.unwrap_or(0), producer.partition_count())
+            .map_err(Failure::Usage)
+    }
+
+    fn read_settings(&mut self, client: &mut Client) {
+        let topic = self.topic.as_str();
         // Without the right to see the settings, there is no warning.
         let all = describe(client, vec![Resource::Topic(topic.into())], false).unwrap_or_default();
         let setting = |name: &str| {
             let entry = all.iter().flatten().find(|entry| &*entry.name == name);
             entry.and_then(|entry| entry.value.as_deref()).unwrap_or_default()
         };
-        let mut retention_ms = None;
         if setting("message.timestamp.type") == "LogAppendTime" {
             warn("the topic replaces timestamps: it has message.timestamp.type=LogAppendTime.");
         } else if setting("cleanup.policy").contains("delete") {
-            retention_ms = setting("retention.ms").parse().ok().filter(|millis| *millis >= 0);
-        }
-        Self {
-            topic: topic.to_owned(),
-            is_new,
-            retention_ms: retention_ms.into(),
-            ..Self::default()
+            self.retention_ms = setting("retention.ms").parse().ok().filter(|millis| *millis >= 0);
         }
     }
 
     /// Records do not tell how many partitions their topic has, on which the place of a key depends.
-    pub fn tell_partitions(&self, count: i32) {
-        if self.is_new && !self.has_told_partitions.replace(true) {
+    pub fn tell_partitions(&mut self, count: i32) {
+        if self.is_new && !std::mem::replace(&mut self.has_told_partitions, true) {
             tell(&format!(
                 "Its partitions go up to the highest in the input: {count} so far. If the source has \
                  more, run `ottla topics alter {} --partitions N`, or keys will move.",
@@ -70,28 +101,27 @@ impl CopyTarget {
 
     /// At the first record that retention may delete at once, turns it off in a new topic, or warns.
     pub fn check_age(
-        &self,
+        &mut self,
         client: &Client,
         timestamp: Timestamp,
         now: Timestamp,
-        unit: &str,
-        number: usize,
+        place: Place,
     ) {
-        if let Some(millis) = self.retention_ms.get()
+        if let Some(millis) = self.retention_ms
             && (0..now.0.saturating_sub(millis)).contains(&timestamp.0)
         {
-            self.retention_ms.set(None);
+            self.retention_ms = None;
             let topic = Resource::Topic(self.topic.as_str().into());
             let unlimited = std::iter::once(("retention.ms".to_owned(), "-1".to_owned())).collect();
             if self.is_new && alter(&mut client.fork(), &topic, &unlimited, &[]).is_ok() {
                 tell(&format!(
-                    "Set retention.ms=-1 for {}, so that it keeps old records such as {unit} {number}.",
+                    "Set retention.ms=-1 for {}, so that it keeps old records such as {place}.",
                     self.topic
                 ));
                 return;
             }
             warn(&format!(
-                "{unit} {number} is older than the topic's retention.ms={millis}, so the broker may \
+                "{place} is older than the topic's retention.ms={millis}, so the broker may \
                  delete such records at any moment. To keep them: ottla configs --alter --topic {} \
                  --add-config retention.ms=-1",
                 self.topic
@@ -99,27 +129,46 @@ impl CopyTarget {
         }
     }
 
-    /// Adds this partition to a new topic that lacks it.
-    pub fn ensure_partition(
-        &self,
-        producer: &mut Producer<usize>,
+    /// Fails unless the topic has this partition, or can get it.
+    pub fn expect_partition(
+        &mut self,
+        producer: &Producer<usize>,
         partition: i32,
     ) -> Result<(), String> {
-        let Err(mut reason) = check_partition(partition, producer.partition_count()) else {
-            return Ok(());
-        };
-        let topic = &self.topic;
-        let count = partition.saturating_add(1);
-        if self.is_new && (0..MAX_PARTITIONS).contains(&partition) {
-            match self.grow(producer, count) {
-                Ok(()) => return Ok(()),
-                Err(error) => reason = format!("{reason}, and adding it failed ({error})"),
+        match check_partition(partition, producer.partition_count()) {
+            Ok(()) => {}
+            Err(_) if self.is_new && (0..MAX_PARTITIONS).contains(&partition) => {}
+            Err(reason) if self.is_open => return Err(self.with_remedy(&reason, partition)),
+            Err(_) => {
+                return Err(format!(
+                    "a new topic gets no partition {partition}. Create the topic first, or let the \
+                     key decide with --repartition"
+                ));
             }
         }
-        Err(format!(
-            "{reason}. `ottla topics alter {topic} --partitions {count}` adds partitions, and \
-             --repartition lets the key decide"
-        ))
+        self.highest_partition = self.highest_partition.max(partition);
+        Ok(())
+    }
+
+    /// Gives a new topic the partitions that are expected.
+    pub fn add_partitions(&self, producer: &mut Producer<usize>) -> Result<(), String> {
+        let highest = self.highest_partition;
+        let Err(reason) = check_partition(highest, producer.partition_count()) else {
+            return Ok(());
+        };
+        debug_assert!(self.is_new && self.is_open);
+        self.grow(producer, highest + 1).map_err(|error| {
+            self.with_remedy(&format!("{reason}, and adding it failed ({error})"), highest)
+        })
+    }
+
+    fn with_remedy(&self, reason: &str, partition: i32) -> String {
+        format!(
+            "{reason}. `ottla topics alter {} --partitions {}` adds partitions, and --repartition \
+             lets the key decide",
+            self.topic,
+            partition.saturating_add(1)
+        )
     }
 
     fn grow(&self, producer: &mut Producer<usize>, count: i32) -> Result<(), ClientError> {
@@ -147,39 +196,4 @@ impl CopyTarget {
         }
         Ok(())
     }
-}
-
-/// The highest partition that these lines name, and the number of its first line. Errors are left
-/// to the reading that follows.
-pub fn highest_partition(
-    input: &mut dyn BufRead,
-    mut splitter: LineSplitter,
-    client: &Client,
-) -> Option<(i32, usize)> {
-    #[derive(Deserialize)]
-    struct Placed {
-        partition: i32,
-    }
-    let mut highest = None;
-    let mut number = 0;
-    let mut note = |line: Line<'_>| {
-        number += 1;
-        let line = line.unwrap_or_default();
-        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
-        if let Ok(Placed { partition }) = serde_json::from_slice(line)
-            && highest.is_none_or(|(known, _)| partition > known)
-        {
-            highest = Some((partition, number));
-        }
-        Ok::<(), ()>(())
-    };
-    while !client.is_stopping()
-        && let Ok(piece @ [_, ..]) = input.fill_buf()
-    {
-        let len = piece.len();
-        splitter.push(piece, &mut note).ok()?;
-        input.consume(len);
-    }
-    splitter.rest().map_or(Ok(()), note).ok()?;
-    highest
 }

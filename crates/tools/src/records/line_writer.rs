@@ -1,18 +1,17 @@
 //! Produces lines, JSON documents or files, for `ottla produce` and `kafka-console-producer`.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Seek as _, SeekFrom, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read, Seek as _, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use serde::de::IgnoredAny;
-
-use super::lines::{Line, LineSplitter};
 use crate::client::producer::{Producer, too_large};
 use crate::client::{ClientError, Waker};
+use crate::escape::visible;
 use crate::progress::Progress;
 use crate::protocol::ErrorCode;
+use crate::reader::{Item, Layout, Place, ReadError, Reader, Unit};
 use crate::sys::os::terminal;
 use crate::sys::thread::{Priority, spawn};
 use crate::types::Timestamp;
@@ -25,7 +24,7 @@ const MAX_WAITING_CHUNKS: usize = 16;
 pub const BUFFER_BYTES: usize = 16 << 20;
 /// Before the first line, a request to stop is noticed within this time.
 const INPUT_WAIT: Duration = Duration::from_millis(100);
-/// So much input, of so much time, is held back for [`LineInput::prepare`].
+/// So much input, of so much time, is held back for [`ItemSender::preview`].
 const PREVIEW_BYTES: usize = 16 << 20;
 const PREVIEW_TIME: Duration = Duration::from_millis(500);
 
@@ -40,39 +39,50 @@ pub enum OnRefusal {
     Stop,
 }
 
-/// Sends the record of a line, given the line's number and the time.
-type SendLine<'s> =
-    &'s dyn Fn(&mut Producer<usize>, &[u8], usize, Timestamp) -> Result<(), Failure>;
+/// Makes records of the items of an input.
+pub trait ItemSender {
+    fn send(
+        &mut self,
+        producer: &mut Producer<usize>,
+        text: &[u8],
+        place: Place,
+        now: Timestamp,
+    ) -> Result<(), Failure>;
 
-type Prepare<'p> = &'p dyn Fn(&mut Producer<usize>, &mut dyn BufRead) -> Result<(), Failure>;
-type Chunks = Receiver<io::Result<Vec<u8>>>;
-
-/// What becomes a record.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Unit<'u> {
-    Line,
-    /// A line that must be JSON.
-    JsonLine,
-    /// A line that CR alone ends too.
-    CrLine,
-    Document,
-    File(&'u [PathBuf]),
-}
-
-impl Unit<'_> {
-    pub fn splitter(self, max_len: usize) -> LineSplitter {
-        match self {
-            Self::CrLine => LineSplitter::with_cr(max_len),
-            _ => LineSplitter::new(max_len, self == Self::Document),
-        }
+    fn wants_preview(&self) -> bool {
+        false
     }
 
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Line | Self::JsonLine | Self::CrLine => "line",
-            Self::Document => "document",
-            Self::File(_) => "file",
-        }
+    /// Gets the input before any of it is sent: all of a file, and the start of a pipe.
+    fn preview(
+        &mut self,
+        _: &mut Producer<usize>,
+        _: &mut dyn BufRead,
+        _: Reader,
+    ) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// The input pauses or ends before its first record.
+    fn without_input(&mut self, _: &mut Producer<usize>) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+type Chunks = Receiver<io::Result<Vec<u8>>>;
+
+#[derive(Clone, Copy)]
+pub enum Origin<'o> {
+    StandardInput,
+    /// In place of the standard input.
+    Input(&'o File),
+    /// Each is one item.
+    Files(&'o [PathBuf]),
+}
+
+impl Origin<'_> {
+    pub fn is_terminal(self) -> bool {
+        matches!(self, Self::StandardInput) && io::stdin().is_terminal()
     }
 }
 
@@ -81,40 +91,51 @@ pub struct LineInput<'i> {
     pub topic: &'i str,
     /// Most bytes of a line.
     pub max_len: usize,
-    pub unit: Unit<'i>,
+    pub origin: Origin<'i>,
+    pub layout: Layout,
     pub on_refusal: OnRefusal,
-    /// Gets the input before any of it is sent: all of a file, and the start of a pipe.
-    pub prepare: Option<Prepare<'i>>,
-    pub send: SendLine<'i>,
+    pub sender: &'i mut dyn ItemSender,
+}
+
+impl From<ReadError> for Failure {
+    fn from(ReadError { place, reason }: ReadError) -> Self {
+        let unit = place.unit.name();
+        Self::Told(sentence(&format!(
+            "{place}: {reason}. Nothing was written from this {unit} on."
+        )))
+    }
+}
+
+/// With a capital letter, and fit for a terminal.
+pub fn sentence(text: &str) -> String {
+    let mut text = visible(text);
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
 }
 
 /// Returns the number of records that were written. After a signal, it ends the process.
-pub fn write_lines(
+pub fn write_lines<'w>(
     producer: Producer<usize>,
-    input: LineInput<'_>,
-    err: &mut dyn Write,
+    input: LineInput<'w>,
+    err: &'w mut dyn Write,
 ) -> Result<usize, Failure> {
     stop_on_signals(producer.client())?;
     let stop = producer.client().stop_flag();
-    let done = LineWriter { producer, input, number: 0, delivered: 0, undelivered: 0, err }.run();
+    let done =
+        LineWriter { producer, input, last: Place::default(), delivered: 0, undelivered: 0, err }
+            .run();
     // The input was not read to its end, which the exit status must show.
     end_if_signalled(&stop)?;
     done
-}
-
-/// True if CR may be meant to end lines: in text with several, or with one at its end.
-pub fn has_cr_lines(all: &[u8]) -> bool {
-    let Ok(text) = str::from_utf8(all) else { return false };
-    text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
-        && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
 }
 
 /// Produces the lines of the standard input. Each record is tagged with the number of its line.
 struct LineWriter<'w> {
     producer: Producer<usize>,
     input: LineInput<'w>,
-    /// Of the last line.
-    number: usize,
+    last: Place,
     delivered: usize,
     /// Lines that make the tool fail.
     undelivered: usize,
@@ -123,10 +144,11 @@ struct LineWriter<'w> {
 
 impl LineWriter<'_> {
     fn run(&mut self) -> Result<usize, Failure> {
-        let mut progress = Progress::new(!io::stdin().is_terminal());
-        let read = match self.input.unit {
-            Unit::File(paths) => paths.iter().try_for_each(|path| self.read_file(path)),
-            _ => self.read_input(&mut progress),
+        let mut progress = Progress::new(!self.input.origin.is_terminal());
+        let read = match self.input.origin {
+            Origin::Files(paths) => paths.iter().try_for_each(|path| self.read_file(path)),
+            Origin::Input(file) => self.read_input(Some(file.try_clone()?), &mut progress),
+            Origin::StandardInput => self.read_input(terminal::input_file()?, &mut progress),
         };
         // The lines before an invalid one are still produced.
         if !matches!(read, Err(Failure::Client(_))) {
@@ -142,10 +164,16 @@ impl LineWriter<'_> {
 
     fn read_file(&mut self, path: &PathBuf) -> Result<(), Failure> {
         let mut bytes = Vec::new();
+        let place = Place { unit: Unit::File, number: self.last.number + 1, line: 1 };
         let limit = self.input.max_len as u64;
         let reason = match File::open(path).and_then(|it| it.take(limit).read_to_end(&mut bytes)) {
             Ok(len) if len == self.input.max_len => "it is too large for max.request.size".into(),
-            Ok(_) => return self.write(Ok(&bytes), self.producer.client().clock().wall()),
+            Ok(_) => {
+                return self.write(
+                    Item { place, text: Ok(&bytes) },
+                    self.producer.client().clock().wall(),
+                );
+            }
             Err(error) => error.to_string(),
         };
         Err(Failure::Told(format!("{}: {reason}. No later file was written.", path.display())))
@@ -172,44 +200,46 @@ impl LineWriter<'_> {
         Ok(start)
     }
 
-    fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
-        if let Some(mut file) = terminal::input_file()?
-            && let Some(prepare) = self.input.prepare.take()
+    fn reader(&self) -> Reader {
+        Reader::new(self.input.layout, self.input.max_len)
+    }
+
+    fn read_input(
+        &mut self,
+        mut file: Option<File>,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let mut previewer = self.input.sender.wants_preview().then(|| self.reader());
+        if let Some(file) = &mut file
+            && file.metadata()?.is_file()
+            && let Some(reader) = previewer.take()
         {
             let position = file.stream_position()?;
-            prepare(&mut self.producer, &mut BufReader::with_capacity(READ_CHUNK_BYTES, &file))?;
+            let mut all = BufReader::with_capacity(READ_CHUNK_BYTES, &*file);
+            self.input.sender.preview(&mut self.producer, &mut all, reader)?;
             file.seek(SeekFrom::Start(position))?;
         }
-        let chunks = read_chunks(self.producer.waker())?;
-        let mut splitter = self.input.unit.splitter(self.input.max_len);
-        if let Some(prepare) = self.input.prepare {
+        let chunks = read_chunks(file, self.producer.waker())?;
+        let mut reader = self.reader();
+        if let Some(previewer) = previewer {
             let start = self.preview(&chunks)?;
-            prepare(&mut self.producer, &mut &start[..])?;
+            self.input.sender.preview(&mut self.producer, &mut &start[..], previewer)?;
             let now = self.producer.client().clock().wall();
-            splitter.push(&start, |line| self.write(line, now))?;
+            reader.push(&start, &mut |item| self.write(item, now))?;
             self.report_outcomes()?;
         }
         while !self.producer.client().is_stopping() {
-            // The broker is not asked for the topic, which would create it, before there is a line.
-            let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
-            let chunk = chunks.recv_timeout(wait);
+            // A poll asks the broker for the topic, which would create it.
+            let has_topic = self.producer.partition_count() > 0;
+            let chunk = chunks.recv_timeout(if has_topic { Duration::ZERO } else { INPUT_WAIT });
             let now = self.producer.client().clock().wall();
             match chunk {
-                Ok(chunk) => splitter.push(&chunk?, |line| self.write(line, now))?,
-                Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
-                Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
+                Ok(chunk) => reader.push(&chunk?, &mut |item| self.write(item, now))?,
+                Err(RecvTimeoutError::Timeout) if has_topic => self.producer.poll(Duration::MAX)?,
+                Err(RecvTimeoutError::Timeout) => self.without_input()?,
                 Err(RecvTimeoutError::Disconnected) => {
-                    // What is no JSON as one line can only be meant as several.
-                    if let Some(Ok(all)) = splitter.rest()
-                        && (self.number, self.input.unit) == (0, Unit::JsonLine)
-                        && has_cr_lines(all)
-                        && serde_json::from_slice::<IgnoredAny>(all).is_err()
-                    {
-                        let is_cr = |byte: &u8| *byte == b'\r';
-                        let all = all.strip_suffix(b"\r").unwrap_or(all);
-                        return all.split(is_cr).try_for_each(|line| self.write(Ok(line), now));
-                    }
-                    return splitter.rest().map_or(Ok(()), |line| self.write(line, now));
+                    reader.finish(&mut |item| self.write(item, now))?;
+                    return self.without_input();
                 }
             }
             self.report_outcomes()?;
@@ -218,17 +248,24 @@ impl LineWriter<'_> {
         Ok(())
     }
 
-    fn write(&mut self, line: Line<'_>, now: Timestamp) -> Result<(), Failure> {
+    fn without_input(&mut self) -> Result<(), Failure> {
+        match self.producer.partition_count() == 0 && self.undelivered == 0 {
+            true => self.input.sender.without_input(&mut self.producer),
+            false => Ok(()),
+        }
+    }
+
+    fn write(&mut self, Item { place, text }: Item<'_>, now: Timestamp) -> Result<(), Failure> {
         // With `--sync`, the rest of a piece of input can take minutes.
         if self.producer.client().is_stopping() {
             return Ok(());
         }
-        self.number += 1;
-        let line = match line {
-            Ok(line) => line,
-            Err(len) => return self.report(&[self.number], too_large(len, self.input.max_len)),
+        self.last = place;
+        let text = match text {
+            Ok(text) => text,
+            Err(len) => return self.report(&[place.number], too_large(len, self.input.max_len)),
         };
-        (self.input.send)(&mut self.producer, line, self.number, now)?;
+        self.input.sender.send(&mut self.producer, text, place, now)?;
         if self.input.on_refusal == OnRefusal::Stop {
             self.producer.flush()?;
             self.report_outcomes()?;
@@ -258,7 +295,7 @@ impl LineWriter<'_> {
         {
             self.undelivered += lines.len();
         }
-        let unit = self.input.unit.name();
+        let unit = self.last.unit.name();
         let what = match lines {
             [first, .., last] => format!("{} messages of {unit}s {first} to {last}", lines.len()),
             _ => format!("message of {unit} {}", lines.first().unwrap_or(&0)),
@@ -270,12 +307,16 @@ impl LineWriter<'_> {
     }
 }
 
-/// Reads the standard input on another thread, which wakes the producer for each piece.
-fn read_chunks(waker: Waker) -> io::Result<Chunks> {
+/// Reads the file, or else the standard input, on another thread, which wakes the producer for each piece.
+fn read_chunks(file: Option<File>, waker: Waker) -> io::Result<Chunks> {
     let (sender, chunks) = sync_channel(MAX_WAITING_CHUNKS);
-    let is_terminal = io::stdin().is_terminal();
+    let is_terminal = file.is_none() && io::stdin().is_terminal();
     spawn("input", Priority::Normal, move || {
-        let (mut input, mut buffer) = (io::stdin().lock(), vec![0; READ_CHUNK_BYTES]);
+        let mut input: Box<dyn Read> = match file {
+            Some(file) => Box::new(file),
+            None => Box::new(io::stdin().lock()),
+        };
+        let mut buffer = vec![0; READ_CHUNK_BYTES];
         loop {
             if is_terminal {
                 let mut out = io::stdout();

@@ -1,14 +1,16 @@
 //! What `ottla produce` and `ottla consume` share: their options, and the first look at the topic.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
 use crate::client::{Client, ClientError, check};
-use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS};
+use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret};
+use crate::escape::visible;
 use crate::protocol::ErrorCode;
-use crate::{Failure, Properties, Servers, pairs, read_properties, set, variables};
+use crate::{Failure, Properties, Servers, lookup, pairs, read_properties, set, variables};
 
 /// Enough for a broker or topic that the previous line of a script has asked for.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -60,12 +62,44 @@ impl ClusterOptions {
         config.client(Servers::Brokers(servers), client_id)
     }
 
+    pub fn name(&self, config: &ClientConfig) -> Result<ClusterName, Failure> {
+        const KEY: &str = "bootstrap.servers";
+        let uses_config_variable =
+            self.settings.command_config.is_none() && variables::has_config();
+        let is_property = lookup(&pairs(&self.settings.command_property), KEY).is_some();
+        let (servers, variable) = match (self.bootstrap_server.as_deref(), config.text(KEY)) {
+            (None, Some(servers)) if uses_config_variable && !is_property => {
+                (servers.into(), Some(variables::CONFIG))
+            }
+            (Some(servers), _) | (None, Some(servers)) => (servers.into(), None),
+            (None, None) => match variables::servers()? {
+                Some(servers) => (servers, Some(variables::SERVERS)),
+                None => (DEFAULT_SERVERS.into(), None),
+            },
+        };
+        Ok(ClusterName { servers, variable, uses_config_variable })
+    }
+}
+
+/// The cluster of a command, and how the user has chosen it.
+pub struct ClusterName {
+    servers: String,
+    /// The one that names it, which the user may have forgotten.
+    pub variable: Option<&'static str>,
+    pub uses_config_variable: bool,
+}
+
+impl ClusterName {
     /// True for the broker that `ottla` starts on this machine without options.
-    pub fn is_default(&self, config: &ClientConfig) -> bool {
-        let variable = variables::servers().ok().flatten();
-        let named = self.bootstrap_server.as_deref().or_else(|| config.text("bootstrap.servers"));
-        let named = named.or(variable.as_deref()).unwrap_or(DEFAULT_SERVERS);
-        named.replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
+    pub fn is_default(&self) -> bool {
+        self.servers.replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
+    }
+}
+
+impl fmt::Display for ClusterName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&visible(unless_secret(&self.servers)))?;
+        self.variable.map_or(Ok(()), |variable| write!(f, " (from {variable})"))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Registers the schemas of records in another registry, and gives the records its ids.
 
+use std::borrow::Cow;
+
 use ottla_schemas::limits::MAX_DEPTH;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -60,8 +62,7 @@ impl Copier {
         origin.unwrap_or(&self.topic).clone_into(&mut self.origin);
         for (part, buffer) in [Part::Key, Part::Value].into_iter().zip(buffers) {
             let name = part.name();
-            let found = part.split(record).filter(|_| self.raw.as_deref() != Some(name));
-            let Some((id, payload)) = found else { continue };
+            let Some((id, payload)) = self.split(part, record) else { continue };
             let key = (format!("{}-{name}", self.origin), id);
             if !self.ids.contains_key(&key) {
                 let bytes = self.copy_id(&key.0, id, &payload).map_err(|error| {
@@ -85,6 +86,20 @@ impl Copier {
             *place = Some(buffer);
         }
         Ok(())
+    }
+
+    /// True if an id of the record means something else in the target. It registers nothing.
+    pub fn changes_ids(&self, origin: &str, record: &NewRecord<'_>) -> bool {
+        [Part::Key, Part::Value].into_iter().any(|part| {
+            let Some((id, _)) = self.split(part, record) else { return false };
+            let subject = format!("{origin}-{}", part.name());
+            let text = |registry: &Registry| registry.by_id(id, Some(&subject)).map(|it| it.schema);
+            text(&self.source).is_ok_and(|source| text(&self.target) != Ok(source))
+        })
+    }
+
+    fn split<'r>(&self, part: Part, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+        part.split(record).filter(|_| self.raw.as_deref() != Some(part.name()))
     }
 
     fn copy_id(&mut self, usual: &str, id: SchemaId, payload: &[u8]) -> Result<Vec<u8>> {

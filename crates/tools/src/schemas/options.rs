@@ -132,6 +132,10 @@ impl EncodingOptions {
         Some(client_of(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
     }
 
+    pub fn has_default_registry(&self, config: &ClientConfig) -> bool {
+        self.registry.urls(config).is_none()
+    }
+
     pub fn copier(&self, to: &str, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {
         let Some(urls) = &self.schemas_from else { return Ok(None) };
         let file = self.schemas_from_config.as_deref();

@@ -20,7 +20,7 @@ export const get = (name, query = {}, signal = session.drawing.signal) => query.
 /** @type {Get} */
 export const getOnce = (name, query) => get(name, query, AbortSignal.timeout(30000));
 
-/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] } & Partial<Step>>} */
+/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] } & Partial<Step & Uploaded>>} */
 export const post = (name, values, keepsEmpty) => ask(name, { method: 'POST', body: encoded(values, keepsEmpty) });
 
 /** @param {string} path @param {RequestInit} options */

@@ -45,7 +45,7 @@ export function exportRecords(topic, rows, columns, complete, query) {
     fields: [select('format', 'Format', [['jsonl', 'JSON lines'], ['csv', 'CSV']])],
     preview: ({ format }) => [
       element('p', {}, format === 'csv' ? 'For a spreadsheet: decoded, and in the order of the list.'
-        : ['The stored bytes, in the order of their offsets. To write them again: ', element('code', {}, `ottla produce TOPIC --json < ${topic}.jsonl`)]),
+        : ['The stored bytes, in the order of their offsets. To write them again: ', element('code', {}, `ottla produce TOPIC --json --input ${topic}.jsonl`)]),
       element('p', {}, 'The file has the records that the list has loaded.', uncommitted > 0 && ` Of these, ${number(uncommitted)} belong to transactions that are not committed.`),
     ],
     confirm: 'Export',

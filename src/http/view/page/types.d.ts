@@ -51,6 +51,7 @@ type TopicRecord = {
 };
 type Step = { count: number; uncommitted: number; next: number; undecoded: string; failed?: number[]; reason?: string };
 type SchemaFiles = { files: { name: string; text: string }[]; message?: string };
+type Uploaded = { format: string; state: string; read: number; first: string; warnings: string[]; stopped: string };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; format: string; id: number };

@@ -1,0 +1,311 @@
+//! A record as a JSON object, as `ottla consume --json`, `kcat -J` and `rpk topic consume` print it. `[P]`
+//!
+//! | | bytes that are not UTF-8 | a tombstone | headers |
+//! |---|---|---|---|
+//! | ours | `{"base64": "…"}` | `"value": null` | `[{"key": …, "value": …}]` |
+//! | kcat | unchanged within the string | `"payload": null` | `[name, value, …]`, or an object |
+//! | rpk | lost: `\ufffd` | no `value` | as ours |
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ottla_schemas::json::{Items, Members, Node};
+
+use crate::client::producer::NewRecord;
+
+/// The most bytes of JSON for one byte of a record: `\u0000`.
+pub const MAX_EXPANSION: usize = 6;
+/// The memory for a record's headers, unless its text is longer than a third of that.
+const MAX_HEADER_BYTES: usize = 16 << 20;
+const NOT_UTF8: &str = "the text is not UTF-8";
+
+const FIELDS: [&str; 7] = ["key", "value", "headers", "timestamp", "partition", "topic", "offset"];
+const KCAT_FIELDS: [&str; 6] =
+    ["payload", "ts", "tstype", "broker", "key_schema_id", "value_schema_id"];
+/// Only rpk ends a record so.
+const RPK_END: [&str; 3] = ["timestamp", "partition", "offset"];
+
+type Result<T, E = String> = std::result::Result<T, E>;
+type Header = (Vec<u8>, Option<Vec<u8>>);
+
+#[derive(Debug, Default)]
+pub struct JsonRecord {
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<Header>,
+    pub timestamp: Option<i64>,
+    pub partition: Option<i32>,
+    /// Where it was read from.
+    pub topic: Option<String>,
+    pub offset: Option<i64>,
+    /// Why it may differ from the record that was exported.
+    pub doubt: Option<&'static str>,
+}
+
+impl JsonRecord {
+    /// The text begins on `line` of its file.
+    pub fn parse(text: &[u8], line: usize) -> Result<Self> {
+        // With a character for each byte, kcat's binary strings pass a parser of text.
+        let widened = str::from_utf8(text)
+            .map_err(|_| text.iter().copied().map(char::from).collect::<String>());
+        let text = widened.as_deref().unwrap_or_else(|text| text);
+        let fields = Fields::parse(text.trim_start_matches('\u{feff}'), line)?;
+        let is_kcat = fields.get("payload").is_some() && fields.get("offset").is_some();
+        let mut values = Values {
+            is_kcat,
+            is_widened: widened.is_err(),
+            header_room: MAX_HEADER_BYTES.max(3 * text.len()),
+            headers: Vec::new(),
+        };
+        // From anyone else, it is more likely text in another encoding.
+        if values.is_widened && !is_kcat {
+            return Err(NOT_UTF8.into());
+        }
+        let value = fields.either("value", "payload")?;
+        // No tombstone is written by accident.
+        if value.is_none() && !fields.is_rpk() {
+            return Err("missing field `value`".into());
+        }
+        values.add_headers(fields.get("headers").unwrap_or(&Node::Null))?;
+        let mut record = Self {
+            key: values.content(fields.get("key").unwrap_or(&Node::Null))?,
+            value: values.content(value.unwrap_or(&Node::Null))?,
+            headers: values.headers,
+            timestamp: timestamp(fields.either("timestamp", "ts")?.unwrap_or(&Node::Null))?,
+            partition: partition(fields.get("partition").unwrap_or(&Node::Null))?,
+            topic: fields.get("topic").and_then(Node::as_str).map(str::to_owned),
+            offset: fields.get("offset").and_then(|it| it.as_number()?.parse().ok()),
+            doubt: None,
+        };
+        record.doubt = record.find_loss(&fields, text)?;
+        Ok(record)
+    }
+
+    /// True if the text is more likely meant as a record than as a value, even with a misspelt field.
+    pub fn is_likely(text: &[u8]) -> bool {
+        let text = String::from_utf8_lossy(text);
+        let Ok(Node::Object(members)) = Node::parse(&text) else { return false };
+        let known = members.clone().filter_map(|(name, _)| known_field(&name));
+        // A value can have "value" and "timestamp" too, as that of a sensor.
+        known.clone().any(|name| matches!(name, "key" | "headers" | "partition"))
+            && 2 * known.count() > members.count().max(2)
+    }
+
+    pub fn record(&self) -> NewRecord<'_> {
+        let headers = self.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
+        NewRecord {
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: headers.collect(),
+        }
+    }
+
+    /// A certain loss is an error.
+    fn find_loss(&self, fields: &Fields<'_>, text: &str) -> Result<Option<&'static str>> {
+        let headers = self.headers.iter().map(|(_, value)| value);
+        let mut parts = [&self.key, &self.value].into_iter().chain(headers).flatten();
+        let has_replacement = parts.any(|part| {
+            !part.is_ascii() && str::from_utf8(part).is_ok_and(|it| it.contains('\u{fffd}'))
+        });
+        // Go escapes the character only where it stands for other bytes.
+        if has_replacement && fields.is_rpk() && text.contains(r"\ufffd") {
+            return Err(
+                "rpk has replaced bytes that are not UTF-8, so the record is lost in this \
+                        export. Export it with `ottla consume --json`"
+                    .into(),
+            );
+        }
+        Ok(if has_replacement {
+            Some(
+                "the record has the character U+FFFD, which programs such as jq put in the place of binary data",
+            )
+        } else if fields.get("key_schema_id").or_else(|| fields.get("value_schema_id")).is_some() {
+            Some("kcat has decoded the record. It stays JSON unless you name its subject")
+        } else if fields.either("value", "payload")?.is_none() {
+            Some(
+                "a record of rpk without a value becomes a tombstone. Older versions of rpk print an empty value in the same way",
+            )
+        } else {
+            None
+        })
+    }
+}
+
+fn known_field(name: &str) -> Option<&'static str> {
+    FIELDS.iter().chain(&KCAT_FIELDS).find(|known| **known == name).copied()
+}
+
+/// The members of a record's object, in their order.
+struct Fields<'t>(Vec<(&'static str, Node<'t>)>);
+
+impl<'t> Fields<'t> {
+    fn parse(text: &'t str, line: usize) -> Result<Self> {
+        let members = match Node::parse_strictly(text, line) {
+            Ok(Node::Object(members)) => members,
+            Err(error) if text.trim_start().starts_with('{') => return Err(error.to_string()),
+            _ => return Err(r#"expected an object, such as {"value": "text"}"#.into()),
+        };
+        let mut fields = Self(Vec::with_capacity(FIELDS.len()));
+        for (name, value) in members {
+            let name = known_field(&name).ok_or_else(|| {
+                format!("unknown field `{name:.100}`, expected one of {}", FIELDS.join(", "))
+            })?;
+            if fields.get(name).is_some() {
+                return Err(format!("duplicate field `{name}`"));
+            }
+            fields.0.push((name, value));
+        }
+        Ok(fields)
+    }
+
+    fn get(&self, name: &str) -> Option<&Node<'t>> {
+        self.0.iter().find(|(other, _)| *other == name).map(|(_, value)| value)
+    }
+
+    fn either(&self, ours: &str, kcats: &str) -> Result<Option<&Node<'t>>> {
+        match (self.get(ours), self.get(kcats)) {
+            (Some(_), Some(_)) => Err(format!("there is both `{ours}` and `{kcats}`")),
+            (ours, kcats) => Ok(ours.or(kcats)),
+        }
+    }
+
+    fn is_rpk(&self) -> bool {
+        matches!(&self.0[..], [("topic", _), .., (a, _), (b, _), (c, _)] if [*a, *b, *c] == RPK_END)
+    }
+}
+
+/// Turns the JSON of keys, values and headers into bytes.
+struct Values {
+    is_kcat: bool,
+    /// Each character stands for one byte.
+    is_widened: bool,
+    headers: Vec<Header>,
+    header_room: usize,
+}
+
+impl Values {
+    fn bytes(&self, text: &str) -> Result<Vec<u8>> {
+        match self.is_widened {
+            true => text.chars().map(|it| u8::try_from(it).map_err(|_| NOT_UTF8.into())).collect(),
+            false => Ok(text.into()),
+        }
+    }
+
+    /// A key or value. JSON other than a string stands for its own text.
+    fn content(&self, json: &Node<'_>) -> Result<Option<Vec<u8>>> {
+        match (json, base64_member(json)) {
+            (Node::Null, _) => Ok(None),
+            (Node::String(text), _) => self.bytes(text).map(Some),
+            (_, Some(Node::String(text))) => STANDARD
+                .decode(&*text)
+                .map(Some)
+                .map_err(|_| "expected standard base64 with padding".into()),
+            (_, Some(other)) => {
+                Err(format!("expected a string of base64, found {}", other.describe()))
+            }
+            (_, None) => self.bytes(&json.to_string()).map(Some),
+        }
+    }
+
+    fn add_headers(&mut self, json: &Node<'_>) -> Result<()> {
+        match json {
+            Node::Null => Ok(()),
+            Node::Array(items) => self.add_header_list(items.clone()),
+            Node::Object(members) if key_and_value(members.clone()).is_some() && !self.is_kcat => {
+                Err(r#""headers" could be one header, or two named key and value. Write a list, [{"key": …, "value": …}]"#.into())
+            }
+            Node::Object(members) => members.clone().try_for_each(|(name, value)| {
+                let name = Node::String(name);
+                match value {
+                    Node::Array(mut all) => all.try_for_each(|value| self.add_header(&name, &value)),
+                    Node::Number(_) | Node::Bool(_) => self.add_header(&name, &Node::String(value.to_string().into())),
+                    _ => self.add_header(&name, &value),
+                }
+            }),
+            _ => Err(format!("expected a list or an object of headers, found {}", json.describe())),
+        }
+    }
+
+    fn add_header_list(&mut self, mut items: Items<'_>) -> Result<()> {
+        while let Some(item) = items.next() {
+            let header = match item {
+                Node::Object(members) => key_and_value(members),
+                Node::Array(mut pair) => {
+                    pair.next().zip(pair.next()).filter(|_| pair.next().is_none())
+                }
+                // In ["a=1", "b=2"], the second is not the value of the first.
+                Node::String(ref name) if self.is_kcat || !name.contains(['=', ':']) => {
+                    Some(item).zip(items.next())
+                }
+                _ => None,
+            };
+            let (name, value) =
+                header.ok_or(r#"expected each header as an object with just "key" and "value""#)?;
+            self.add_header(&name, &value)?;
+        }
+        Ok(())
+    }
+
+    fn add_header(&mut self, name: &Node<'_>, value: &Node<'_>) -> Result<()> {
+        let [name, value] = [name, value].map(|json| {
+            match matches!(json, Node::Null | Node::String(_)) || base64_member(json).is_some() {
+                true => self.content(json),
+                false => Err(format!(
+                    r#"in a header, expected a string, null or {{"base64": "..."}}, found {}"#,
+                    json.describe()
+                )),
+            }
+        });
+        let name = name?.ok_or("the key of a header cannot be null")?;
+        let value = value?;
+        // A name with a list of values is repeated, so the text does not limit the size.
+        let size = size_of::<Header>() + name.len() + value.as_ref().map_or(0, Vec::len);
+        self.header_room =
+            self.header_room.checked_sub(size).ok_or("there are too many headers")?;
+        self.headers.push((name, value));
+        Ok(())
+    }
+}
+
+fn base64_member<'t>(json: &Node<'t>) -> Option<Node<'t>> {
+    json.only_member().filter(|(name, _)| name == "base64").map(|(_, value)| value)
+}
+
+/// `None` unless the object has exactly these two members.
+fn key_and_value(mut members: Members<'_>) -> Option<(Node<'_>, Node<'_>)> {
+    let first = members.next()?;
+    let second = members.next()?;
+    match (&*first.0, &*second.0, members.next()) {
+        ("key", "value", None) => Some((first.1, second.1)),
+        ("value", "key", None) => Some((second.1, first.1)),
+        _ => None,
+    }
+}
+
+fn timestamp(json: &Node<'_>) -> Result<Option<i64>> {
+    let millis = match json {
+        Node::Null => return Ok(None),
+        Node::Number(text) => text.parse().ok(),
+        // KafkaJS has milliseconds as text. With other lengths, the digits could be a date.
+        Node::String(text) if let (13, Ok(millis)) = (text.len(), text.parse()) => Some(millis),
+        Node::String(text) => text.parse().ok().map(jiff::Timestamp::as_millisecond),
+        _ => None,
+    };
+    match millis {
+        // -1 is Kafka's value for a record without a timestamp.
+        Some(-1..) => Ok(millis),
+        Some(_) => Err("the timestamp is before 1970".into()),
+        None => Err(format!(
+            "expected the timestamp as milliseconds since 1970, or as a time with its zone such as \
+             \"2026-01-31T12:00:00Z\", found {}",
+            json.describe()
+        )),
+    }
+}
+
+fn partition(json: &Node<'_>) -> Result<Option<i32>> {
+    match json {
+        Node::Null => Ok(None),
+        Node::Number(text) if let Ok(number) = text.parse() => Ok(Some(number)),
+        _ => Err(format!("expected the partition as a number, found {}", json.describe())),
+    }
+}

@@ -1,0 +1,68 @@
+//! Splits text into lines. A line ends with `\n` or `\r\n`, or with the input. `[P]`
+
+use serde::de::IgnoredAny;
+
+use super::{Counts, Item, Layout, Pending, Place, Take};
+
+pub struct LineSplitter {
+    pub counts: Counts,
+    layout: Layout,
+    pending: Pending,
+    /// The last line ended with a `\r` alone, to which a `\n` still belongs.
+    is_after_cr: bool,
+}
+
+impl LineSplitter {
+    pub fn new(counts: Counts, layout: Layout, max_len: usize) -> Self {
+        Self { counts, layout, pending: Pending::new(max_len), is_after_cr: false }
+    }
+
+    pub fn push<E>(&mut self, mut piece: &[u8], take: Take<'_, E>) -> Result<(), E> {
+        while let Some(end) = match self.layout {
+            Layout::CrLines | Layout::RawLines => memchr::memchr2(b'\r', b'\n', piece),
+            _ => memchr::memchr(b'\n', piece),
+        } {
+            let completes_cr = self.is_after_cr && self.pending.len == 0 && piece[0] == b'\n';
+            self.is_after_cr = piece[end] == b'\r';
+            if !completes_cr {
+                self.counts.lines += 1;
+                let text = self.pending.end_with(&piece[..end]);
+                let text = text.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+                take(Item { place: Place::of_line(self.counts.lines), text })?;
+            }
+            piece = &piece[end + 1..];
+        }
+        self.pending.keep(piece);
+        Ok(())
+    }
+
+    pub fn finish<E>(mut self, take: Take<'_, E>) -> Result<(), E> {
+        let must_be_json = self.layout == Layout::JsonLines && self.counts.lines == 0;
+        match self.pending.end_with(&[]) {
+            Ok([]) => Ok(()),
+            // What is no JSON as one line can only be meant as several.
+            Ok(all)
+                if must_be_json
+                    && has_cr_lines(all)
+                    && serde_json::from_slice::<IgnoredAny>(all).is_err() =>
+            {
+                let mut again = Self::new(self.counts, Layout::CrLines, all.len());
+                again.push(all, take)?;
+                again.finish(take)
+            }
+            text => take(Item { place: Place::of_line(self.counts.lines + 1), text }),
+        }
+    }
+
+    pub fn unread(mut self) -> Option<Vec<u8>> {
+        debug_assert!(!self.is_after_cr, "lines that CR ends cannot be suspended");
+        self.pending.end_with(&[]).ok().map(<[u8]>::to_vec)
+    }
+}
+
+/// True if CR may be meant to end lines: in text with several, or with one at its end.
+pub fn has_cr_lines(all: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(all) else { return false };
+    text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
+        && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
+}

@@ -1,0 +1,93 @@
+//! What `ottla produce` refuses to guess, and what it leaves alone when its input is wrong.
+
+use crate::schemas::{AVRO, Registry, ZOE};
+use crate::tools::{Tools, finish};
+
+#[test]
+fn a_copy_does_not_go_back_into_its_source() {
+    let [team, laptop] = [Registry::start(), Registry::start()];
+    team.run("schemas register t-value - -t avro", AVRO).ok();
+    team.run("produce t --json", r#"{"value": null}"#).ok();
+    team.run("produce t -s t-value", ZOE).ok();
+    let export = team.out("consume t -e --json");
+    let settings = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&settings, format!("bootstrap.servers={}", team.tools.0.address)).unwrap();
+    let copy = |flags: &str| {
+        let mut command =
+            team.tools.command(&format!("produce {flags} --json --schemas-from {}", team.url));
+        command.env_remove("OTTLA_BOOTSTRAP_SERVER").env("OTTLA_COMMAND_CONFIG", settings.path());
+        finish(command.env("OTTLA_SCHEMA_REGISTRY", &laptop.url), &export)
+    };
+    copy("t").fails(1, "(from OTTLA_COMMAND_CONFIG) has these records already");
+    copy("renamed").fails(1, "source of the copy");
+    copy(&format!("t -b {}", team.tools.0.address)).fails(1, "source of the copy");
+    assert_eq!(laptop.out("schemas list --json").trim(), "[]");
+    // The ids are the same in both registries, so the second run finds equal records.
+    for _ in 0..2 {
+        let done = copy(&format!("t -b {}", laptop.tools.0.address));
+        assert_eq!(done.cluster, Some(laptop.tools.0.address.to_string()));
+        done.ok();
+    }
+    assert_eq!(laptop.out("consume t -e -d"), format!("null\n{ZOE}").repeat(2));
+    copy("t").fails(1, "source of the copy");
+    assert_eq!(team.out("consume t -e --json"), export);
+    assert_eq!(team.out("topics list"), "_schemas\nt\n");
+    let again = team.run("produce t --json", &export);
+    assert!(again.code == Some(0) && again.err.contains("gets them again"), "{again:?}");
+}
+
+#[test]
+fn no_topic_is_created_for_input_that_fails() {
+    let tools = Tools::start(&[]);
+    assert!(tools.run("produce t --json", "\n").err.contains("was not created"));
+    for (flags, input, reason) in [
+        ("--json", "\nError: no such topic\n{\"value\":1,\"partition\":1}", "Line 2"),
+        ("--json", r#"[{"vlaue":1,"partition":1}]"#, "Record 1 (line 1): unknown field"),
+        ("--json", r#"{"value":1,"partition":-1}"#, "no partition -1"),
+        ("--array", "{}", "expected a JSON array"),
+        ("-K :", "a", "separator"),
+        ("--input missing.txt", "", "missing.txt: "),
+        ("--file missing.txt", "", "missing.txt: "),
+    ] {
+        tools.run(&format!("produce t {flags}"), input).fails(1, reason);
+    }
+    assert_eq!(tools.out("topics list"), "");
+    tools.run("produce t --json", r#"[{"value":"a"}, {"value":"b","partition":2}]"#).ok();
+    assert_eq!(tools.json("topics describe t")[0]["partition_count"], 3);
+}
+
+#[test]
+fn text_is_a_decimal_only_if_it_is_a_plain_number() {
+    let registry = Registry::start();
+    let schema = r#"["null", {"type":"bytes","logicalType":"decimal","precision":6,"scale":2}]"#;
+    registry.run("schemas register t-value - -t avro", schema).ok();
+    let avro = "{\"bytes\":\"2\"}\n{\"bytes\":\"\\t3\"}\n{\"bytes\":\"\\u0003ç\"}\nnull\n";
+    registry.run("produce t -s t-value --avro-json", avro).ok();
+    assert_eq!(registry.out("consume t -e --decode"), "0.50\n23.55\n9.99\nnull\n");
+    assert_eq!(registry.out("consume t -e --avro-json"), avro);
+    registry.run("produce u -s t-value", r#""\t3""#).fails(1, "use --avro-json");
+    let digits = registry.run("produce u -s t-value", "1.5\n\"2\"\n\"23.55\"");
+    assert!(
+        digits.err.matches("Warning").count() == 1 && digits.err.contains("line 2"),
+        "{digits:?}"
+    );
+    assert_eq!(registry.out("consume u -e --decode"), "1.50\n2.00\n23.55\n");
+    let bytes = registry.run("produce u -s t-value --avro-json", "\"23.55\"");
+    assert!(bytes.err.contains("does not fit its precision"), "{bytes:?}");
+    registry.run("produce u --avro-json", "1").fails(2, "Avro schema");
+    assert!(registry.run("produce t", "\0\0\0\0\x07\0").err.contains("with schema 7"));
+}
+
+#[test]
+fn files_take_the_place_of_pipes() {
+    let tools = Tools::start(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let run = |line| finish(tools.command(line).current_dir(&directory), "not this");
+    std::fs::write(directory.path().join("in"), b"\xff\xfel\0\xe4\0m\0p\0\r\0\n\0").unwrap();
+    run("produce t --input in").ok();
+    assert_eq!(run("consume t -e --output out").ok(), "");
+    run("consume typo -e --output out").fails(1, "does not exist");
+    assert_eq!(std::fs::read_to_string(directory.path().join("out")).unwrap(), "lämp\n");
+    run("consume t -e --output missing/out").fails(1, "missing/out: ");
+    assert!(tools.run("produce t", "\x1f\0\n\x08").err.contains("--file writes a file whole"));
+}
