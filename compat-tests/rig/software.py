@@ -26,6 +26,7 @@ JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
 DEBIAN = {
     "kcat": "kcat",
     "curl": "curl",
+    "jq": "jq",
     "cc": "build-essential",
     "wrk": "wrk",
     "mvn": "maven",
@@ -69,6 +70,7 @@ DEBIAN = {
 # The same for macOS, as arguments of `brew install`. Checks that use other commands need Linux.
 HOMEBREW = {
     "kcat": "kcat",
+    "jq": "jq",
     "mvn": "maven",
     "javac": "--cask temurin@21",
     "chromedriver": "--cask google-chrome chromedriver",

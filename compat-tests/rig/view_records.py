@@ -37,7 +37,8 @@ def rights_on_records(address, admin, bob):
     fields = {"partition": 0, "start": 0, "end": 1, "offset": 0, "from": "oldest", "records": '{"value": 1}'}
     for route, source, target, status in [("resend", "readable", "writable", 200), ("resend", "readable", "readable", 403), ("resend", "writable", "writable", 403),
                                           ("count", "readable", "", 200), ("count", "writable", "", 403), ("records", "writable", "", 403),
-                                          ("record", "writable", "", 403), ("produce", "", "readable", 403), ("sample", "", "", 400)]:
+                                          ("record", "writable", "", 403), ("produce", "", "readable", 403), ("upload", "", "readable", 403),
+                                          ("sample", "", "", 400)]:
         same([route, *(post(address, route, login, topic=source, name=target, **fields)[0] for login in (bob, ""))], [route, status, 401])
     same(post(address, "resend", admin, topic="readable", name="__consumer_offsets", **fields)[0], 403)
 
@@ -180,7 +181,8 @@ class RecordTasks:
         same(len(self.tasks.read("keyed")), 997)
         page.go("topics/keyed")
         self.click("Upload")
-        self.pick({"records.json": json.dumps(records, indent=2).encode()})
+        # The blanks put the last records into a later request.
+        self.pick({"records.json": (json.dumps(records[:1000], indent=2) + " " * 100_000 + json.dumps(records[1000:])).encode()})
         page.confirm('The first: {"key":"0","value":"v"}')
         page.see("Wrote 997 of 1,500 records to keyed. Failed: record 501–502, 701 (", "It stopped before record 1001.")
 
@@ -231,6 +233,13 @@ class RecordTasks:
         page.confirm()
         page.expect("dialog", [])
         same([(one["key"], one["value"][5:]) for one in self.tasks.read("typed")], [("k", "\x10")])
+        self.click("Upload")
+        self.pick({"decoded.jsonl": json.dumps({"key": "k", "value": json.dumps({"id": 9})}).encode()})
+        page.see("Subject of the value", "1 record will be written")
+        page.fill(format="records")
+        page.see("consumers may fail")
+        self.look("upload-plain")
+        page.browser.press(ESCAPE)
         self.click("Schema file")
         self.pick({"typed.avsc": schema.encode()})
         page.confirm('"id": 0')
