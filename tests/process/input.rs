@@ -51,7 +51,7 @@ fn no_topic_is_created_for_input_that_fails() {
     ] {
         tools.run(&format!("produce t {flags}"), input).fails(1, reason);
     }
-    assert_eq!(tools.out("topics list"), "");
+    assert_eq!(tools.out("topics list").trim(), "");
     tools.run("produce t --json", r#"[{"value":"a"}, {"value":"b","partition":2}]"#).ok();
     assert_eq!(tools.json("topics describe t")[0]["partition_count"], 3);
 }

@@ -209,9 +209,10 @@ impl LineWriter<'_> {
         mut file: Option<File>,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
+        let is_file = file.as_ref().is_some_and(|it| it.metadata().is_ok_and(|it| it.is_file()));
         let mut previewer = self.input.sender.wants_preview().then(|| self.reader());
         if let Some(file) = &mut file
-            && file.metadata()?.is_file()
+            && is_file
             && let Some(reader) = previewer.take()
         {
             let position = file.stream_position()?;
@@ -236,6 +237,7 @@ impl LineWriter<'_> {
             match chunk {
                 Ok(chunk) => reader.push(&chunk?, &mut |item| self.write(item, now))?,
                 Err(RecvTimeoutError::Timeout) if has_topic => self.producer.poll(Duration::MAX)?,
+                Err(RecvTimeoutError::Timeout) if is_file => {}
                 Err(RecvTimeoutError::Timeout) => self.without_input()?,
                 Err(RecvTimeoutError::Disconnected) => {
                     reader.finish(&mut |item| self.write(item, now))?;

@@ -227,7 +227,7 @@ impl RecordOptions {
         self.json && !self.repartition && self.partition.is_none()
     }
 
-    fn layout(&self, has_encoders: bool) -> Layout {
+    pub fn layout(&self, has_encoders: bool) -> Layout {
         match self {
             Self { json: true, documents: true, .. } => Layout::RecordDocuments,
             Self { json: true, .. } => Layout::Records,

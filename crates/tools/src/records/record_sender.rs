@@ -15,7 +15,7 @@ use crate::Failure;
 use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
-use crate::reader::{Item, JsonRecord, Place, Reader, Unit};
+use crate::reader::{Item, JsonRecord, Layout, Place, Reader, Unit};
 use crate::schemas::Encoding;
 use crate::schemas::copier::Copier;
 use crate::text_file::decoded;
@@ -99,10 +99,12 @@ impl ItemSender for RecordSender<'_> {
         }
     }
 
-    /// Consumers can be started while a producer still waits for its first line. Only the topic of a
-    /// copy depends on its records.
+    /// Scripts start consumers while a producer of plain lines still waits for its first one.
     fn without_input(&mut self, producer: &mut Producer<usize>) -> Result<(), Failure> {
-        if self.options.json { Ok(()) } else { self.target.open(producer) }
+        match self.options.layout(self.has_encoders) {
+            Layout::Lines | Layout::CrLines => self.target.open(producer),
+            _ => Ok(()),
+        }
     }
 
     fn send(
