@@ -1,5 +1,7 @@
 //! What `ottla produce` refuses to guess, and what it leaves alone when its input is wrong.
 
+use serde_json::{Value, json};
+
 use crate::schemas::{AVRO, Registry, ZOE};
 use crate::tools::{Tools, finish};
 
@@ -12,15 +14,31 @@ fn a_copy_does_not_go_back_into_its_source() {
     let export = team.out("consume t -e --json");
     let settings = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&settings, format!("bootstrap.servers={}", team.tools.0.address)).unwrap();
-    let copy = |flags: &str| {
+    let copy_of = |input: &str, flags: &str| {
         let mut command =
             team.tools.command(&format!("produce {flags} --json --schemas-from {}", team.url));
         command.env_remove("OTTLA_BOOTSTRAP_SERVER").env("OTTLA_COMMAND_CONFIG", settings.path());
-        finish(command.env("OTTLA_SCHEMA_REGISTRY", &laptop.url), &export)
+        finish(command.env("OTTLA_SCHEMA_REGISTRY", &laptop.url), input)
     };
+    let copy = |flags: &str| copy_of(&export, flags);
+    let record: Value = export.lines().last().unwrap().parse().unwrap();
+    for (field, other) in [
+        ("offset", json!(null)),
+        ("timestamp", json!(1)),
+        ("topic", json!("u")),
+        ("value", json!(ZOE)),
+    ] {
+        let mut filtered = record.clone();
+        filtered[field] = other;
+        copy_of(&filtered.to_string(), "t").fails(1, "source of the copy");
+    }
     copy("t").fails(1, "(from OTTLA_COMMAND_CONFIG) has these records already");
     copy("renamed").fails(1, "source of the copy");
-    copy(&format!("t -b {}", team.tools.0.address)).fails(1, "source of the copy");
+    for registry in [&team.url, &laptop.url] {
+        let line =
+            format!("produce t --json --schemas-from {} --schema-registry {registry}", team.url);
+        team.run(&line, &export).fails(1, "source of the copy");
+    }
     assert_eq!(laptop.out("schemas list --json").trim(), "[]");
     // The ids are the same in both registries, so the second run finds equal records.
     for _ in 0..2 {
@@ -86,8 +104,10 @@ fn files_take_the_place_of_pipes() {
     std::fs::write(directory.path().join("in"), b"\xff\xfel\0\xe4\0m\0p\0\r\0\n\0").unwrap();
     run("produce t --input in").ok();
     assert_eq!(run("consume t -e --output out").ok(), "");
+    run("consume t -e --output json").fails(2, "use --json");
     run("consume typo -e --output out").fails(1, "does not exist");
     assert_eq!(std::fs::read_to_string(directory.path().join("out")).unwrap(), "lämp\n");
     run("consume t -e --output missing/out").fails(1, "missing/out: ");
+    assert!(tools.run("produce t --array", r#"[{"key":1,"value":2}]"#).err.contains("--json"));
     assert!(tools.run("produce t", "\x1f\0\n\x08").err.contains("--file writes a file whole"));
 }

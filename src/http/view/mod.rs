@@ -33,6 +33,7 @@ mod tiers;
 mod topics;
 mod transactions;
 mod upload;
+mod upload_format;
 mod users;
 
 use std::sync::Arc;

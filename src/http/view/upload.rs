@@ -8,14 +8,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::StatusCode;
 use ottla_tools::reader::{
-    Counts, Item, JsonRecord, Layout, Place, ReadError, Reader, Unit, container_schema,
-    without_blanks,
+    Counts, Item, JsonRecord, Layout, Place, ReadError, Reader, Unit, without_blanks,
 };
-use ottla_tools::schemas::{Encoding, Part};
+use ottla_tools::schemas::Encoding;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::produce::{Delivery, MAX_BYTES, Schemas, flush, producer, size};
+use super::upload_format::{Format, suggest};
 use super::{Refusal, Source, parsed};
 use crate::broker::authorizer::Operation;
 use crate::client::producer::{NewRecord, Producer};
@@ -27,22 +27,6 @@ const TOO_LARGE: &str = "a record or block is too large for this page. Use ottla
 /// For one piece. A few compressed bytes can stand for many records.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 const SHOWN_BYTES: usize = 200;
-/// The start of a file that is searched for signs of binary data.
-const SNIFFED_BYTES: usize = 100_000;
-
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Format {
-    Records,
-    /// The same, for which the page offers schemas.
-    Decoded,
-    Lines,
-    Documents,
-    Array,
-    Avro,
-    /// The file is one value.
-    Whole,
-}
 
 #[derive(Deserialize)]
 struct Form {
@@ -98,8 +82,8 @@ fn from_base64(text: &str) -> Result<Vec<u8>, Refusal> {
     URL_SAFE.decode(text).map_err(|_| bad_request("The data is not base64."))
 }
 
-/// Such as "line 7". People can find a line, but not the nth document.
-fn describe(place: Place) -> Place {
+/// People can find a line, but not the nth document.
+fn by_line(place: Place) -> Place {
     if place.unit == Unit::Document { Place::of_line(place.line) } else { place }
 }
 
@@ -151,7 +135,7 @@ struct Upload<'u, 's> {
 impl Upload<'_, '_> {
     /// Returns a state if more of the file follows.
     fn read(&mut self, counts: Counts, data: Vec<u8>) -> Result<Option<State>, String> {
-        let explain = |it: ReadError| format!("in {}, {}", describe(it.place), it.reason);
+        let explain = |it: ReadError| format!("in {}, {}", by_line(it.place), it.reason);
         let layout = match self.format {
             Format::Records | Format::Decoded => Layout::RecordDocuments,
             Format::Lines | Format::Avro => Layout::Lines,
@@ -240,55 +224,5 @@ impl Upload<'_, '_> {
         }
         response.read += 1;
         Ok(())
-    }
-}
-
-/// The first few items of the start of a file, as far as it has this layout.
-fn first_items(data: &[u8], layout: Layout) -> Vec<(Place, Vec<u8>)> {
-    const MAX_ITEMS: usize = 100;
-    let mut items = Vec::new();
-    let mut take = |Item { place, text }: Item<'_>| {
-        items.push((place, text.unwrap_or_default().to_vec()));
-        if items.len() < MAX_ITEMS { Ok(()) } else { Err(place.error("")) }
-    };
-    let mut reader = Reader::new(layout, MAX_ITEM_BYTES);
-    let _ = reader.push(data, &mut take).and_then(|()| reader.finish(&mut take));
-    items
-}
-
-/// The format that the page shows as chosen, beside the first record that it gives.
-fn suggest(name: &str, data: &[u8]) -> Format {
-    if container_schema(data).is_some() {
-        return Format::Avro;
-    }
-    let items = first_items(data, Layout::RecordDocuments);
-    if items.first().is_some_and(|(_, text)| JsonRecord::is_likely(text)) {
-        let is_json = |record: NewRecord<'_>| {
-            Part::Value.split(&record).is_none() && matches!(record.value, Some([b'{' | b'[', ..]))
-        };
-        let mut records = items.iter().flat_map(|(_, text)| JsonRecord::parse(text, 1));
-        return if records.any(|it| is_json(it.record())) {
-            Format::Decoded
-        } else {
-            Format::Records
-        };
-    }
-    let lines = first_items(&data[..data.len().min(SNIFFED_BYTES)], Layout::Lines);
-    // Text in another encoding is refused as lines, and does not become one value unnoticed.
-    let is_binary = |line: &[u8]| line.iter().any(|byte| *byte < b'\t');
-    if lines.iter().any(|(_, line)| is_binary(line)) {
-        return Format::Whole;
-    }
-    let documents = first_items(data, Layout::Documents);
-    match &documents[..] {
-        [] | [_]
-            if !first_items(data, Layout::Array).is_empty()
-                && (documents.len() == 1 || items.len() > 1) =>
-        {
-            Format::Array
-        }
-        [(_, first), ..] if first.contains(&b'\n') => Format::Documents,
-        _ if name.to_ascii_lowercase().ends_with(".json") => Format::Documents,
-        _ => Format::Lines,
     }
 }

@@ -80,14 +80,20 @@ impl JsonRecord {
         Ok(record)
     }
 
-    /// True if the text is more likely meant as a record than as a value, even with a misspelt field.
+    /// True if the text is more likely meant as a record than as a value.
     pub fn is_likely(text: &[u8]) -> bool {
         let text = String::from_utf8_lossy(text);
         let Ok(Node::Object(members)) = Node::parse(&text) else { return false };
-        let known = members.clone().filter_map(|(name, _)| known_field(&name));
-        // A value can have "value" and "timestamp" too, as that of a sensor.
-        known.clone().any(|name| matches!(name, "key" | "headers" | "partition"))
-            && 2 * known.count() > members.count().max(2)
+        let has = |wanted: &str| members.clone().any(|(name, _)| name == wanted);
+        let all = members.clone().count();
+        let known = members.clone().filter(|(name, _)| known_field(name).is_some()).count();
+        // Values have such names too: "value" and "timestamp" from a sensor, "payload" in an event.
+        match has("partition") && has("offset") {
+            true => known > 2 && 2 * known > all,
+            false => {
+                known == all && has("value") && (has("key") || has("headers") || has("partition"))
+            }
+        }
     }
 
     pub fn record(&self) -> NewRecord<'_> {

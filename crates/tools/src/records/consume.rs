@@ -133,6 +133,10 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
     fn run(mut self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        // In other tools, that option names a format.
+        if self.output() == Some(Path::new("json")) {
+            return Err(Failure::Usage("--output names a file; for JSON, use --json".into()));
+        }
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
         let mut config = ClientConfig::new(&self.properties()?);

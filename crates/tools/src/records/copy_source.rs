@@ -15,6 +15,7 @@ use crate::client::producer::NewRecord;
 use crate::client::{Client, ClientError};
 use crate::reader::JsonRecord;
 use crate::schemas::copier::Copier;
+use crate::schemas::options::TargetRegistry;
 use crate::schemas::{Part, SchemaId};
 use crate::types::TopicPartition;
 
@@ -22,7 +23,8 @@ use crate::types::TopicPartition;
 pub struct Destination<'d> {
     pub cluster: ClusterName,
     pub topic: &'d str,
-    pub has_default_registry: bool,
+    /// `None` if the records get no schema ids.
+    pub registry: Option<TargetRegistry>,
 }
 
 pub fn schema_ids(record: &NewRecord<'_>) -> [Option<SchemaId>; 2] {
@@ -37,60 +39,62 @@ impl Destination<'_> {
         sample: &JsonRecord,
         copier: Option<&Copier>,
     ) -> Result<(), Failure> {
-        let cluster = &self.cluster;
-        let origin = sample.topic.as_deref().unwrap_or(self.topic);
-        let is_same_topic = origin == self.topic;
-        let is_by_variable = cluster.variable.is_some();
-        let Some(copier) = copier else {
-            // It can be meant, to process records again.
-            if is_by_variable && is_same_topic && is_stored(client, sample) == Some(true) {
-                warn(&format!(
-                    "{origin} at {cluster} has these records already, and gets them again."
-                ));
-            }
+        let Self { cluster, topic, registry } = self;
+        let origin = sample.topic.as_deref().unwrap_or(topic);
+        // Only `--schemas-from` says that the records are meant to leave their cluster.
+        if copier.is_none() && (origin != *topic || cluster.variable.is_none()) {
             return Ok(());
+        }
+        let found = match is_stored(client, origin, sample) {
+            Some(false) if origin != *topic => is_stored(client, topic, sample),
+            found => found,
         };
-        let mixes_clusters = is_by_variable && !cluster.is_default() && self.has_default_registry;
-        let reason = match is_stored(client, sample) {
-            // An earlier copy has the same records too, if its registry has chosen the same ids.
-            Some(true)
-                if mixes_clusters
-                    || is_by_variable && cluster.uses_config_variable
-                    || (is_by_variable || is_same_topic)
-                        && copier.changes_ids(origin, &sample.record()) =>
-            {
-                format!(
-                    "{origin} at {cluster} has these records already, so that seems to be the source of the copy"
-                )
-            }
-            None if mixes_clusters => {
-                format!(
-                    "the records would go to {cluster}, but their schemas to the registry of this computer"
-                )
-            }
-            _ => return Ok(()),
-        };
-        Err(Failure::Told(format!(
-            "Nothing was written: {reason}. Name the target with --bootstrap-server and --schema-registry."
-        )))
+        // An earlier copy looks like the source, and records can be sent again on purpose. So a
+        // refusal needs a second sign, and a cluster that the command line names is never refused.
+        let is_refused = cluster.variable.is_some()
+            && match (found, copier, registry) {
+                (Some(false), ..) => false,
+                (_, Some(_), _) if cluster.uses_config_variable => true,
+                (_, Some(_), Some(TargetRegistry::Source)) => true,
+                (_, Some(_), Some(TargetRegistry::Default)) => !cluster.is_default(),
+                (Some(true), Some(copier), _) => copier.changes_ids(origin, &sample.record()),
+                (Some(true), None, Some(TargetRegistry::Default)) => {
+                    cluster.uses_config_variable && !cluster.is_default()
+                }
+                _ => false,
+            };
+        if is_refused {
+            let sign = if found.is_some() { "these records" } else { "such a topic" };
+            return Err(Failure::Told(format!(
+                "Nothing was written: {cluster} has {sign} already, so it seems to be the source \
+                 of the copy. Name the target with --bootstrap-server and --schema-registry."
+            )));
+        }
+        if found == Some(true) {
+            warn(&format!("{cluster} has these records already, and gets them again."));
+        }
+        if *registry == Some(TargetRegistry::Source) {
+            warn(
+                "the registry of --schemas-from is also that of the target, so the records keep \
+                 their ids. --schema-registry names another.",
+            );
+        }
+        Ok(())
     }
 }
 
-/// Whether the cluster has this record where the input says that it was; `None` if that is not known.
-fn is_stored(client: &Client, sample: &JsonRecord) -> Option<bool> {
+/// Whether the topic has this record where the input says that it was; `None` if that is not known.
+fn is_stored(client: &Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
     let mut client = client.fork();
-    let topic = sample.topic.as_deref()?;
     let Some(count) = look_up(&mut client, topic, false).ok()? else { return Some(false) };
-    let name = TopicPartition::new(topic, sample.partition?);
+    let partitions = (0..count).filter(|it| sample.partition.is_none_or(|own| own == *it));
+    let names = Vec::from_iter(partitions.map(|partition| TopicPartition::new(topic, partition)));
+    let bounds = Bounds::look_up(&mut client, &names, false, &mut io::sink()).ok()?;
+    if bounds.ends.values().all(|end| *end <= sample.offset.unwrap_or(0)) {
+        return Some(false);
+    }
+    let [name] = <[_; 1]>::try_from(names).ok()?;
     let offset = sample.offset?;
-    if !(0..count).contains(&name.partition) {
-        return Some(false);
-    }
-    let bounds =
-        Bounds::look_up(&mut client, std::slice::from_ref(&name), false, &mut io::sink()).ok()?;
-    if offset >= bounds.ends[&name] {
-        return Some(false);
-    }
     if bounds.nearest(offset)[&name] != offset {
         return None;
     }
@@ -104,11 +108,11 @@ fn is_stored(client: &Client, sample: &JsonRecord) -> Option<bool> {
             value: stored.value,
             headers: stored.headers.iter().collect(),
         };
-        // A filter in the pipe may have changed the contents, or removed the time.
-        let matches =
-            sample.timestamp.map_or(record.value == copy.value, |it| it == stored.timestamp.0);
-        is_same = (stored.offset.0 == offset)
-            .then(|| matches && schema_ids(&record) == schema_ids(&copy));
+        // A filter in the pipe may have changed the time or the contents, but not an id to another.
+        let is_alike = sample.timestamp == Some(stored.timestamp.0) || record.value == copy.value;
+        let mut ids = schema_ids(&record).into_iter().zip(schema_ids(&copy));
+        let has_other_id = ids.any(|pair| matches!(pair, (Some(a), Some(b)) if a != b));
+        is_same = (stored.offset.0 == offset).then_some(is_alike && !has_other_id);
         Ok::<_, ClientError>(false)
     });
     read.ok().and(is_same)

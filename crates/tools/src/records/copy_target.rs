@@ -141,8 +141,9 @@ impl CopyTarget {
             Err(reason) if self.is_open => return Err(self.with_remedy(&reason, partition)),
             Err(_) => {
                 return Err(format!(
-                    "a new topic gets no partition {partition}. Create the topic first, or let the \
-                     key decide with --repartition"
+                    "a new topic gets no partition {partition}, only 0 to {}. --repartition lets \
+                     the key decide",
+                    MAX_PARTITIONS - 1
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! Signs that an input was not meant as one value on each line. `[P]`
+//! Signs that an input was not meant as the values that it is read as. `[P]`
 //!
 //! Each gets only a warning, since it can also be meant: HL7 has CR within a message, and broken JSON
 //! tests a consumer.
@@ -37,7 +37,7 @@ impl LineDoubts {
              --array for each item of an array"
         } else if line.contains(&b'\r') && has_cr_lines(line) {
             "has carriage returns, and stays one record. --cr-lines ends a record at each"
-        } else if number == 1 && JsonRecord::is_likely(text) && JsonRecord::parse(text, 1).is_ok() {
+        } else if number == 1 && JsonRecord::is_likely(text) {
             "looks like an exported record, but all of it becomes the value. --json reads its fields"
         } else if number == 1 && text.starts_with(b"[{") {
             "is an array, and stays one record. --array writes a record for each item"
@@ -47,5 +47,15 @@ impl LineDoubts {
         self.has_warned = true;
         let number = self.binary_line.unwrap_or(number);
         Some(format!("line {number} {doubt}; --lines turns this warning off."))
+    }
+}
+
+pub fn doubt_about_document(text: &[u8], number: usize) -> Option<&'static str> {
+    if str::from_utf8(text).is_err() {
+        Some("the JSON is not UTF-8, so consumers may fail")
+    } else if number == 1 && JsonRecord::is_likely(text) {
+        Some("all of what looks like an exported record becomes the value. --json reads its fields")
+    } else {
+        None
     }
 }

@@ -189,7 +189,7 @@ impl Options {
         let cluster = self.cluster.name(&config)?;
         let adviser = self.encoding.adviser(cluster.is_default(), &mut config);
         let copier = self.encoding.copier(topic, &mut config)?;
-        let has_default_registry = self.encoding.has_default_registry(&config);
+        let registry = self.encoding.target_registry(&config);
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_new = look_up(&mut client, topic, false)?.is_none();
         if !cluster.is_default() {
@@ -212,7 +212,7 @@ impl Options {
             encoding: Encoding::new(encoders, max_bytes, topic, adviser),
             copier,
             target,
-            destination: Some(Destination { cluster, topic, has_default_registry }),
+            destination: Some(Destination { cluster, topic, registry }),
             line_doubts: LineDoubts::default(),
             warned: Vec::new(),
         };

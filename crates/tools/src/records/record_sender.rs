@@ -4,10 +4,11 @@ use std::io::BufRead;
 use std::ops::Range;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::copy_source::{Destination, schema_ids};
 use super::copy_target::CopyTarget;
-use super::line_doubts::LineDoubts;
+use super::line_doubts::{LineDoubts, doubt_about_document};
 use super::line_writer::{ItemSender, sentence};
 use super::lines::cut;
 use super::produce::{RecordOptions, warn};
@@ -15,7 +16,7 @@ use crate::Failure;
 use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
-use crate::reader::{Item, JsonRecord, Layout, Place, Reader, Unit};
+use crate::reader::{Item, JsonRecord, Layout, Place, Reader, Unit, container_schema};
 use crate::schemas::Encoding;
 use crate::schemas::copier::Copier;
 use crate::text_file::decoded;
@@ -119,6 +120,9 @@ impl ItemSender for RecordSender<'_> {
         let record = match place.unit {
             Unit::AvroRecord => self.of_container(text, place)?,
             Unit::File if self.has_encoders => {
+                if container_schema(text).is_some() {
+                    return Err(place.error("it is an Avro container, which --input reads").into());
+                }
                 file = decoded(text.to_vec()).map_err(|reason| place.error(reason))?;
                 of_value(file.as_bytes())
             }
@@ -132,7 +136,11 @@ impl ItemSender for RecordSender<'_> {
                 Some(record) => record,
                 None => return Ok(()),
             },
-            _ => of_value(text),
+            Unit::Document | Unit::ArrayItem => {
+                self.warn_once(place, doubt_about_document(text, place.number));
+                of_value(text)
+            }
+            Unit::File => of_value(text),
         };
         self.write(producer, record, None, place, now)
     }
@@ -143,9 +151,16 @@ fn of_value(value: &[u8]) -> NewRecord<'_> {
 }
 
 fn parse(text: &[u8], place: Place) -> Result<JsonRecord, Failure> {
+    #[derive(Deserialize)]
+    struct Parts {
+        key: Option<IgnoredAny>,
+        value: Option<IgnoredAny>,
+    }
     JsonRecord::parse(text, place.line).map_err(|reason| {
-        let is_value = serde_json::from_slice::<serde::de::IgnoredAny>(text).is_ok()
-            && !JsonRecord::is_likely(text);
+        // Otherwise it is a record with a mistake, and the hint would lead to wrong values.
+        let is_value = place.number == 1
+            && !JsonRecord::is_likely(text)
+            && matches!(serde_json::from_slice(text), Ok(Parts { key: None, value: None }));
         let hint = match (is_value, place.unit) {
             (false, _) => "",
             (true, Unit::ArrayItem) => {

@@ -124,6 +124,16 @@ pub struct EncodingOptions {
     raw: Option<String>,
 }
 
+/// The registry whose ids records get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TargetRegistry {
+    /// That of this computer, because none is named.
+    Default,
+    /// That of `--schemas-from`.
+    Source,
+    Other,
+}
+
 impl EncodingOptions {
     /// The registry to ask whether plain values are a mistake. That of this machine says nothing
     /// about the topics of another cluster.
@@ -132,8 +142,23 @@ impl EncodingOptions {
         Some(client_of(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
     }
 
-    pub fn has_default_registry(&self, config: &ClientConfig) -> bool {
-        self.registry.urls(config).is_none()
+    /// `None` if the records get no schema ids.
+    pub fn target_registry(&self, config: &ClientConfig) -> Option<TargetRegistry> {
+        let source = self.schemas_from.as_deref().map(|urls| urls.trim_end_matches('/'));
+        match self.registry.urls(config) {
+            Some(urls) if source == Some(urls.trim_end_matches('/')) => {
+                Some(TargetRegistry::Source)
+            }
+            _ if source.is_none()
+                && self.subject.is_none()
+                && self.key_subject.is_none()
+                && !self.registry.is_given() =>
+            {
+                None
+            }
+            Some(_) => Some(TargetRegistry::Other),
+            None => Some(TargetRegistry::Default),
+        }
     }
 
     pub fn copier(&self, to: &str, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {

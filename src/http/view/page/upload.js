@@ -9,6 +9,7 @@ import { count } from './values.js';
 
 const MAX_FILE_BYTES = 50e6;
 const PIECE_BYTES = 100000;
+const LARGE_PIECE_BYTES = 600000;
 // The start of a file from which the broker suggests a format. It has the first record, if that can be written at all.
 const START_BYTES = 3e6;
 const MAX_WARNINGS = 3;
@@ -29,7 +30,8 @@ async function sendPieces(file, fields, signal, took) {
   let state;
   let start = 0;
   do {
-    const end = start + PIECE_BYTES;
+    // The start of a large record comes back in the state, and is sent again with each piece.
+    const end = start + (state?.length > PIECE_BYTES ? LARGE_PIECE_BYTES : PIECE_BYTES);
     const step = await post('upload', { ...fields, state, data: await base64(file.slice(start, end)), more: end < file.size });
     took(step, end);
     state = step.state;
