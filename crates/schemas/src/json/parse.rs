@@ -72,10 +72,13 @@ impl<'a> Parser<'a> {
         found
     }
 
+    // The crate is optimised for size, and these two run for most bytes of a record.
+    #[inline(always)]
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
+    #[inline(always)]
     fn take_byte(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
         self.at += usize::from(found);

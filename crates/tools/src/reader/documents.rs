@@ -95,8 +95,12 @@ impl DocumentSplitter {
                 }
             }
             self.counts.lines += usize::from(byte == b'\n');
-            if self.open.is_none() {
-                start = next;
+            match &self.open {
+                None => start = next,
+                Some(open) if open.nesting.is_in_string && byte == b'"' => {
+                    next += string_len(&piece[next..])
+                }
+                Some(_) => {}
             }
         }
         self.pending.keep(&piece[start..]);
@@ -186,6 +190,18 @@ impl DocumentSplitter {
             Layout::Array => take(Item { place, text: Ok(&without_blanks(value)) }),
             _ => take(Item { place, text }),
         }
+    }
+}
+
+/// The bytes at the start that stay within a string. They are most of a record, and need no [`Role`].
+fn string_len(bytes: &[u8]) -> usize {
+    let mut rest = bytes;
+    loop {
+        rest = match rest {
+            [b'\\', b' '..=u8::MAX, after @ ..] => after,
+            [] | [b'"' | b'\\' | ..b' ', ..] => return bytes.len() - rest.len(),
+            [_, after @ ..] => after,
+        };
     }
 }
 
