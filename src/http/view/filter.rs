@@ -3,7 +3,8 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::condition::{Condition, Expression, take_quoted};
+use super::condition::{Condition, Doubt, take_quoted};
+use super::readings::Readings;
 use super::row::header_number;
 use super::search::SearchText;
 use super::{Refusal, StatusCode};
@@ -24,21 +25,19 @@ pub struct FilterQuery {
     text: String,
     /// The whole key.
     key: Option<String>,
-    /// `NAME`, `NAME=VALUE`, or an [`Expression`].
+    /// `NAME`, `NAME=VALUE`, or conditions.
     header: Option<String>,
-    /// An [`Expression`].
+    /// Conditions, in the language of `condition.rs`.
     field: Option<String>,
 }
 
 pub struct Filter<'q> {
     query: &'q FilterQuery,
     text: SearchText,
-    header: Option<Expression>,
-    pub field: Option<Expression>,
-    /// Another reading of that text, which matches too.
-    literal: Option<Expression>,
-    /// Why `field` is only the literal reading.
-    pub field_note: Option<String>,
+    header: Option<Readings>,
+    field: Option<Readings>,
+    /// How `field` was understood.
+    pub condition: Option<String>,
     /// The paths of `field` that no record has had so far.
     pub unseen: Vec<String>,
 }
@@ -49,53 +48,42 @@ impl<'q> Filter<'q> {
         if texts.chain([&query.text]).any(|text| text.len() > MAX_QUERY_BYTES) {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "A filter has more than 16 KiB."));
         }
-        let mut literal = query.field.as_deref().and_then(Expression::literal);
-        let mut field_note = None;
-        let field = match query.field.as_deref().map(Expression::parse).transpose() {
-            Ok(field) => field,
-            Err(reason) => {
+        let field =
+            query.field.as_deref().map(Readings::or_literal).transpose().map_err(|reason| {
                 let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-                if literal.is_none() {
-                    return Err(Refusal::new(
-                        StatusCode::BAD_REQUEST,
-                        format!("{reason}. {advice}"),
-                    ));
-                }
-                field_note = Some(format!("“Field” was taken as one condition. {reason}."));
-                literal.take()
-            }
-        };
-        let literal = literal.filter(|it| it.is_equality() && Some(it) != field.as_ref());
+                Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"))
+            })?;
         // Any other text can still be the name and the value of a header.
-        let header = query.header.as_deref().and_then(|text| Expression::parse(text).ok());
-        let conditions = field.iter().flat_map(Expression::conditions);
+        let header = query.header.as_deref().and_then(|text| Readings::new(text).ok());
+        let conditions = field.iter().flat_map(|it| it.main.conditions());
         let unseen = conditions.map(|condition| condition.path.clone()).collect();
-        Ok(Self {
-            query,
-            text: SearchText::new(&query.text),
-            header,
-            field,
-            literal,
-            field_note,
-            unseen,
-        })
+        let condition = field.as_ref().map(|it| it.main.to_string());
+        Ok(Self { query, text: SearchText::new(&query.text), header, field, condition, unseen })
+    }
+
+    fn doubts(&self) -> impl Iterator<Item = &Doubt> {
+        self.field.iter().chain(&self.header).flat_map(|it| &it.doubts)
+    }
+
+    /// What may have been meant otherwise, in the filters for fields and headers.
+    pub fn note(&self) -> Option<String> {
+        let texts = Vec::from_iter(self.doubts().map(|it| it.text.as_str()));
+        (!texts.is_empty()).then(|| texts.join(" "))
     }
 
     /// For a replay, which must not write the many records that a misread comparison can match.
     pub fn check_unambiguous(&self) -> Result<(), Refusal> {
-        match (&self.field_note, &self.field) {
-            (Some(note), Some(field)) if !field.is_equality() => {
-                Err(Refusal::new(StatusCode::BAD_REQUEST, note.clone()))
-            }
-            _ => Ok(()),
+        match self.doubts().find(|it| it.matches_too_many) {
+            Some(doubt) => Err(Refusal::new(StatusCode::BAD_REQUEST, doubt.text.clone())),
+            None => Ok(()),
         }
     }
 
     /// How the filter for headers was understood, for the case that nothing matches.
     pub fn header_note(&self) -> Option<String> {
-        Some(match Expression::parse(self.query.header.as_ref()?) {
+        Some(match Readings::new(self.query.header.as_ref()?) {
             Ok(header) => {
-                let names = Vec::from_iter(header.conditions().map(|it| unquoted(&it.path)));
+                let names = Vec::from_iter(header.main.conditions().map(|it| unquoted(&it.path)));
                 format!(
                     "Looked for a header named “{}”. Write name or name=value.",
                     names.join("”, “")
@@ -125,9 +113,6 @@ impl<'q> Filter<'q> {
             let in_quotes = decoded[0].and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
             [record.key, decoded[0], in_quotes].into_iter().flatten().any(is_key)
         };
-        let has_field = |condition: &Condition| {
-            fields(json, &condition.path, is_protobuf).iter().any(|it| condition.accepts_json(it))
-        };
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
             decoded.into_iter().chain([record.key, record.value]).chain(headers).flatten();
@@ -138,8 +123,21 @@ impl<'q> Filter<'q> {
             && (self.text.is_empty()
                 || all.any(|bytes| self.text.is_in(bytes))
                 || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
-            && (self.field.is_none()
-                || self.field.iter().chain(&self.literal).any(|it| it.holds(&has_field)))
+            && self.has_fields(json, is_protobuf)
+    }
+
+    fn has_fields(&mut self, json: &[u8], is_protobuf: bool) -> bool {
+        let Some(field) = &self.field else { return true };
+        let is_met = |condition: &Condition| {
+            fields(json, &condition.path, is_protobuf).iter().any(|it| condition.accepts_json(it))
+        };
+        let Some(reading) = field.matching(&is_met) else { return false };
+        if *reading != field.main {
+            // With `title=War and Peace`, nobody misses a field `Peace` once the book is found.
+            self.unseen.retain(|path| reading.conditions().any(|it| it.path == *path));
+            self.condition = Some(reading.to_string());
+        }
+        true
     }
 
     fn has_header(&self, record: &Record<'_>, text: &str) -> bool {
@@ -157,7 +155,7 @@ impl<'q> Filter<'q> {
             })
         };
         record.headers.iter().any(|it| it.0 == name.as_bytes() && is_value(it.1))
-            || self.header.as_ref().is_some_and(|header| header.holds(&is_met))
+            || self.header.as_ref().is_some_and(|header| header.matching(&is_met).is_some())
     }
 }
 
@@ -262,7 +260,7 @@ mod tests {
         "day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
 
     fn is_met(condition: &str) -> Option<bool> {
-        Some(Expression::parse(condition).ok()?.holds(&|condition| {
+        Some(Readings::new(condition).ok()?.main.holds(&|condition| {
             let found = fields(ORDER.as_bytes(), &condition.path, false);
             found.iter().any(|it| condition.accepts_json(it))
         }))

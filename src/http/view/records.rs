@@ -152,10 +152,10 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = next.collect::<Vec<_>>().join(",");
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
-    let field_note = reader.rows.filter.field_note.take();
+    let field_note = reader.rows.filter.note();
     let header_note = reader.rows.filter.header_note();
     let undecoded = reader.rows.undecoded;
-    let condition = reader.rows.filter.field.map(|field| field.to_string());
+    let condition = reader.rows.filter.condition;
     let unseen = reader.rows.filter.unseen;
     Ok(Page {
         records,

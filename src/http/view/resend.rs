@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
+use super::origins::{OriginCounts, origins};
 use super::produce::{check_partition, flush, producer};
 use super::records::{PATIENCE, Reader, each_record};
-use super::row::header_number;
 use super::topics::{Ends, offsets};
 use super::transactions::Status;
 use super::{Refusal, Source, StatusCode, parsed};
@@ -23,9 +23,6 @@ use crate::types::TopicPartition;
 /// A step that writes ends after so many records or bytes, so that a stop takes effect soon.
 const STEP_RECORDS: usize = 1000;
 const STEP_BYTES: usize = 1 << 20;
-/// Spring and Kafka Connect name the origin of a dead letter in headers that begin so, and end in
-/// `topic` and `partition`. resend.js has the same list.
-const ORIGINS: [&str; 3] = ["kafka_dlt-original-", "kafka_original-", "__connect.errors."];
 
 #[derive(Deserialize)]
 struct Range {
@@ -57,10 +54,19 @@ pub struct Step {
     next: i64,
     /// Why a record that names a schema was filtered only by its bytes.
     undecoded: Option<String>,
+    origins: OriginCounts,
+    /// How the filter for fields was understood, and what may have been meant otherwise.
+    condition: Option<String>,
+    field_note: Option<String>,
 }
 
 pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
-    scan(source, fields, &mut |_| Ok(true))
+    let mut origins = OriginCounts::default();
+    let step = scan(source, fields, &mut |record| {
+        origins.add(record);
+        Ok(true)
+    })?;
+    Ok(Step { origins, ..step })
 }
 
 pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
@@ -80,7 +86,9 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let step = scan(source, fields, &mut |record| {
         let headers = record.headers.iter().collect();
         let copy = NewRecord { key: record.key, value: record.value, headers };
-        let original = original_partition(record, &target.name)
+        let origin = origins(record).into_iter().find(|it| it.topic == target.name);
+        let original = origin
+            .and_then(|it| it.partition)
             .filter(|index| target.original && (0..partitions).contains(index));
         producer.send_to(original.or(partition), &copy, now, record.offset.0)?;
         after_sent = Some(record.offset.0 + 1);
@@ -90,29 +98,16 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     });
     let mut response = json!(flush(producer)?);
     response["next"] = match step {
-        Ok(step) => step.next.into(),
+        Ok(step) => {
+            if let Some(note) = step.field_note {
+                response["field_note"] = note.into();
+            }
+            step.next.into()
+        }
         // What was written must be counted. The next step meets the error again.
         Err(refusal) => after_sent.ok_or(refusal)?.into(),
     };
     Ok(response)
-}
-
-/// The partition of `topic` in which a dead letter was. Each retry topic can add a pair of headers.
-fn original_partition(record: &Record<'_>, topic: &str) -> Option<i32> {
-    ORIGINS.iter().find_map(|prefix| {
-        let named = |end: &'static str| {
-            let headers = record.headers.iter();
-            headers.filter(move |(name, _)| {
-                name.strip_prefix(prefix.as_bytes()) == Some(end.as_bytes())
-            })
-        };
-        let position = named("topic").position(|(_, value)| value == Some(topic.as_bytes()))?;
-        let (name, value) = named("partition").nth(position)?;
-        match header_number(name, value?) {
-            Some((_, number)) => number.parse().ok(),
-            None => str::from_utf8(value?).ok()?.parse().ok(),
-        }
-    })
 }
 
 /// The offset to read first, and the one before which to stop.
@@ -186,6 +181,8 @@ fn scan(
             break;
         }
     }
+    step.field_note = reader.rows.filter.note();
+    step.condition = reader.rows.filter.condition;
     step.undecoded = reader.rows.undecoded;
     Ok(step)
 }

@@ -10,6 +10,7 @@ use ottla_tools::schemas::{Decoded, Decoder, Notation, Part, SchemaFile};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{Filter, MAX_QUERY_BYTES, fields};
+use super::origins::{Origin, origins};
 use super::schemas::parse_files;
 use super::transactions::Status;
 use super::{Refusal, StatusCode};
@@ -97,6 +98,8 @@ pub struct Row {
     headers: Vec<(Field, Option<Field>)>,
     /// The number of all its headers.
     header_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    origins: Vec<Origin>,
     columns: Vec<Option<Field>>,
     /// Why the batch that begins here cannot be read.
     pub error: Option<String>,
@@ -320,6 +323,7 @@ impl Row {
             value: record.value.map(|value| Field::new(value, room)),
             headers: headers.collect(),
             header_count: record.headers.len(),
+            origins: origins(record),
             ..Self::default()
         }
     }

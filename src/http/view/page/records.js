@@ -87,9 +87,9 @@ export function records(topic, partitions, query) {
       from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
       select('partition', 'Partition', [['', partitions.length > MAX_PARTITIONS ? `The first ${MAX_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
       readings(query), schemaButton(topic),
-      element('div', { class: 'bar last' }, button('Refresh', reloadRecords), button('Columns', () => chooseColumns(list)),
+      element('div', { class: 'bar last' }, button('Refresh', reloadRecords), opener('Columns', () => chooseColumns(list)),
         opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)),
-        action('Send all again', () => sendAllAgain(topic, { ...list.form, ...list.asked }, list.rows.map(row => row.record)),
+        action('Send all again', () => sendAllAgain(topic, { ...list.form, ...list.asked }),
           { obstacle: list.isLive && 'Choose another beginning than new records.' }))),
     partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),
     list.node,
@@ -97,8 +97,10 @@ export function records(topic, partitions, query) {
   return section;
 }
 
-/** @type {(list: RecordList) => void} */
-function chooseColumns(list) {
+/** @type {(list: RecordList) => Promise<void>} */
+async function chooseColumns(list) {
+  // A value that is cut is no JSON. One that has been deleted since only offers no fields.
+  for (const row of list.rows.slice(0, ENOUGH)) await list.complete(row).catch(explain);
   /** @type {(json: unknown, above: string[]) => string[]} */
   const pathsIn = (json, above) => Array.isArray(json) ? json.flatMap(one => pathsIn(one, above))
     : json && typeof json === 'object' ? Object.entries(json).flatMap(([name, one]) => pathsIn(one, [...above, name])) : [above.join('.')];
@@ -191,7 +193,7 @@ class RecordList {
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
         this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
       !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
-        : condition && !this.rows.length && quiet('The filter was read as ', element('code', {}, condition), '. It compares whole values, and case counts; “Search” finds parts.')),
+        : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
       fieldNote && problem(fieldNote),
       !isBusy && !this.rows.length && headerNote && quiet(headerNote),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),

@@ -2,23 +2,17 @@
 import { explain, get, getOnce, post } from './api.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, select, suggestions } from './elements.js';
-import { textOf } from './fields.js';
 import { MAX_PARTITIONS as LISTED_PARTITIONS, reloadRecords } from './records.js';
 import { count, number, sum } from './values.js';
 
 /** @typedef {{ partition: number, start: number, end: number, since?: number }} OffsetRange */
-/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, undecoded?: string }} Matches */
+/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, origins: Origin[], undecoded?: string, condition?: string, note?: string }} Matches */
 
-// The headers with the topic and the partition of a dead letter begin so, as in resend.rs.
-const ORIGINS = ['kafka_dlt-original-', 'kafka_original-', '__connect.errors.'];
 const MAX_PARTITIONS = 5000; // that the broker describes
+const NAMED_ORIGINS = 5;
 
-/** @type {(record: TopicRecord) => { topic: string, partition: number }[]} */
-export function originsOf({ headers }) {
-  /** @type {(wanted: string) => string[]} */
-  const named = wanted => headers.filter(([name]) => textOf(name) === wanted).map(([, value]) => textOf(value?.decoded?.[1] ?? value));
-  return ORIGINS.flatMap(prefix => named(`${prefix}topic`).map((topic, at) => ({ topic, partition: Number(named(`${prefix}partition`)[at] || NaN) })));
-}
+/** @type {(record: TopicRecord) => Origin[]} */
+export const originsOf = record => record.origins ?? [];
 
 // Such as "3, 7–9".
 /** @type {(numbers: number[]) => string} */
@@ -59,7 +53,7 @@ async function walk(ranges, signal, step) {
 /** @type {(ranges: OffsetRange[], query: Query, task: Task) => Promise<Matches>} */
 async function countMatches(ranges, query, { signal, progress }) {
   /** @type {Matches} */
-  const matches = { ranges: [], total: 0, uncommitted: 0 };
+  const matches = { ranges: [], total: 0, uncommitted: 0, origins: [] };
   const offsets = sum(ranges, range => range.end - range.start);
   let searched = 0;
   await walk(ranges, signal, async range => {
@@ -70,6 +64,9 @@ async function countMatches(ranges, query, { signal, progress }) {
     matches.total += step.count;
     matches.uncommitted += step.uncommitted;
     matches.undecoded ||= step.undecoded;
+    matches.origins.push(...step.origins);
+    matches.condition ||= step.condition;
+    matches.note ||= step.field_note;
     searched += step.next - range.start;
     return step.next;
   });
@@ -103,37 +100,62 @@ export async function withProgress(topic, total, { signal, progress }, write) {
   return state();
 }
 
-/** @type {(topic: string, query: Query, loaded: TopicRecord[]) => Promise<void>} */
-export async function sendAllAgain(topic, query, loaded) {
+// The topics that the records were meant for, the most frequent first. For those that name none, it is the one that they are in.
+/** @type {(matches: Matches, topic: string) => [string, number][]} */
+function homesOf({ origins, total }, topic) {
+  const homes = new Map([[topic, total - sum(origins, one => one.count)]]);
+  for (const one of origins) homes.set(one.topic, (homes.get(one.topic) ?? 0) + one.count);
+  return [...homes].filter(([, records]) => records > 0).sort((a, b) => b[1] - a[1]);
+}
+
+/** @type {(homes: [string, number][]) => string} */
+function describeHomes(homes) {
+  if (homes.length === 1) return `These dead letters come from ${homes[0][0]}.`;
+  const named = homes.slice(0, NAMED_ORIGINS).map(([name, records]) => `${name} (${number(records)})`).join(', ');
+  return `These dead letters come from several topics: ${named}${homes.length > NAMED_ORIGINS ? ' and more' : ''}. “Header” can choose those of one.`;
+}
+
+/** @type {(topic: string, query: Query) => Promise<void>} */
+export async function sendAllAgain(topic, query) {
   const { topics } = await getOnce('topics');
   const { partitions } = await getOnce('topic', { name: topic });
   const ranges = rangesOf(partitions, query);
-  const origins = [...new Set(loaded.map(record => originsOf(record)[0]?.topic))];
+  const label = input('name', 'To topic', { required: true, list: 'topics', wide: true });
+  const field = label.querySelector('input');
   /** @type {Matches} */
   let matches;
   dialog('Send all matching records again', {
     fields: [
-      input('name', 'To topic', { value: origins.length === 1 && origins[0] || topic, required: true, list: 'topics', wide: true }),
+      label,
       suggestions('topics', topics.map(one => one.name)),
       select('placing', 'Partition', [['', 'Automatic'], ['same', 'The same number'], ['key', 'By key']]),
     ],
-    preview: async ({ name, placing }, shown, task) => {
+    preview: async ({ placing }, shown, task) => {
+      const isFirst = !matches;
       matches ??= await countMatches(ranges, query, task);
-      if (!matches.total) throw new Error('No committed record matches.');
-      if (!name) throw new Error('Enter a topic.');
+      if (!matches.total) throw new Error(`No committed record matches. ${matches.note ?? ''}`);
+      const homes = homesOf(matches, topic);
+      // Only the count has seen all records, so no topic is proposed before it.
+      if (isFirst && !field.value && homes.length === 1) {
+        field.value = homes[0][0];
+        if (document.activeElement === field) field.select();
+      }
+      const name = field.value;
+      if (!name) throw new Error(`Enter a topic. ${homes.length > 1 ? describeHomes(homes) : ''}`);
       const target = await getOnce('topic', { name });
       const keeps = placing ? placing === 'same' : target.partitions.length === partitions.length;
       const lacking = keeps && matches.ranges.find(range => range.partition >= target.partitions.length);
       if (lacking) throw new Error(`${name} has no partition ${lacking.partition}.`);
       shown.repartition = String(!keeps);
-      const returns = !placing && loaded.flatMap(originsOf).some(one => one.topic === name && target.partitions[one.partition]);
+      const returns = !placing && matches.origins.some(one => one.topic === name && target.partitions[one.partition]);
       const rule = keeps ? 'Each keeps its partition.' : 'The key decides the partition, as in Java’s producer.';
       return [
         element('p', {}, element('b', {}, count(matches.total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
           returns ? `Its dead letters return to their original partitions; other records ${keeps ? 'keep theirs' : 'go by key'}.` : rule, ' The originals stay.'),
         !query.partition && partitions.length > LISTED_PARTITIONS && problem(`This covers all ${partitions.length} partitions, also those that the list leaves out.`),
         matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
-        origins.filter(Boolean).length > 1 && problem('These dead letters come from several topics. “Header” can choose those of one.'),
+        homes.some(([home]) => home !== name && home !== topic) && problem(describeHomes(homes)),
+        matches.note ? problem(matches.note) : matches.condition && element('p', {}, 'The filter was read as ', element('code', {}, matches.condition), '.'),
         matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
       ];
     },

@@ -45,9 +45,10 @@ type Group = {
 };
 type FieldSchema = { id: string; file?: 'plain' | 'framed'; format: string; message: string; version: [string, number]; json: Field; error: string };
 type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [string, Field] };
+type Origin = { topic: string; partition: number | null; count?: number };
 type TopicRecord = {
   partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];
-  error: string; transaction: string;
+  error: string; transaction: string; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; next: number; undecoded: string; failed?: number[]; reason?: string };
 type SchemaFiles = { files: { name: string; text: string }[]; message?: string };
@@ -66,7 +67,7 @@ type Responses = {
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
   records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; field_note?: string; unseen?: string[] };
-  count: Step;
+  count: Step & { origins: Origin[]; condition?: string; field_note?: string };
   sample: { sample: string };
   subject: { versions: number[]; compatibility: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
