@@ -110,8 +110,21 @@ def flow_with_50_topics_fits_the_window(visit: Visit) -> None:
             visit.inspect(f"{path.partition('?')[0]}-{size}")
 
 
+def flow_keeps_what_tells_names_apart(visit: Visit) -> None:
+    subjects = ["invoices", "payments", "refunds", "reminders"]
+    for subject in subjects:
+        topic = f"com.example.production.europe-north.{subject}.accounting-domain-events.compacted.v1"
+        visit.broker.run(f"produce {topic} -X client.id=AccountingPlatformProduction{subject.title()}OutboxRelayServiceProducer", "record")
+        visit.groups.join_consumer_group(f"analytics-pipeline-production-{subject}-enrichment-consumers-blue", "member", topic)
+    visit.go("flow?filter=accounting", "RemindersOutboxRelayServiceProducer writes", "reminders-enrichment-consumers-blue reads")
+    visit.inspect("similar-names")
+    for kind in "client", "topic", "group":
+        labels = visit.texts(f"svg .{kind} text:not(.note)")
+        same(sorted(subject for subject in subjects for label in labels if subject in label.lower()), subjects)
+
+
 STEPS = [a_consumer_is_stuck_on_its_first_record, a_stopped_group_was_stuck_in_one_partition, a_new_topic_takes_replicas_and_settings,
-         flow_with_50_topics_fits_the_window]
+         flow_with_50_topics_fits_the_window, flow_keeps_what_tells_names_apart]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

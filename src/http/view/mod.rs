@@ -80,6 +80,7 @@ const FILES: &[(&str, &str)] = &files!(
     "faults.js",
     "fields.js",
     "flow.js",
+    "names.js",
     "folding.js",
     "groups.js",
     "login.js",

@@ -3,6 +3,7 @@ import { encoded, link, setQuery } from './address.js';
 import { getHistory } from './api.js';
 import { hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
+import { shortened } from './names.js';
 import { search, sorted, table } from './tables.js';
 import { count, number, rate, sum } from './values.js';
 
@@ -119,20 +120,10 @@ function chooseBoxes(edges, most) {
   return [side('client'), topics, side('group')];
 }
 
-// The middle gives way: long names tend to differ at one of their ends.
-/** @type {(text: string, font: string) => string} */
-function fitted(text, font) {
-  const room = BOX.width - 2 * BOX.padding;
-  const letters = [...visible(text)];
+/** @type {(text: string, font: string, others?: string[]) => string} */
+function fitted(text, font, others = []) {
   ruler.font = font;
-  let shown = letters.join('');
-  // No letter is narrower than 3 pixels.
-  let kept = Math.floor(Math.min(letters.length, room / 3) / 2);
-  while (kept > 0 && ruler.measureText(shown).width > room) {
-    shown = `${letters.slice(0, kept).join('')}…${letters.slice(-kept).join('')}`;
-    kept -= 1;
-  }
-  return shown;
+  return shortened(visible(text), others.map(one => visible(one)), shown => ruler.measureText(shown).width <= BOX.width - 2 * BOX.padding);
 }
 
 /** @type {(edges: Edge[]) => string} */
@@ -177,10 +168,12 @@ function diagram(edges, all, selection) {
     const isSelected = selection?.kind === kind && selection.name === name;
     const href = isSelected ? link('flow') : `${link('flow')}?${encoded({ node: `${kind}:${name}` })}`;
     const transform = `translate(${x(column)} ${y(column, name) - BOX.height / 2})`;
+    // A box that is alone in its column is told apart from those that are not drawn.
+    const others = columns[column].length > 1 ? columns[column].map(one => one.name) : [...totals[column].keys()].slice(0, MAX_ROWS);
     return element('svg:a', { href, class: kind, 'aria-current': isSelected && 'true', transform },
       element('title', {}, name),
       element('rect', { width: BOX.width, height: BOX.height, rx: 6, 'stroke-width': isSelected && 3 }),
-      element('text', { x: BOX.padding, y: 18 }, fitted(name || 'no client id', NAME_FONT)),
+      element('text', { x: BOX.padding, y: 18 }, fitted(name || 'no client id', NAME_FONT, others)),
       element('text', { x: BOX.padding, y: 34, class: 'note' }, fitted(figures(kind, totals[column].get(name)), NOTE_FONT)));
   }
 
