@@ -677,6 +677,8 @@ OUT = [
     (r"(?ms)^(Option .*?Description|Usage: ).*", ""),
     (r"(?m)^\s*Suppressed: .*", ""),
     (r"\b\d{13}\b", "TIME"),
+    # Kafka logs it, and its log is off here. The check `tool-groups` compares it.
+    (r"WARN New offset .*\n", ""),
     # Ottla's own command of `storage`.
     (r"'verify','set-aside',(?='version-mapping')", ""),
     (r"(?m)^.*(The consumer rebalance protocol \(KIP-848\)|console-consumer-\d+).*\n?", ""),

@@ -12,8 +12,12 @@ use crate::client_config::UNNAMED_SERVERS;
 use crate::variables::UNNAMED_CONFIG;
 
 /// Names of options before Kafka 4.0, for tools that do not use them for something else.
-const OLD_NAMES: [(&str, &str); 2] =
-    [("broker-list", "bootstrap-server"), ("whitelist", "include")];
+const OLD_NAMES: [(&str, &str); 3] = [
+    ("broker-list", "bootstrap-server"),
+    ("whitelist", "include"),
+    // An abbreviation in Kafka, which has no `--if-exists` for groups.
+    ("i", "input-topic"),
+];
 
 /// Options that can be written as words, in the tools for topics and groups.
 pub const ACTIONS: [&str; 7] =
@@ -112,6 +116,11 @@ fn of_short_name(command: &Command, argument: &OsString) -> Option<OsString> {
     }
 }
 
+/// Whether the tool takes [`ACTIONS`] as words.
+pub fn has_words(tool: &str) -> bool {
+    tool == "topics" || tool.ends_with("groups")
+}
+
 /// Rewrites `topics create orders` as `topics --create --topic orders`, and likewise for groups.
 /// Arguments that have an action as an option keep the meaning that they have in Kafka.
 pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
@@ -120,8 +129,7 @@ pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<
         of_options(command, arguments.iter().map(long).collect());
     let Some((action, names)) = ignored.split_first() else { return arguments };
     let has_action = ACTIONS.iter().any(|it| options.contains(&format!("--{it}").into()));
-    let has_words = tool == "topics" || tool.ends_with("groups");
-    if !has_words || has_action || !ACTIONS.contains(&action.as_str()) {
+    if !has_words(tool) || has_action || !ACTIONS.contains(&action.as_str()) {
         return arguments;
     }
     // The value of an unknown option looks like a name, and the error would be about that.

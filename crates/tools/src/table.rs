@@ -27,10 +27,10 @@ pub fn print<const N: usize>(
 /// A column of [`lines`].
 #[derive(Clone, Copy, Debug)]
 pub struct Column {
-    name: &'static str,
+    pub(crate) name: &'static str,
     width: usize,
     grows: bool,
-    is_shown: bool,
+    pub(crate) is_shown: bool,
 }
 
 impl Column {

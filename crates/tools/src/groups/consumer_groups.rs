@@ -6,8 +6,7 @@
 use clap::Parser;
 
 use super::group_options::{
-    GroupOptions, chosen, escape_names, exclude_each_other, print_deletions, print_error,
-    require_one, usage,
+    GroupOptions, chosen, escape_names, exclude_each_other, print_error, require_one, usage,
 };
 use super::groups_delete_offsets;
 use super::groups_describe;
@@ -149,7 +148,7 @@ impl Options {
             groups_delete_offsets::of_topics(client, group, &self.topic, console)
         } else {
             let results = groups.iter().map(|group| (group, delete(client, group))).collect();
-            print_deletions(GroupType::Consumer, &results, console)
+            options.report_deletions(client, GroupType::Consumer, results, console)
         }
     }
 

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::json_output;
-use crate::client::groups::{Group, GroupType};
+use crate::client::groups::{Group, GroupType, describe_as};
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
@@ -36,6 +36,9 @@ pub struct GroupOptions {
     /// Deletes groups.
     #[arg(long)]
     pub delete: bool,
+    /// With --delete, a group that does not exist is no error.
+    #[arg(long)]
+    if_exists: bool,
     /// Deletes offsets of a group.
     #[arg(long)]
     pub delete_offsets: bool,
@@ -140,9 +143,10 @@ pub fn escape_members(group: &mut Group, console: &Console<'_>) {
 }
 
 impl GroupOptions {
-    /// Checks `--json`, and `--describe`, which takes at most one of these views.
+    /// Checks `--json`, `--if-exists`, and `--describe`, which takes at most one of these views.
     pub fn check_describe(&self, given: &Given<'_>, views: &[&str]) -> Result<(), Failure> {
         crate::json_output::check(given)?;
+        require_one(given, "if-exists", &["delete"])?;
         if !self.describe {
             return Ok(());
         }
@@ -192,6 +196,33 @@ impl GroupOptions {
             [group] => Ok(group),
             _ => usage("Found multiple arguments for option group, but you asked for only one"),
         }
+    }
+
+    /// Prints which groups were deleted. `--if-exists` leaves out those that were missing.
+    pub fn report_deletions(
+        &self,
+        client: &mut Client,
+        kind: GroupType,
+        mut results: Deletions<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        if self.if_exists {
+            let is_missing = |error: &ClientError| error.code() == Some(ErrorCode::GroupIdNotFound);
+            // `check_deletion` says the same of a group that has another type, or that ACLs hide.
+            let is_certain = kind == GroupType::Consumer;
+            let all = if is_certain { Vec::new() } else { client.groups(&[], &[])? };
+            let mut is_absent = |group: &str| {
+                all.iter().all(|it| *it.group_id != *group)
+                    && describe_as(client, group, kind).as_ref().is_err_and(is_missing)
+            };
+            results.retain(|(group, result)| {
+                !(result.as_ref().is_err_and(is_missing) && (is_certain || is_absent(group)))
+            });
+            if results.is_empty() {
+                return Ok(());
+            }
+        }
+        print_deletions(kind, &results, console)
     }
 
     /// `--list` for share or streams groups, which can have these states.
@@ -244,8 +275,7 @@ pub fn check_deletion(
     Err(ClientError::refused(code, text))
 }
 
-/// Prints which groups were deleted.
-pub fn print_deletions(
+fn print_deletions(
     kind: GroupType,
     results: &Deletions<'_>,
     console: &mut Console<'_>,

@@ -1,6 +1,7 @@
 //! What `kafka-consumer-groups --describe` prints.
 
-use super::group_options::{MISSING, escape_members, print_error};
+use super::group_options::{MISSING, cell, escape_members, print_error};
+use super::layout::{Layout, print_narrow};
 use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{LATEST, list_offsets};
@@ -30,13 +31,18 @@ fn comment(
     rows: usize,
     console: &mut Console<'_>,
 ) -> Result<bool, Failure> {
-    match group.state.as_str() {
-        "Dead" => print_error(console, &format!("Consumer group '{name}' does not exist."))?,
-        "Empty" => writeln!(console.err, "\nConsumer group '{name}' has no active members.")?,
-        "Stable" => {}
-        _ => writeln!(console.err, "\nWarning: Consumer group '{name}' is rebalancing.")?,
-    }
-    Ok(group.state != "Dead" && rows > 0)
+    let note = match group.state.as_str() {
+        "Dead" => {
+            print_error(console, &format!("Consumer group '{name}' does not exist."))?;
+            return Ok(false);
+        }
+        "Stable" => return Ok(rows > 0),
+        "Empty" => format!("Consumer group '{name}' has no active members."),
+        _ => format!("Warning: Consumer group '{name}' is rebalancing."),
+    };
+    let note = Layout::of(console).sentence(note);
+    writeln!(console.err, "\n{note}")?;
+    Ok(rows > 0)
 }
 
 /// A line of the table of offsets.
@@ -45,6 +51,38 @@ pub struct Row {
     pub committed: Option<Committed>,
     pub end: Option<i64>,
     member: [String; 3],
+}
+
+const OFFSET_TITLES: [&str; 10] = [
+    "GROUP",
+    "TOPIC",
+    "PARTITION",
+    "LEADER-EPOCH",
+    "CURRENT-OFFSET",
+    "LOG-END-OFFSET",
+    "LAG",
+    "CONSUMER-ID",
+    "HOST",
+    "CLIENT-ID",
+];
+
+impl Row {
+    fn cells(&self, group: &str) -> [String; 10] {
+        let offset = self.committed.map(|committed| committed.offset);
+        let [member, host, client] = self.member.clone();
+        [
+            group.to_owned(),
+            self.name.topic.to_string(),
+            self.name.partition.to_string(),
+            cell(self.committed.and_then(|committed| committed.leader_epoch)),
+            cell(offset),
+            cell(self.end),
+            cell(offset.zip(self.end).map(|(offset, end)| end.saturating_sub(offset))),
+            member,
+            host,
+            client,
+        ]
+    }
 }
 
 /// Offsets and lag of each partition.
@@ -60,56 +98,36 @@ pub fn offsets(
         if !comment(&name, &group, rows.len(), console)? {
             continue;
         }
-        let width = |length: fn(&Row) -> usize| rows.iter().map(length).max().unwrap_or(0).max(15);
-        let topic = width(|row| row.name.topic.len());
-        let (id, host) = (width(|row| row.member[0].len()), width(|row| row.member[1].len()));
-        let group_width = name.len().max(15);
-        let mut line = |cells: [&str; 10]| {
-            let [group, name, partition, epoch, offset, end, lag, member, from, client] = cells;
-            write!(console.out, "\n{group:<group_width$} {name:<topic$} {partition:<10}")?;
-            if verbose {
-                write!(console.out, " {epoch:<15}")?;
-            }
-            write!(
-                console.out,
-                " {offset:<15} {end:<15} {lag:<15} {member:<id$} {from:<host$} {client}"
-            )
-        };
-        line([
-            "GROUP",
-            "TOPIC",
-            "PARTITION",
-            "LEADER-EPOCH",
-            "CURRENT-OFFSET",
-            "LOG-END-OFFSET",
-            "LAG",
-            "CONSUMER-ID",
-            "HOST",
-            "CLIENT-ID",
-        ])?;
-        for row in &rows {
-            let text = |value: Option<i64>| value.map_or_else(|| MISSING.into(), |v| v.to_string());
-            let offset = row.committed.map(|committed| committed.offset);
-            let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
-            let epoch = row.committed.and_then(|committed| committed.leader_epoch);
-            let [member, host, client] = &row.member;
-            line([
-                &name,
-                &row.name.topic,
-                &row.name.partition.to_string(),
-                &text(epoch.map(i64::from)),
-                &text(offset),
-                &text(row.end),
-                &text(lag),
-                member,
-                host,
-                client,
-            ])?;
+        let mut lines = vec![OFFSET_TITLES.map(str::to_owned)];
+        lines.extend(rows.iter().map(|row| row.cells(&name)));
+        if Layout::of(console) == Layout::Narrow {
+            print_narrow(&lines, &|title| verbose || title != "LEADER-EPOCH", console)?;
+        } else {
+            print_offsets(&lines, verbose, console)?;
         }
-        writeln!(console.out)?;
         explain_missing_lag(&rows, console)?;
     }
     Ok(())
+}
+
+fn print_offsets(
+    lines: &[[String; 10]],
+    verbose: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let width = |column: usize| lines.iter().map(|it| it[column].len()).max().unwrap_or(0).max(15);
+    let [group_width, topic, id, host] = [0, 1, 7, 8].map(width);
+    for [group, name, partition, epoch, offset, end, lag, member, from, client] in lines {
+        write!(console.out, "\n{group:<group_width$} {name:<topic$} {partition:<10}")?;
+        if verbose {
+            write!(console.out, " {epoch:<15}")?;
+        }
+        write!(
+            console.out,
+            " {offset:<15} {end:<15} {lag:<15} {member:<id$} {from:<host$} {client}"
+        )?;
+    }
+    Ok(writeln!(console.out)?)
 }
 
 /// A consumer that is stuck on its first record has only dashes, which look harmless.
@@ -167,23 +185,20 @@ pub fn members(
             false => &[],
         };
         let columns = Columns::new(&name, all, verbose);
-        writeln!(console.out)?;
-        columns.print(
-            [
-                "GROUP",
-                "CONSUMER-ID",
-                "GROUP-INSTANCE-ID",
-                "HOST",
-                "CLIENT-ID",
-                "#PARTITIONS",
-                "CURRENT-EPOCH",
-                "CURRENT-ASSIGNMENT",
-                "TARGET-EPOCH",
-                "TARGET-ASSIGNMENT",
-                "UPGRADED",
-            ],
-            console,
-        )?;
+        let titles = [
+            "GROUP",
+            "CONSUMER-ID",
+            "GROUP-INSTANCE-ID",
+            "HOST",
+            "CLIENT-ID",
+            "#PARTITIONS",
+            "CURRENT-EPOCH",
+            "CURRENT-ASSIGNMENT",
+            "TARGET-EPOCH",
+            "TARGET-ASSIGNMENT",
+            "UPGRADED",
+        ];
+        let mut lines = vec![titles.map(str::to_owned)];
         for member in all {
             let text = |value: Option<i32>| value.map_or_else(|| MISSING.into(), |v| v.to_string());
             let cells: [&str; 11] = [
@@ -199,7 +214,13 @@ pub fn members(
                 &partitions(&member.target),
                 if member.is_upgraded == Some(true) { "true" } else { "false" },
             ];
-            columns.print(cells, console)?;
+            lines.push(cells.map(str::to_owned));
+        }
+        if Layout::of(console) == Layout::Narrow {
+            print_narrow(&lines, &|title| columns.has(title), console)?;
+        } else {
+            writeln!(console.out)?;
+            lines.iter().try_for_each(|cells| columns.print(cells, console))?;
         }
     }
     Ok(())
@@ -239,7 +260,18 @@ impl Columns {
         }
     }
 
-    fn print(&self, cells: [&str; 11], console: &mut Console<'_>) -> Result<(), Failure> {
+    fn has(&self, title: &str) -> bool {
+        match title {
+            "GROUP-INSTANCE-ID" => self.instance.is_some(),
+            "UPGRADED" => self.assignments.is_some() && self.is_mixed,
+            _ if title.ends_with("EPOCH") || title.ends_with("ASSIGNMENT") => {
+                self.assignments.is_some()
+            }
+            _ => true,
+        }
+    }
+
+    fn print(&self, cells: &[String; 11], console: &mut Console<'_>) -> Result<(), Failure> {
         let [group, id, instance, host, client, count, epoch, now, target_epoch, target, new] =
             cells;
         write!(console.out, "{group:<0$} {id:<1$} ", self.group, self.id)?;
@@ -309,6 +341,11 @@ pub fn states(
             ],
             [&name, &coordinator, assignor, &group.state, &own, &target, &count],
         ];
+        if Layout::of(console) == Layout::Narrow {
+            let lines = lines.map(|cells| cells.map(str::to_owned));
+            print_narrow(&lines, &|title| verbose || !title.ends_with("EPOCH"), console)?;
+            continue;
+        }
         for [name, coordinator, assignor, state, own, target, count] in lines {
             write!(
                 console.out,

@@ -206,7 +206,7 @@ impl Plan<'_> {
             return Ok(offsets);
         }
         check_leaders(client, offsets.keys())?;
-        within_log(client, offsets)
+        within_log(client, offsets, console)
     }
 
     /// The new offsets of these partitions.
@@ -243,7 +243,7 @@ fn new_offsets(
         () if options.to_earliest => at(client, &all(EARLIEST)),
         () if options.to_latest => at(client, &all(LATEST)),
         () if options.to_offset.is_some() => {
-            within_log(client, all(options.to_offset.unwrap_or_default()))
+            within_log(client, all(options.to_offset.unwrap_or_default()), console)
         }
         () if relative.shift_by.is_some() => {
             let by = relative.shift_by.unwrap_or_default();
@@ -255,7 +255,7 @@ fn new_offsets(
                      offset"
                 ))),
             });
-            within_log(client, shifted.collect::<Result<_, _>>()?)
+            within_log(client, shifted.collect::<Result<_, _>>()?, console)
         }
         () if options.to_current => {
             let now = current(client, group)?;
@@ -374,14 +374,27 @@ fn from_time(
 }
 
 /// Replaces offsets outside of a partition by its start or end.
-fn within_log(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Failure> {
+fn within_log(
+    client: &mut Client,
+    mut offsets: Offsets,
+    console: &mut Console<'_>,
+) -> Result<Offsets, Failure> {
     let all = |time| offsets.keys().map(|name| (name.clone(), time)).collect::<Offsets>();
     let (first, last) = (all(EARLIEST), all(LATEST));
     let (first, last) = (at(client, &first)?, at(client, &last)?);
     for (name, offset) in &mut offsets {
-        if let (Some(first), Some(last)) = (first.get(name), last.get(name)) {
-            *offset = (*offset).min(*last).max(*first);
-        }
+        let (relation, limit) = match (first.get(name), last.get(name)) {
+            (_, Some(last)) if *offset > *last => ("higher than latest", *last),
+            (Some(first), _) if *offset < *first => ("lower than earliest", *first),
+            _ => continue,
+        };
+        // A closed standard error must not keep the reset from being done.
+        let _ = writeln!(
+            console.err,
+            "WARN New offset ({offset}) is {relation} offset for topic partition {name}. Value will \
+             be set to {limit}."
+        );
+        *offset = limit;
     }
     Ok(offsets)
 }

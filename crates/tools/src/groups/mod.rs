@@ -6,6 +6,7 @@ pub mod groups_delete_offsets;
 pub mod groups_describe;
 pub mod groups_reset;
 mod json_output;
+mod layout;
 pub mod list;
 pub mod share_groups;
 pub mod streams_describe;

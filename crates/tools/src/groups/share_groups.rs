@@ -6,12 +6,13 @@
 use clap::Parser;
 
 use super::group_options::{
-    GroupOptions, cell, check_deletion, escape_members, exclude_each_other, groups_of,
-    print_deletions, print_error, require_one, usage,
+    GroupOptions, cell, check_deletion, escape_members, exclude_each_other, groups_of, print_error,
+    require_one, usage,
 };
 use super::groups_describe;
 use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
 use super::json_output;
+use super::layout::Layout;
 use crate::client::groups::{Group, GroupType, delete};
 use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
 use crate::client::{Client, ClientError};
@@ -122,7 +123,8 @@ impl Options {
                 let checked = check_deletion(&listed, GroupType::Share, group);
                 (group, checked.and_then(|()| delete(client, group)))
             });
-            print_deletions(GroupType::Share, &results.collect(), console)
+            let results = results.collect();
+            options.report_deletions(client, GroupType::Share, results, console)
         }
     }
 
@@ -133,15 +135,19 @@ impl Options {
             escape_members(&mut group, console);
             groups.insert(name, group);
         }
+        let layout = Layout::of(console);
         for (name, group) in &groups {
             if (options.members || options.state.is_some()) && group.state == "Empty" {
-                writeln!(console.err, "\nShare group '{name}' has no active members.")?;
+                let note = layout.sentence(format!("Share group '{name}' has no active members."));
+                writeln!(console.err, "\n{note}")?;
             }
             let lines = match () {
                 () if options.members && group.members.is_empty() => continue,
-                () if options.members => members(name, group, options.verbose),
-                () if options.state.is_some() => state(client, name, group, options.verbose),
-                () => offsets(client, name, options.verbose)?,
+                () if options.members => members(name, group, options.verbose, layout),
+                () if options.state.is_some() => {
+                    state(client, name, group, options.verbose, layout)
+                }
+                () => offsets(client, name, options.verbose, layout)?,
             };
             writeln!(console.out, "\n{}", lines.join("\n"))?;
         }
@@ -224,7 +230,12 @@ fn not_altered(error: ClientError, offsets: &Offsets) -> ClientError {
     ClientError::refused(code, text)
 }
 
-fn offsets(client: &mut Client, name: &str, verbose: bool) -> Result<Vec<String>, ClientError> {
+fn offsets(
+    client: &mut Client,
+    name: &str,
+    verbose: bool,
+    layout: Layout,
+) -> Result<Vec<String>, ClientError> {
     let rows = start_offsets(client, name)?.into_iter().filter_map(|(partition, start)| {
         let start = start.ok()?;
         Some([
@@ -238,7 +249,9 @@ fn offsets(client: &mut Client, name: &str, verbose: bool) -> Result<Vec<String>
     });
     let rows = Vec::from_iter(rows);
     if rows.is_empty() {
-        return Ok(vec![format!("Share group '{name}' has no offset information.")]);
+        return Ok(vec![
+            layout.sentence(format!("Share group '{name}' has no offset information.")),
+        ]);
     }
     let columns = [
         Column::growing("GROUP"),
@@ -248,10 +261,10 @@ fn offsets(client: &mut Client, name: &str, verbose: bool) -> Result<Vec<String>
         Column::fixed("START-OFFSET", 13),
         Column::fixed("LAG", 0),
     ];
-    Ok(table::lines(columns, rows))
+    Ok(layout.lines(columns, rows))
 }
 
-fn members(name: &str, group: &Group, verbose: bool) -> Vec<String> {
+fn members(name: &str, group: &Group, verbose: bool, layout: Layout) -> Vec<String> {
     let rows = group.members.iter().map(|member| {
         let assigned = Some(&member.assigned).filter(|all| !all.is_empty());
         [
@@ -275,10 +288,10 @@ fn members(name: &str, group: &Group, verbose: bool) -> Vec<String> {
         Column::fixed("MEMBER-EPOCH", 13).only_if(verbose),
         Column::fixed("ASSIGNMENT", 0),
     ];
-    table::lines(columns, rows)
+    layout.lines(columns, rows)
 }
 
-fn state(client: &Client, name: &str, group: &Group, verbose: bool) -> Vec<String> {
+fn state(client: &Client, name: &str, group: &Group, verbose: bool, layout: Layout) -> Vec<String> {
     let columns = [
         Column::growing("GROUP"),
         Column::growing("COORDINATOR (ID)").at_least(25),
@@ -295,5 +308,5 @@ fn state(client: &Client, name: &str, group: &Group, verbose: bool) -> Vec<Strin
         cell(group.epochs.map(|(_, target)| target)),
         group.members.len().to_string(),
     ];
-    table::lines(columns, vec![row])
+    layout.lines(columns, vec![row])
 }

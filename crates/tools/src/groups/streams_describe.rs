@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use super::group_options::{GroupOptions, cell, escape_members, print_error};
 use super::groups_describe;
+use super::layout::Layout;
 use crate::client::groups::{Group, committed};
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::streams_groups::{Tasks, describe};
@@ -12,7 +13,7 @@ use crate::protocol::messages::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode,
 };
 use crate::protocol::{ErrorCode, Str};
-use crate::table::{self, Column};
+use crate::table::Column;
 use crate::types::SortedSet;
 use crate::{Console, Failure, Spelling, joined};
 
@@ -36,26 +37,28 @@ pub fn print(
         let text = "Topology information is missing";
         return Err(ClientError::refused(ErrorCode::StreamsInvalidTopology, text).into());
     };
+    let layout = Layout::of(console);
     let lines = match () {
         () if options.state.is_some() => {
             if group.state == "Empty" {
-                let text = format!("Streams group '{name}' has no active members.");
+                let text =
+                    layout.sentence(format!("Streams group '{name}' has no active members."));
                 match console.spelling {
                     Spelling::Kafka => print_error(console, &text)?,
                     Spelling::Ottla => writeln!(console.err, "{text}")?,
                 }
             }
-            state(client, name, group, verbose)
+            state(client, name, group, verbose, layout)
         }
         // As in Kafka, only partitions with an active task are shown.
         () if group.members.is_empty() => return Ok(()),
-        () if options.members => members(name, group, topology_epoch, verbose),
-        () => offsets(client, name, group, verbose)?,
+        () if options.members => members(name, group, topology_epoch, verbose, layout),
+        () => offsets(client, name, group, verbose, layout)?,
     };
     Ok(writeln!(console.out, "{}", lines.join("\n"))?)
 }
 
-fn state(client: &Client, name: &str, group: &Group, verbose: bool) -> Vec<String> {
+fn state(client: &Client, name: &str, group: &Group, verbose: bool, layout: Layout) -> Vec<String> {
     let columns = [
         Column::growing("GROUP"),
         Column::growing("COORDINATOR (ID)").at_least(25),
@@ -74,10 +77,16 @@ fn state(client: &Client, name: &str, group: &Group, verbose: bool) -> Vec<Strin
         cell(group.epochs.map(|(_, target)| target)),
         group.members.len().to_string(),
     ];
-    table::lines(columns, vec![row])
+    layout.lines(columns, vec![row])
 }
 
-fn members(name: &str, group: &Group, topology_epoch: i32, verbose: bool) -> Vec<String> {
+fn members(
+    name: &str,
+    group: &Group,
+    topology_epoch: i32,
+    verbose: bool,
+    layout: Layout,
+) -> Vec<String> {
     let columns = [
         Column::growing("GROUP"),
         Column::fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
@@ -103,7 +112,7 @@ fn members(name: &str, group: &Group, topology_epoch: i32, verbose: bool) -> Vec
             tasks("", &member.tasks) + &target,
         ]
     });
-    table::lines(columns, rows.collect())
+    layout.lines(columns, rows.collect())
 }
 
 /// `ACTIVE: 0:[0,1]; 1:[1]; STANDBY: 0:[2]; `
@@ -123,6 +132,7 @@ fn offsets(
     name: &str,
     group: &Group,
     verbose: bool,
+    layout: Layout,
 ) -> Result<Vec<String>, ClientError> {
     let committed = committed(client, name)?;
     let names = || group.members.iter().flat_map(|member| &member.assigned);
@@ -152,7 +162,7 @@ fn offsets(
         Column::fixed("LOG-END-OFFSET", 15).only_if(verbose),
         Column::fixed("OFFSET-LAG", if verbose { 15 } else { 0 }),
     ];
-    Ok(table::lines(columns, rows))
+    Ok(layout.lines(columns, rows))
 }
 
 /// Prints the processors of each group. It fails in the end if the broker lacks those of one.

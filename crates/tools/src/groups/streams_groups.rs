@@ -7,8 +7,8 @@
 use clap::Parser;
 
 use super::group_options::{
-    Deletions, GroupOptions, check_deletion, exclude_each_other, groups_of, print_deletions,
-    print_error, require_one, usage,
+    Deletions, GroupOptions, check_deletion, exclude_each_other, groups_of, print_error,
+    require_one, usage,
 };
 use super::groups_delete_offsets;
 use super::groups_reset::{
@@ -262,7 +262,7 @@ impl Options {
             }
             results.push((group, deleted));
         }
-        print_deletions(GroupType::Streams, &results, console)?;
+        self.groups.report_deletions(client, GroupType::Streams, results, console)?;
         print_topic_deletions(&topic_results, console)
     }
 }
