@@ -128,7 +128,7 @@ fn announce(broker: &Broker) {
 }
 
 /// This program as a word of a shell. After `cargo run`, it is not on the path.
-fn program() -> String {
+pub(crate) fn program() -> String {
     let called = std::env::args_os().next().and_then(|it| it.into_string().ok());
     terminal::command_word(called.as_deref().unwrap_or("ottla"))
 }

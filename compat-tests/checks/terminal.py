@@ -37,6 +37,27 @@ def the_help_begins_with_daily_commands_and_lacks_none(binary: Path) -> None:
     same(sorted(listed), sorted(commands))
 
 
+def the_help_of_topics_and_groups_begins_with_their_words(binary: Path) -> None:
+    for tool in "topics", "groups", "consumer-groups", "share-groups", "streams-groups":
+        for command, first in [(f"{tool} --help", "list"), (f"{tool} -h", "list"), (f"help {tool}", "list"), (f"{tool} delete --help", "delete"),
+                               (f"help {tool} describe", "describe")]:
+            text = software.sh([binary, *command.split()])
+            expect(rf"(?s)\AEveryday use:\n  \S+ {tool} {first} .*--bootstrap-server", text)
+            refute(r".{101}", text.partition("Usage")[0])
+        done = subprocess.run([f"kafka-{tool}.sh", "--help"], executable=binary, capture_output=True, text=True, check=False)
+        same([done.returncode, done.stdout, done.stderr[:9]], [1, "", "This tool"])
+
+
+def a_cluster_has_the_banner(binary: Path) -> None:
+    with closing(Terminal(binary, "cluster", "--temporary", "--port=0", "--nodes=2")) as terminal:
+        found = terminal.see(r"\A(?:node .*\n){2}Press Ctrl-C.*\nAll nodes are ready.\n\nOttla \S+ is ready\n\n"
+                             r"  Kafka +\S+,\S+\n  Web UI +(.*)\n  Data +(.*)\n  Try +(.*)\n")
+        software.sh(["sh", "-c", found[3]])
+        expect(KAFKAS_LINE, Path(found[2], "node-1.log").read_text())
+        with urllib.request.urlopen(found[1], timeout=TIMEOUT) as page:
+            same(page.status, 200)
+
+
 def a_banner_and_then_only_news(binary: Path) -> None:
     with local_broker(binary) as broker:
         terminal = broker.terminal
@@ -172,7 +193,8 @@ def names_cannot_control_the_terminal(binary: Path) -> None:
 
 STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
          commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
-         names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how]
+         names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
+         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -55,13 +55,18 @@ impl ShortLog {
     }
 
     /// Each row has a label and a value.
-    pub fn print_banner(&self, rows: &[(&str, String)]) {
+    pub fn banner(rows: &[(&str, String)]) -> String {
         let name = Style::Heading.paint(concat!("Ottla ", env!("CARGO_PKG_VERSION")));
         let mut text = format!("{name} is ready\n\n");
         for (label, value) in rows {
             let _ = writeln!(text, "  {label:10}{}", Style::Literal.paint(&safe(value)));
         }
         text.push('\n');
+        text
+    }
+
+    pub fn print_banner(&self, rows: &[(&str, String)]) {
+        let mut text = Self::banner(rows);
         if self.is_exposed.load(Ordering::Relaxed) {
             let label = Style::Warning.paint("Warning:");
             let _ = writeln!(text, "{label} {EXPOSED}; --verbose has the fix.");

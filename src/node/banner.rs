@@ -79,11 +79,7 @@ impl Broker {
         rows.extend(self.data_directories().into_iter().map(|path| ("Data", path)));
         // With other listeners, the command would need settings that only the user knows.
         if let Some(endpoint) = endpoints.iter().find(|it| is_broker && is_plain(it)) {
-            let server = match address(endpoint).as_str() {
-                "localhost:9092" => String::new(),
-                other => format!(" -b {other}"),
-            };
-            rows.push(("Try", format!("echo hello | {program} produce greetings{server}")));
+            rows.push(first_command(program, &address(endpoint)));
         }
         rows
     }
@@ -99,16 +95,26 @@ impl Broker {
         paths.collect()
     }
 
-    /// What the HTTP listener has for a browser, and its URL.
     fn http_page(&self) -> Option<(&'static str, String)> {
-        let config = self.config();
-        let address = local::reachable(self.http_address()?);
-        let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
-        Some(match config.node().is_broker && config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
-            true => ("Web UI", format!("{scheme}://{address}")),
-            false => ("Metrics", format!("{scheme}://{address}/metrics")),
-        })
+        Some(http_page(&self.config(), &local::reachable(self.http_address()?).to_string()))
     }
+}
+
+/// What the HTTP listener has for a browser, and its URL.
+pub fn http_page(config: &Config, address: &str) -> (&'static str, String) {
+    let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
+    match config.node().is_broker && config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
+        true => ("Web UI", format!("{scheme}://{address}")),
+        false => ("Metrics", format!("{scheme}://{address}/metrics")),
+    }
+}
+
+pub fn first_command(program: &str, address: &str) -> (&'static str, String) {
+    let server = match address {
+        "localhost:9092" => String::new(),
+        other => format!(" -b {other}"),
+    };
+    ("Try", format!("echo hello | {program} produce greetings{server}"))
 }
 
 /// HOST:PORT

@@ -9,7 +9,7 @@ mod added_directories;
 mod aliases;
 mod authorizer;
 pub mod background;
-mod banner;
+pub(crate) mod banner;
 mod cargo_features;
 mod cleaner;
 pub mod core;

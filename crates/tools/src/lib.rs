@@ -8,6 +8,7 @@
 mod client_config;
 mod cluster;
 mod console;
+mod daily_help;
 mod dates;
 mod escape;
 mod groups;
@@ -109,6 +110,9 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
         let arguments = with_defaults(tool, arguments.get(1..)?, false);
         return Some(run(tool, program, arguments, Spelling::Kafka, out, err));
     }
+    if let Some(arguments) = daily_help::as_option(arguments) {
+        return run_named(&arguments, out, err);
+    }
     let name = arguments.get(1)?.to_str()?;
     let called = format!("{program} {name}");
     let arguments = arguments.get(2..)?;
@@ -121,11 +125,18 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     // Kafka's `groups` only lists.
     let is_action = |it: &OsString| it != "list" && spelling::ACTIONS.iter().any(|word| it == word);
     let acts_on_group = arguments.first().is_some_and(is_action);
+    let typed = name;
     let name = if name == "groups" && acts_on_group { "consumer-groups" } else { name };
     // Errors point to the help of the tool that runs.
     let called = format!("{program} {name}");
     let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
-    let options = spelling::of_words(name, &(tool.command)(), arguments.to_vec());
+    let command = (tool.command)();
+    if let Some(examples) = daily_help::examples(program, typed, &command, arguments) {
+        // The rest of the help meets the same error.
+        let _ = write!(out, "{examples}");
+        return Some(run(tool, &called, vec!["-h".into()], Spelling::Ottla, out, err));
+    }
+    let options = spelling::of_words(name, &command, arguments.to_vec());
     let spelling = if options == arguments { Spelling::Kafka } else { Spelling::Ottla };
     Some(run(tool, &called, with_defaults(tool, &options, !options.is_empty()), spelling, out, err))
 }

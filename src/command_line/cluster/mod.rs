@@ -4,6 +4,7 @@
 //! again alone. `layout.rs` chooses addresses and settings, `processes.rs` runs the nodes, and
 //! `control.rs` serves the API for failures on demand for all of them.
 
+mod banner;
 mod control;
 mod layout;
 mod ledger;
@@ -13,7 +14,7 @@ mod processes;
 mod report;
 mod watchdog;
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -168,6 +169,10 @@ async fn supervise(
         }
         if are_ready == Some(true) {
             writeln!(out, "All nodes are ready.")?;
+            // The lines before it stay, since scripts can have a terminal, too.
+            if io::stdout().is_terminal() {
+                write!(out, "\n{}", banner::text(&processes.layout, &config))?;
+            }
             out.flush()?;
         }
         out
