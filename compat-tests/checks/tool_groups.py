@@ -88,6 +88,7 @@ def descriptions_fit_a_terminal_and_lose_nothing(broker: LocalBroker) -> None:
     groups.join_share_group(f"{group}-share", "member", LONG)
     check_descriptions(broker, "share-groups", f"{group}-share")
     groups.join_streams_group(group * 3, "member", LONG)
+    until("its new internal topics are open", lambda: "Error" not in broker.show(f"streams-groups describe {group * 3}"), TIMEOUT)
     check_descriptions(broker, "streams-groups", group * 3)
 
 
