@@ -186,7 +186,7 @@ impl std::fmt::Debug for HttpState {
 const FORM: usize = 256 << 10;
 /// The same for forms with records or schema files. A byte of a record takes up to four.
 const LARGE_FORM: usize = 5 << 20;
-const LARGE_FORM_PATHS: [&str; 7] = [
+const LARGE_FORM_PATHS: [&str; 10] = [
     "/api/produce",
     "/api/upload",
     "/api/resend",
@@ -194,6 +194,9 @@ const LARGE_FORM_PATHS: [&str; 7] = [
     "/api/record",
     "/api/count",
     "/api/sample",
+    "/api/schema-types",
+    "/api/check-schema",
+    "/api/register-schema",
 ];
 
 const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";

@@ -11,7 +11,9 @@ mod json_schema;
 pub mod limits;
 mod notation;
 mod path;
+pub mod project;
 mod protobuf;
+mod sample_text;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +22,6 @@ use std::fmt;
 pub use self::avro::long as avro_long;
 pub use self::limits::Budget;
 pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};
-pub use self::protobuf::imports as protobuf_imports;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -68,9 +68,9 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         forbidden("This page can only read: ottla.http.view.write.enable is false.")?;
     }
     let done = match change {
-        // POST /api/check-schema name schema: tells why a subject would refuse a schema; it changes nothing, and needs no setting
+        // POST /api/check-schema name [schema] [files]: tells why a subject would refuse a schema; it changes nothing, and needs no setting
         "check-schema" => return schemas::check(source, &parsed(form)?),
-        // POST /api/register-schema name schema: adds a version to a subject; `schema` is the JSON that the registry takes
+        // POST /api/register-schema name [schema] [files]: adds a version to a subject; `schema` is the JSON that the registry takes; `files` are schema files, whose references it registers too
         "register-schema" => return schemas::register(source, &parsed(form)?),
         // POST /api/resend name topic partition start end [repartition] [original]: writes the records that `/api/count` counts with the same fields to the topic `name`, and lists the offsets that `failed`; with `original=true`, its dead letters return to their partitions
         "resend" => return super::resend::send(source, form),

@@ -98,7 +98,7 @@ const FILES: &[(&str, &str)] = &files!(
 );
 
 /// These change nothing, but also take a POST: a schema file does not fit into an address.
-const READS_WITH_FORM: [&str; 4] = ["records", "record", "count", "sample"];
+const READS_WITH_FORM: [&str; 5] = ["records", "record", "count", "sample", "schema-types"];
 
 /// Maximum number of responses in progress; further requests wait.
 const TURNS: usize = 4;
@@ -278,6 +278,8 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "count" => json(&resend::count(source, query)?),
         // GET /api/sample [subject] [version] [message] [schema]: a value with the fields of a subject or schema file
         "sample" => json(&produce::sample(source, &parsed(query)?)?),
+        // GET /api/schema-types schema: the types in schema files; a file can have `base64` for `text`, and with `"folder": true` any of them can have the type
+        "schema-types" => json(&schemas::types(&parsed(query)?)?),
         // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
         "subjects" => json(&schemas::list(source, &parsed(query)?)?),
         // GET /api/subject name [version]: the versions of a subject, and the schema of one

@@ -5,9 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use ottla_registry::{Right, Rights as _};
-use ottla_tools::schemas::{FileText, RegistryClient, RegistryError, SchemaFile, SchemaVersion};
+use ottla_tools::schemas::{
+    Format, Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -19,6 +23,12 @@ use crate::types::Sort as _;
 
 /// After this time, the other subjects of a page are listed only by name.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Of the files of one schema.
+const MAX_SCHEMA_BYTES: usize = 500_000;
+const MAX_FILES: usize = 2000;
+const MAX_NAME_BYTES: usize = 1024;
+/// Names of types that the page offers. Others can be typed.
+const MAX_SUGGESTIONS: usize = 2000;
 
 impl<'a> Source<'a> {
     pub(super) fn has_registry(&self) -> bool {
@@ -72,17 +82,83 @@ impl From<RegistryError> for Refusal {
     }
 }
 
-/// The schema files that the browser has read and sent as JSON. The broker opens no file.
-pub fn parse_files(json: Option<&str>) -> Result<Option<SchemaFile>, Refusal> {
-    #[derive(Deserialize)]
-    struct Upload {
-        files: Vec<FileText>,
-        message: Option<String>,
+fn bad_request(reason: String) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, reason + ".")
+}
+
+/// The schema files that the browser has sent as JSON. The broker opens no file.
+#[derive(Deserialize)]
+struct Upload {
+    files: Vec<UploadedFile>,
+    message: Option<String>,
+    /// Without it, the first file has the schema.
+    #[serde(default)]
+    folder: bool,
+    /// Of `.json` files, which are Avro without it.
+    format: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct UploadedFile {
+    name: String,
+    text: Option<String>,
+    base64: Option<String>,
+}
+
+fn check_size(bytes: usize) -> Result<(), String> {
+    if bytes > MAX_SCHEMA_BYTES {
+        return Err(format!("The schema's files have more than {} kB", MAX_SCHEMA_BYTES / 1000));
     }
+    Ok(())
+}
+
+fn format_named(name: &str) -> Result<Format, String> {
+    Format::from_name(name).ok_or_else(|| "The format must be AVRO, JSON or PROTOBUF".into())
+}
+
+/// Also returns the name of the chosen type. No schema is parsed before the sizes are checked.
+fn open_upload(json: &str) -> Result<(Loader, Option<String>), String> {
+    let upload: Upload =
+        serde_json::from_str(json).map_err(|it| format!("{:.200}", it.to_string()))?;
+    let mut names = upload.files.iter().map(|it| &it.name).chain(&upload.message);
+    if upload.files.len() > MAX_FILES || names.any(|it| it.len() > MAX_NAME_BYTES) {
+        return Err(format!(
+            "The limits are {MAX_FILES} files, with names of {MAX_NAME_BYTES} bytes"
+        ));
+    }
+    let mut files = Vec::new();
+    for UploadedFile { name, text, base64 } in upload.files {
+        let bytes = match (text, base64) {
+            (Some(text), None) => text.into_bytes(),
+            (None, Some(text)) => STANDARD.decode(text).map_err(|it| format!("{name}: {it}"))?,
+            _ => return Err(format!("{name}: a file has either text or base64")),
+        };
+        files.push((name, bytes));
+    }
+    check_size(files.iter().map(|(_, bytes)| bytes.len()).sum())?;
+    let format = upload.format.as_deref().map(format_named).transpose()?;
+    Ok((Loader::in_memory(files, upload.folder, format)?, upload.message))
+}
+
+pub fn parse_files(json: Option<&str>) -> Result<Option<SchemaFile>, Refusal> {
     let Some(json) = json else { return Ok(None) };
-    let upload = serde_json::from_str::<Upload>(json).map_err(|error| error.to_string());
-    let file = upload.and_then(|it| SchemaFile::parse(&it.files, it.message.as_deref()));
-    file.map(Some).map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, reason + "."))
+    let file =
+        open_upload(json).and_then(|(loader, name)| SchemaFile::load(loader, name.as_deref()));
+    file.map(Some).map_err(bad_request)
+}
+
+#[derive(Deserialize)]
+pub struct FilesQuery {
+    schema: String,
+}
+
+pub fn types(query: &FilesQuery) -> Result<Value, Refusal> {
+    let (loader, _) = open_upload(&query.schema).map_err(bad_request)?;
+    let mut names = loader.type_names();
+    names.order();
+    names.dedup();
+    names.truncate(MAX_SUGGESTIONS);
+    Ok(json!({ "types": names }))
 }
 
 /// A subject with its latest version.
@@ -146,7 +222,9 @@ pub fn describe(source: &Source<'_>, query: &Query) -> Result<Subject, Refusal> 
 pub struct Form {
     name: String,
     /// JSON, as the registry's own route takes it.
-    schema: String,
+    schema: Option<String>,
+    /// In place of that, an [`Upload`].
+    files: Option<String>,
 }
 
 /// Another registry sees the node's login, so the user's right is checked here: on the subject, and
@@ -166,29 +244,50 @@ fn require(source: &Source<'_>, right: fn(&str) -> Right<'_>, name: &str) -> Res
 }
 
 impl Form {
-    fn schema(&self, source: &Source<'_>) -> Result<SchemaVersion, Refusal> {
-        let SchemaVersion { schema_type, schema, references, .. } =
-            serde_json::from_str(&self.schema).map_err(|error| {
-                Refusal::new(StatusCode::BAD_REQUEST, format!("Invalid schema: {error}."))
-            })?;
+    fn registration(&self, source: &Source<'_>) -> Result<Registration, Refusal> {
         // Errors can quote what a schema refers to.
-        let subjects = references.iter().flatten().map(|it| &it.subject).chain([&self.name]);
-        subjects.into_iter().try_for_each(|name| require(source, |it| Right::Read(it), name))?;
-        // Without an id and a version, which only an administrator may choose.
-        Ok(SchemaVersion { schema_type, schema, references, ..SchemaVersion::default() })
+        let may_read = |name: &str| require(source, |it| Right::Read(it), name);
+        let registration = match (&self.schema, &self.files) {
+            (Some(json), None) => {
+                check_size(json.len()).map_err(bad_request)?;
+                // Without an id and a version, which only an administrator may choose.
+                let SchemaVersion { schema_type, schema, references, .. } =
+                    serde_json::from_str(json)
+                        .map_err(|error| bad_request(format!("Invalid schema: {error}")))?;
+                let references = references.unwrap_or_default();
+                references.iter().try_for_each(|it| may_read(&it.subject))?;
+                let format = format_named(&schema_type).map_err(bad_request)?;
+                Registration::of_text(&self.name, format, schema, references)
+            }
+            (None, Some(json)) => {
+                let (loader, name) = open_upload(json).map_err(bad_request)?;
+                Registration::load(&self.name, loader, name.as_deref()).map_err(bad_request)?
+            }
+            _ => return Err(bad_request("A form has either a schema or files".into())),
+        };
+        registration.subjects().iter().try_for_each(|name| may_read(name))?;
+        Ok(registration)
     }
 }
 
 pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
-    require(source, |it| Right::Register(it), &form.name)?;
-    Ok(json!({ "id": source.registry()?.register(&form.name, &form.schema(source)?, false)? }))
+    let registration = form.registration(source)?;
+    for name in registration.subjects() {
+        require(source, |it| Right::Register(it), &name)?;
+    }
+    Ok(json!({ "id": registration.register(&source.registry()?)? }))
 }
 
-/// `problems` is null if the subject would take the schema.
+/// `problems` is null if the subjects would take the schema and its references.
 pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
-    let problems =
-        source.registry()?.incompatibilities(&form.name, &form.schema(source)?, false)?;
-    Ok(json!({ "problems": problems }))
+    let registration = form.registration(source)?;
+    let problems = registration.incompatibilities(&source.registry()?)?;
+    let mut response = json!({ "problems": problems });
+    if form.files.is_some() {
+        response["subjects"] = registration.subjects().into();
+        response["warnings"] = registration.warnings.into();
+    }
+    Ok(response)
 }
 
 pub fn delete(source: &Source<'_>, query: &Query) -> Result<(), Refusal> {

@@ -12,6 +12,7 @@ mod encode;
 mod logical;
 mod parse;
 mod print;
+pub mod project;
 mod sample;
 
 use indexmap::{IndexMap, IndexSet};

@@ -26,6 +26,15 @@ const FIELD_KEYS: &[&str] = &["type", "name", "doc", "aliases", "default", "orde
 
 impl Schema {
     pub fn parse(text: &str, references: &[Reference<'_>]) -> Result<Self> {
+        let schema = Self::parse_partly(text, references)?;
+        if let Some(missing) = schema.types.iter().find(|it| matches!(it.kind, Kind::Undefined)) {
+            bail!("the type \"{:.200}\" is not defined here or in a reference", missing.name);
+        }
+        Ok(schema)
+    }
+
+    /// Names can stay undefined.
+    pub(super) fn parse_partly(text: &str, references: &[Reference<'_>]) -> Result<Self> {
         let mut parser = Parser::default();
         parser.schema.types.extend(Kind::PRIMITIVES.map(|kind| Type { kind, ..Type::default() }));
         for Reference { name, text } in references {
@@ -33,10 +42,6 @@ impl Schema {
             parser.schema.referenced.push(root);
         }
         parser.schema.root = parser.document(text)?;
-        let mut types = parser.schema.types.iter();
-        if let Some(missing) = types.find(|found| matches!(found.kind, Kind::Undefined)) {
-            bail!("the type \"{:.200}\" is not defined here or in a reference", missing.name);
-        }
         Ok(parser.schema)
     }
 }

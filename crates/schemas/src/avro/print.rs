@@ -23,11 +23,15 @@ impl Schema {
     }
 
     fn print(&self, known: &[TypeId], normalizes: bool) -> String {
+        self.print_type(self.root, known, normalizes)
+    }
+
+    pub(super) fn print_type(&self, id: TypeId, known: &[TypeId], normalizes: bool) -> String {
         let mut printer = Printer {
             schema: self,
             normalizes,
             namespaces: vec![None; self.types.len()],
-            stack: vec![Step::Type(self.root, "")],
+            stack: vec![Step::Type(id, "")],
             out: String::new(),
         };
         for id in known.iter().filter(|id| !self.types[**id].name.is_empty()) {

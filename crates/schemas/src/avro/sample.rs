@@ -4,7 +4,7 @@
 
 use super::{Kind, Logical, Schema, Type, TypeId};
 use crate::limits::{SAMPLE_VALUES, check_record_size, deeper};
-use crate::{Budget, Notation, Result};
+use crate::{Budget, Notation, Result, sample_text};
 
 /// As zigzag varints.
 const ZERO: u8 = 0;
@@ -18,6 +18,15 @@ impl Schema {
         sampler.value(self.root)?;
         self.decode(&sampler.out, Notation::Plain)
     }
+}
+
+fn property<'a>(of: &'a Type, key: &str) -> Option<&'a str> {
+    of.notes.properties.get(key)?.as_str()
+}
+
+/// For a string that readers convert to the type in one of these properties.
+fn text_for(of: &Type, keys: &[&str]) -> Option<&'static str> {
+    keys.iter().find_map(|key| sample_text::of(property(of, key)?))
 }
 
 #[derive(Default)]
@@ -52,10 +61,19 @@ impl Sampler<'_> {
             Kind::Bytes if matches!(this.logical, Some(Logical::Decimal { .. })) => {
                 self.out.extend([ONE, 0]);
             }
+            // Its bytes hold the digits and the scale.
+            Kind::Bytes if property(this, "logicalType") == Some("big-decimal") => {
+                self.bytes(&[ONE, 0, ZERO]);
+            }
+            Kind::Bytes if self.is_in_variable_decimal() => self.bytes(&[0]),
+            Kind::String => {
+                let text = text_for(this, &["logicalType", "java-class", "connect.name"]);
+                self.bytes(text.unwrap_or_default().as_bytes());
+            }
             Kind::Array(item) | Kind::Map(item) if self.is_wanted(*item) => {
                 self.out.push(ONE);
                 if matches!(this.kind, Kind::Map(_)) {
-                    self.out.extend(b"\x06key");
+                    self.bytes(text_for(this, &["java-key-class"]).unwrap_or("key").as_bytes());
                 }
                 self.value(*item)?;
                 self.out.push(ZERO);
@@ -83,6 +101,16 @@ impl Sampler<'_> {
         let Some((index, id)) = best else { return Ok(()) };
         self.out.push(index * ONE);
         self.value(*id)
+    }
+
+    fn is_in_variable_decimal(&self) -> bool {
+        self.path.iter().any(|id| self.types[*id].name == "io.debezium.data.VariableScaleDecimal")
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        debug_assert!(bytes.len() < SHORT_INDEXES.into());
+        self.out.push(bytes.len() as u8 * ONE);
+        self.out.extend(bytes);
     }
 
     fn zeros(&mut self, count: usize) -> Result<()> {

@@ -16,6 +16,19 @@ pub(super) fn check(nodes: &[Node], value: &Value) -> Result<()> {
     Checker { nodes, ..Checker::default() }.value(ROOT, value)
 }
 
+/// The position of the first value that fits a node.
+pub(super) fn first_fit(
+    nodes: &[Node],
+    id: NodeId,
+    values: &[Value],
+    budget: &mut Budget,
+) -> Option<usize> {
+    let mut checker = Checker { nodes, budget: budget.clone(), ..Checker::default() };
+    let found = values.iter().position(|value| checker.value(id, value).is_ok());
+    *budget = checker.budget;
+    found
+}
+
 #[derive(Default)]
 struct Checker<'a> {
     nodes: &'a [Node],
@@ -106,7 +119,7 @@ impl<'a> Checker<'a> {
                 }
                 check_bounds(bounds, text)?;
             }
-            (Shape::String { bounds, pattern }, Value::String(text)) => {
+            (Shape::String { bounds, pattern, .. }, Value::String(text)) => {
                 self.budget.spend_on(text)?;
                 check_bounds(bounds, &text.chars().count())?;
                 if let Some(pattern) = pattern

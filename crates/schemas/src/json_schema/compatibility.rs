@@ -133,8 +133,8 @@ impl<'a> Comparison<'_, Graphs<'a>> {
                 self.multiples(multiple_of.as_ref(), step.as_ref())?;
             }
             (
-                Shape::String { bounds, pattern },
-                Shape::String { bounds: theirs, pattern: other },
+                Shape::String { bounds, pattern, .. },
+                Shape::String { bounds: theirs, pattern: other, .. },
             ) => {
                 self.bounds(bounds, theirs);
                 self.budget.spend_on(pattern.as_deref().unwrap_or(""))?;

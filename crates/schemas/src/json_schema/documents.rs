@@ -17,7 +17,7 @@ pub enum Draft {
 }
 
 impl Draft {
-    fn from_uri(uri: &str) -> Option<Self> {
+    pub fn from_uri(uri: &str) -> Option<Self> {
         match uri.split_once("://json-schema.org/")?.1.trim_end_matches('#') {
             "draft-04/schema" => Some(Self::V4),
             "draft-06/schema" => Some(Self::V6),
@@ -127,19 +127,8 @@ impl<'a> Documents<'a> {
         {
             self.insert(format!("{}#{anchor}", place.base), place, budget)?;
         }
-        for (key, value) in place.value.as_object().into_iter().flatten() {
-            let children = match (key.as_str(), value) {
-                ("const" | "enum" | "default" | "examples", _) => continue,
-                ("properties" | "definitions" | "$defs", Value::Object(map)) => {
-                    map.values().collect()
-                }
-                (_, Value::Array(items)) => items.iter().collect(),
-                (_, Value::Object(_)) => vec![value],
-                _ => continue,
-            };
-            for child in children {
-                self.index(&place.child(child, budget)?, budget)?;
-            }
+        for child in subschemas(place.value) {
+            self.index(&place.child(child, budget)?, budget)?;
         }
         Ok(())
     }
@@ -196,17 +185,34 @@ impl<'a> Documents<'a> {
     }
 }
 
+/// The values directly within a schema that may be schemas.
+pub fn subschemas(schema: &Value) -> Vec<&Value> {
+    let mut all = Vec::new();
+    for (key, value) in schema.as_object().into_iter().flatten() {
+        match (key.as_str(), value) {
+            ("const" | "enum" | "default" | "examples", _) => {}
+            ("properties" | "definitions" | "$defs", Value::Object(map)) => {
+                all.extend(map.values())
+            }
+            (_, Value::Array(items)) => all.extend(items),
+            (_, Value::Object(_)) => all.push(value),
+            _ => {}
+        }
+    }
+    all
+}
+
 /// The key for a step of a JSON pointer.
 fn unescape(step: &str) -> String {
     step.replace("~1", "/").replace("~0", "~")
 }
 
-fn split_fragment(uri: &str) -> (&str, &str) {
+pub fn split_fragment(uri: &str) -> (&str, &str) {
     uri.split_once('#').unwrap_or((uri, ""))
 }
 
 /// RFC 3986, section 5.2, for a base that may itself be relative.
-fn join(base: &str, relative: &str) -> String {
+pub fn join(base: &str, relative: &str) -> String {
     if relative.split('/').next().is_some_and(|first| first.contains(':')) {
         return relative.to_owned();
     }

@@ -239,7 +239,8 @@ impl<'a> Loader<'a> {
             "string" => {
                 text(place, "format")?;
                 let pattern = text(place, "pattern")?.map(str::to_owned);
-                Shape::String { bounds: counts(place, ["minLength", "maxLength"])?, pattern }
+                let bounds = counts(place, ["minLength", "maxLength"])?;
+                Shape::String { bounds, pattern, sample: super::sample::text_for(place.value) }
             }
             "array" => Shape::Array(self.array(place)?.into()),
             "object" => Shape::Object(self.object(place)?.into()),

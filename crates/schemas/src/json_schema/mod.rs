@@ -10,6 +10,7 @@ mod documents;
 mod load;
 mod matching;
 mod patterns;
+pub mod project;
 mod sample;
 
 use std::cmp::Ordering;
@@ -63,6 +64,8 @@ enum Shape {
     String {
         bounds: Vec<Bound>,
         pattern: Option<String>,
+        /// A text that fits its `format`, or its first example.
+        sample: Option<String>,
     },
     Array(Box<ArrayShape>),
     Object(Box<ObjectShape>),

@@ -12,6 +12,8 @@ pub struct File {
     pub package: String,
     pub imports: Vec<String>,
     pub public_imports: Vec<String>,
+    /// The stored text lacks these.
+    pub weak_imports: Vec<String>,
     pub options: Vec<Setting>,
     pub definitions: Definitions,
     pub services: Vec<Service>,
@@ -94,6 +96,8 @@ pub struct Field {
     /// With `default` and `json_name`.
     pub options: Vec<Setting>,
     pub group: Option<Box<Message>>,
+    /// The nested messages that are written before it. `protoc` puts a map's entry after those.
+    pub messages_before: usize,
 }
 
 impl Field {

@@ -14,6 +14,7 @@ mod ast;
 mod compatibility;
 mod descriptor;
 mod normalize;
+pub mod project;
 mod record;
 mod text;
 mod types;
@@ -137,12 +138,6 @@ impl Schema {
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         record::encode(self, json, message)
     }
-}
-
-/// The paths that a `.proto` file imports.
-pub fn imports(text: &str) -> Result<Vec<String>> {
-    let file = parse_file(text, &mut 0)?;
-    Ok([file.imports, file.public_imports].concat())
 }
 
 fn parse_file(source: &str, declarations: &mut usize) -> Result<ast::File> {

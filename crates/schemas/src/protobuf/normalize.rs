@@ -45,7 +45,7 @@ impl Scope<'_> {
         [dot, self.types.name(kind)].concat()
     }
 
-    fn qualify(&self, name: &mut String) {
+    pub fn qualify(&self, name: &mut String) {
         if let Some(kind) = self.types.resolve(self.name, name) {
             *name = self.type_name(kind);
         }

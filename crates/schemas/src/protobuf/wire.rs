@@ -74,6 +74,18 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads up to the first field with a wanted number.
+    pub fn has_field(&mut self, is_wanted: &dyn Fn(i32) -> bool) -> Result<bool> {
+        let budget = &mut Budget::new(super::MAX_WIRE_FIELDS);
+        while !self.0.is_empty() {
+            let tag = self.tag()?;
+            if is_wanted(self.entry(tag, 0, budget)?.number) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn entry(
         &mut self,
         (number, wire_type): (i32, WireType),

@@ -139,14 +139,45 @@ impl<'t> RegistryClient<'t> {
 
     /// The level that applies to a subject.
     pub fn compatibility(&self, subject: &str) -> Result<String, RegistryError> {
-        let config: Value = match self
+        self.config(subject)?["compatibilityLevel"]
+            .as_str()
+            .map(str::to_owned)
+            .ok_or_else(malformed)
+    }
+
+    pub(super) fn config(&self, subject: &str) -> Result<Value, RegistryError> {
+        match self
             .get(&format!("/config/{}?defaultToGlobal=true", segment(self.require(subject)?)?))
         {
             // Older servers do not know that parameter.
-            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => self.get("/config")?,
-            config => config?,
-        };
-        config["compatibilityLevel"].as_str().map(str::to_owned).ok_or_else(malformed)
+            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => self.get("/config"),
+            config => config,
+        }
+    }
+
+    pub(super) fn set_compatibility(
+        &self,
+        subject: &str,
+        level: &str,
+    ) -> Result<(), RegistryError> {
+        let body = serde_json::json!({ "compatibility": level }).to_string();
+        self.call("PUT", &format!("/config/{}", segment(subject)?), body.as_bytes()).map(drop)
+    }
+
+    /// The version of a subject that has this schema.
+    pub fn look_up(
+        &self,
+        subject: &str,
+        schema: &SchemaVersion,
+        normalize: bool,
+    ) -> Result<Option<SchemaVersion>, RegistryError> {
+        let query = if normalize { "?normalize=true" } else { "" };
+        match self.post(&format!("/subjects/{}{query}", segment(self.require(subject)?)?), schema) {
+            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => Ok(None),
+            found => serde_json::from_slice(found?.to_string().as_bytes())
+                .map(Some)
+                .map_err(|_| malformed()),
+        }
     }
 
     /// Returns the schema's id.

@@ -1,26 +1,39 @@
 //! `ottla schemas`: lists, shows, registers and checks the schemas of a registry.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand, value_parser};
 use ottla_schemas::Format;
 
 use super::client::SchemaReference;
-use super::options::RegistryOption;
-use super::{RegistryClient, RegistryError, SchemaId, SchemaVersion};
+use super::loader::text_of;
+use super::options::{ImportOption, RegistryOption};
+use super::{Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion};
 use crate::client_config::ClientConfig;
 use crate::escape::{append_json, visible};
 use crate::records::topic_options::SettingOptions;
 use crate::table::{self, Column};
-use crate::text_file::{read_input, read_text};
 use crate::{Console, Failure, Given, Syntax, Tool};
+
+const NEEDS_TYPE: &str = "add --type avro, protobuf or json";
+const LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+];
 
 /// List, show, register and check the schemas of a schema registry.
 #[derive(Debug, Parser)]
 #[command(arg_required_else_help = false)]
 #[command(after_help = "Examples:
   ottla schemas register orders-value order.avsc
+  ottla schemas register orders-value proto/ --message shop.Order
+  ottla schemas compatibility orders-value FULL
   ottla schemas check orders-value order-v2.avsc
   ottla schemas show orders-value --version 1")]
 pub struct Options {
@@ -59,22 +72,38 @@ enum Action {
         #[command(flatten)]
         settings: SettingOptions,
     },
-    /// Add a schema to a subject, and print its id.
+    /// Add a schema to a subject, with the files that it uses as references, and print its id.
     Register(NewSchema),
     /// Fail, with the reasons, if a schema is not compatible with a subject.
     Check(NewSchema),
+    /// Print a subject's compatibility level, or set it.
+    Compatibility {
+        /// The subject, such as orders-value.
+        subject: String,
+        /// The new level.
+        #[arg(value_parser = LEVELS, ignore_case = true)]
+        level: Option<String>,
+        #[command(flatten)]
+        settings: SettingOptions,
+    },
 }
 
 #[derive(Debug, Args)]
 struct NewSchema {
     /// The subject, such as orders-value.
     subject: String,
-    /// The file with the schema; - is the standard input.
+    /// The file, folder or descriptor set with the schema; - is the standard input.
     file: PathBuf,
+    /// The Avro type or Protobuf message, or the path of a file, if there are several.
+    #[arg(long, value_name = "NAME")]
+    message: Option<String>,
+    #[command(flatten)]
+    imports: ImportOption,
     /// avro, protobuf or json; needed unless the file ends in .avsc, .proto or .schema.json.
     #[arg(short = 't', long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
     /// A schema that it uses, by Avro's full name, the import path or the $ref; may be repeated.
+    /// With it, no other files are read or registered.
     #[arg(short, long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
     reference: Vec<SchemaReference>,
     /// Lets the registry normalise the schema first.
@@ -103,29 +132,65 @@ fn reference(text: &str) -> Result<SchemaReference, &'static str> {
 }
 
 impl NewSchema {
-    fn read(&self) -> Result<SchemaVersion, Failure> {
+    fn read(&self, console: &mut Console<'_>) -> Result<Registration, Failure> {
         let name = self.file.to_string_lossy().to_ascii_lowercase();
-        let format = match self.format {
-            Some(format) => format,
-            None if name.ends_with(".avsc") => Format::Avro,
-            None if name.ends_with(".proto") => Format::Protobuf,
-            // Avro's schemas are often in .json files, too, and some are valid in both formats.
-            None if name.ends_with(".schema.json") => Format::Json,
-            None => return Err(Failure::Usage("add --type avro, protobuf or json".into())),
+        // Avro's schemas are often in .json files, too, and some are valid in both formats.
+        let endings =
+            [(".avsc", Format::Avro), (".proto", Format::Protobuf), (".schema.json", Format::Json)];
+        let by_name = endings.iter().find(|(ending, _)| name.ends_with(ending));
+        let format = self.format.or_else(|| by_name.map(|(_, format)| *format));
+        // A pipe has no neighbours, and can be read only once.
+        let is_pipe =
+            name == "-" || self.file.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
+        let mut registration = match is_pipe || !self.reference.is_empty() {
+            true => self.read_alone(format.ok_or_else(needs_type)?)?,
+            false => self.load(format)?,
         };
-        let schema =
-            if self.file == Path::new("-") { read_input() } else { read_text(&self.file) }?;
-        // A registry takes an empty text for the subject's latest schema.
-        if schema.trim().is_empty() {
-            return Err(Failure::Told(format!("{}: the schema is empty", self.file.display())));
+        registration.normalize = self.normalize;
+        for warning in &registration.warnings {
+            writeln!(console.err, "Warning: {}", visible(warning))?;
         }
-        Ok(SchemaVersion {
-            schema_type: format.name().to_owned(),
-            schema,
-            references: Some(self.reference.clone()),
-            ..SchemaVersion::default()
-        })
+        Ok(registration)
     }
+
+    fn load(&self, format: Option<Format>) -> Result<Registration, Failure> {
+        let told = |reason: String| Failure::Told(visible(&reason));
+        let loader =
+            Loader::on_disk(std::slice::from_ref(&self.file), &self.imports.proto_path, format);
+        let loader = match loader {
+            Ok(loader) if format.is_none() && !loader.knows_format() => return Err(needs_type()),
+            Err(reason) if format.is_none() => {
+                return Err(Failure::Usage(format!(
+                    "{}; for other text, {NEEDS_TYPE}",
+                    visible(&reason)
+                )));
+            }
+            loader => loader.map_err(told)?,
+        };
+        Registration::load(&self.subject, loader, self.message.as_deref()).map_err(told)
+    }
+
+    fn read_alone(&self, format: Format) -> Result<Registration, Failure> {
+        if self.message.is_some() || !self.imports.proto_path.is_empty() {
+            return Err(Failure::Usage("--message and -I need a file, and no --reference".into()));
+        }
+        let told = |reason: &str| Failure::Told(format!("{}: {reason}", self.file.display()));
+        let mut bytes = Vec::new();
+        match self.file == Path::new("-") {
+            true => _ = io::stdin().read_to_end(&mut bytes)?,
+            false => bytes = std::fs::read(&self.file).map_err(|error| told(&error.to_string()))?,
+        }
+        let text = text_of(format, &bytes).map_err(|reason| told(&reason))?;
+        // A registry takes an empty text for the subject's latest schema.
+        if text.trim().is_empty() {
+            return Err(told("the schema is empty"));
+        }
+        Ok(Registration::of_text(&self.subject, format, text, self.reference.clone()))
+    }
+}
+
+fn needs_type() -> Failure {
+    Failure::Usage(NEEDS_TYPE.into())
 }
 
 impl Tool for Options {
@@ -134,7 +199,9 @@ impl Tool for Options {
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         // As a global option, an `-X` after the action would silently replace those before it.
         let settings = match &self.action {
-            Action::List { settings, .. } | Action::Show { settings, .. } => settings,
+            Action::List { settings, .. }
+            | Action::Show { settings, .. }
+            | Action::Compatibility { settings, .. } => settings,
             Action::Register(new) | Action::Check(new) => &new.settings,
         };
         let mut config = ClientConfig::new(&settings.properties()?);
@@ -156,10 +223,18 @@ impl Tool for Options {
                 if json { print_json(&found, console) } else { print_text(&found.schema, console) }
             }
             Action::Register(new) => {
-                let id = registry.register(&new.subject, &new.read()?, new.normalize)?;
+                let id = new.read(console)?.register(&registry)?;
                 Ok(writeln!(console.out, "{id}")?)
             }
             Action::Check(new) => check(&registry, &new, console),
+            Action::Compatibility { subject, level, .. } => {
+                let level = match level.map(|it| it.to_ascii_uppercase()) {
+                    Some(level) => registry.set_compatibility(&subject, &level).map(|()| level)?,
+                    None => registry.compatibility(&subject)?,
+                };
+                warn_if_unknown(&registry, &subject, console)?;
+                Ok(writeln!(console.out, "{}", visible(&level))?)
+            }
         }
     }
 }
@@ -189,15 +264,24 @@ fn check(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let subject = &new.subject;
-    if let Some(reasons) = registry.incompatibilities(subject, &new.read()?, new.normalize)? {
+    if let Some(reasons) = new.read(console)?.incompatibilities(registry)? {
         let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
         return Err(Failure::Told(format!("The schema is not compatible with {subject}:{lines}")));
     }
-    // Any schema is compatible with a misspelt subject.
+    warn_if_unknown(registry, subject, console)?;
+    Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
+}
+
+/// A misspelt subject takes any schema, and any level.
+fn warn_if_unknown(
+    registry: &RegistryClient<'_>,
+    subject: &str,
+    console: &mut Console<'_>,
+) -> io::Result<()> {
     if matches!(registry.versions(subject), Err(RegistryError::Refused { status: 404, .. })) {
         writeln!(console.err, "Warning: {subject} has no versions to compare with.")?;
     }
-    Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
+    Ok(())
 }
 
 fn print_table(versions: &[SchemaVersion], console: &mut Console<'_>) -> Result<(), Failure> {

@@ -102,6 +102,7 @@ impl<'t> Decoder<'t> {
         let (id, payload) = wire::split(bytes?, header.and_then(|(_, value)| value))?;
         let schema = self.schema(part, id);
         let json = schema.clone().and_then(|writer| {
+            writer.schema.check_message(&payload)?;
             let json = writer.schema.decode_as(&payload, self.notation);
             json.map_err(|error| invalid(&error.to_string()))
         });

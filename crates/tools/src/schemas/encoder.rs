@@ -5,9 +5,13 @@ use std::cell::RefCell;
 use ottla_schemas::{DoubtKind, Format, Notation, Schema};
 
 use super::client::invalid;
+use super::file::outermost_message;
 use super::wire::MAGIC_ID;
 use super::{Part, RegistryClient, RegistryError, SchemaFile};
 use crate::client::producer::NewRecord;
+
+/// In place of a message: the one that is no part of another, and an error if there are several.
+const OUTERMOST: &str = "*";
 
 /// Encodes one part of records with one version of a subject, or with a file.
 pub struct Encoder {
@@ -39,7 +43,13 @@ impl Encoder {
         let found = registry.version(subject, version)?;
         let id = found.id.ok_or_else(|| invalid("the registry has not told the schema's id"))?;
         let (schema, _) = registry.load(&found)?;
-        Ok(Self::of(part, Framing::Registry { id }, schema, message.map(str::to_owned)))
+        let message = match message {
+            Some(OUTERMOST) => {
+                outermost_message(&schema).map_err(|it| invalid(&format!("{subject}: {it}")))?
+            }
+            message => message.map(str::to_owned),
+        };
+        Ok(Self::of(part, Framing::Registry { id }, schema, message))
     }
 
     pub fn from_file(part: Part, file: SchemaFile) -> Self {

@@ -11,18 +11,22 @@ mod decoder;
 mod encoder;
 mod encoding;
 mod file;
+mod loader;
 pub(crate) mod options;
+mod registration;
 mod remote;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-pub use ottla_schemas::Notation;
+pub use ottla_schemas::{Format, Notation};
 
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;
 pub use self::encoding::Encoding;
-pub use self::file::{FileText, SchemaFile};
+pub use self::file::SchemaFile;
+pub use self::loader::{Loader, Project};
+pub use self::registration::Registration;
 pub use self::remote::RemoteRegistry;
 pub use self::wire::{Part, SchemaId};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 
 use super::copier::Copier;
-use super::{Encoder, Part, RegistryClient, RegistryError, RemoteRegistry, SchemaFile};
+use super::{Encoder, Loader, Part, RegistryClient, RegistryError, RemoteRegistry, SchemaFile};
 use crate::client_config::ClientConfig;
 use crate::escape::visible;
 use crate::{Failure, variables};
@@ -63,14 +63,24 @@ impl From<RegistryError> for Failure {
     }
 }
 
+#[derive(Debug, Args)]
+pub struct ImportOption {
+    /// A folder from which imports count, as in protoc, or one with Avro types; may be repeated.
+    /// By default they are found in the schema's project.
+    #[arg(short = 'I', long, alias = "proto_path", value_name = "PATH")]
+    pub proto_path: Vec<PathBuf>,
+}
+
 // `--message` also serves a subject, which joins the group of the file's option.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct FileOptions {
-    /// The values' .proto or .avsc file, in place of a registry. Repeat it for files that it uses.
+    /// The values' .proto or .avsc file, folder or descriptor set, in place of a registry. Repeat it
+    /// for further files.
     #[arg(long, group = "value_schema", value_name = "FILE")]
     schema_file: Vec<PathBuf>,
-    /// The values' Protobuf message, if the schema has several; of a subject, by default the first.
+    /// The values' Protobuf message or Avro type, if there are several; of a subject, by default
+    /// the first message.
     #[arg(long, requires = "value_schema", value_name = "NAME")]
     message: Option<String>,
     /// As --schema-file, for keys.
@@ -79,16 +89,27 @@ pub struct FileOptions {
     /// As --message, for keys.
     #[arg(long, requires = "key_schema", value_name = "NAME")]
     key_message: Option<String>,
+    #[command(flatten)]
+    imports: ImportOption,
 }
 
 impl FileOptions {
-    pub fn read(&self) -> Result<Vec<(Part, SchemaFile)>, Failure> {
+    pub fn read(&self, config: &mut ClientConfig) -> Result<Vec<(Part, SchemaFile)>, Failure> {
         let mut files = Vec::new();
         for (part, paths, message) in [
             (Part::Key, &self.key_schema_file, &self.key_message),
             (Part::Value, &self.schema_file, &self.message),
         ] {
-            files.extend(SchemaFile::read(paths, message.as_deref())?.map(|file| (part, file)));
+            if !paths.is_empty() {
+                let file = Loader::on_disk(paths, &self.imports.proto_path, None)
+                    .and_then(|loader| SchemaFile::load(loader, message.as_deref()))
+                    .map_err(|reason| Failure::Told(visible(&reason)))?;
+                config.warnings.extend(file.warnings.iter().map(|it| visible(it)));
+                files.push((part, file));
+            }
+        }
+        if files.is_empty() && !self.imports.proto_path.is_empty() {
+            return Err(Failure::Usage("-I needs --schema-file or --key-schema-file".into()));
         }
         Ok(files)
     }
@@ -176,7 +197,7 @@ impl EncodingOptions {
         topic: &str,
         config: &mut ClientConfig,
     ) -> Result<Vec<Encoder>, Failure> {
-        let files = self.files.read()?.into_iter();
+        let files = self.files.read(config)?.into_iter();
         let mut encoders: Vec<_> = files.map(|(part, it)| Encoder::from_file(part, it)).collect();
         let is_implied = self.registry.is_given()
             && self.files.schema_file.is_empty()

@@ -12,6 +12,8 @@ import { count } from './values.js';
 export const MAX_BYTES = 1e6; // of the records in a form
 const FILE_FIELDS = [['key', 'key-schema'], ['value', 'schema']];
 const HEADERS = 'name=value, one on each line';
+// In place of a message. With several to choose from, the broker then asks, and does not take the first.
+const OUTERMOST = '*';
 
 // What was last written to each topic, as the start of the next record.
 const drafts = new Map();
@@ -19,13 +21,18 @@ const drafts = new Map();
 /** @type {(values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
 const subjectFields = (values, isUsed) => [
   input('key-subject', 'Subject of the key', { value: values['key-subject'], placeholder: 'none: plain text', when: all => isUsed(all, 'key') }),
-  ...[['subject', 'Subject of the value', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Protobuf message', 'the first']].map(([name, label, placeholder]) =>
+  input('key-message', 'Protobuf message of the key', { value: values['key-message'], placeholder: 'the outermost', when: all => isUsed(all, 'key') && all['key-subject'] }),
+  ...[['subject', 'Subject of the value', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Protobuf message', 'the outermost']].map(([name, label, placeholder]) =>
     input(name, label, { value: values[name], placeholder, when: all => isUsed(all, 'value') && (name === 'subject' || all.subject) })),
 ];
 
+// The fields of a request that come after those of the form: the schema files, and the messages of subjects.
 /** @type {(topic: string, values: Values, isUsed: (values: Values, part: string) => unknown) => Values} */
-export const usedFiles = (topic, values, isUsed) =>
-  Object.fromEntries(FILE_FIELDS.filter(([part]) => isUsed(values, part)).map(([, name]) => [name, schemaFiles(topic)[name]]));
+export const usedFiles = (topic, values, isUsed) => ({
+  ...Object.fromEntries(FILE_FIELDS.filter(([part]) => isUsed(values, part)).map(([, name]) => [name, schemaFiles(topic)[name]])),
+  message: values.subject && (values.message || OUTERMOST),
+  'key-message': values['key-subject'] && (values['key-message'] || OUTERMOST),
+});
 
 // A schema file takes the place of a subject.
 /** @type {(topic: string, values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
@@ -35,6 +42,7 @@ export function schemaFields(topic, values, isUsed) {
     withFile.map(([part, name]) => input(null, `Schema of the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
     withFile.some(([part]) => values[part === 'key' ? 'key-subject' : 'subject'])
       && problem('The registry has a schema for this topic, but a schema file writes no schema id, so consumers may fail.'),
+    values.mixed && !withFile.length && problem(`The topic has several messages: ${values.mixed}. Check which one you write.`),
     session.overview.schemas && subjectFields(values, (all, part) => isUsed(all, part) && !withFile.some(([other]) => other === part)),
   ];
 }
@@ -45,7 +53,7 @@ function sampleButton(topic) {
     const form = insert.closest('form');
     const { subject, version, message } = valuesOf(form);
     try {
-      const { sample } = await getOnce('sample', { subject, version, message, schema: schemaFiles(topic).schema });
+      const { sample } = await getOnce('sample', { subject, version, message: subject && (message || OUTERMOST), schema: schemaFiles(topic).schema });
       const field = form.querySelector('textarea');
       field.focus();
       field.select();
@@ -60,18 +68,30 @@ function sampleButton(topic) {
   return Object.assign(element('label', { class: 'sample' }, insert), { when });
 }
 
-// The topic's own subjects are filled in, since plain text would break its consumers.
+// The Protobuf messages of a topic's newest records. A user who may only write learns none.
+/** @type {(topic: string) => Promise<Values>} */
+async function newestMessages(topic) {
+  const page = await getOnce('records', { topic, from: 'newest' }).catch(() => ({ records: /** @type {TopicRecord[]} */ ([]) }));
+  const [keys, values] = /** @type {const} */ (['key', 'value']).map(part =>
+    [...new Set(page.records.map(one => one[part]?.schema).filter(one => one?.json && one.message).map(one => one.message))]);
+  return { 'key-message': keys[0], message: values[0], mixed: [keys, values].filter(all => all.length > 1).flat().join(', ') };
+}
+
+// The topic's own subjects and messages are filled in, since anything else would break its consumers.
 /** @type {(name: string) => Promise<Values>} */
 export async function ownSubjects(name) {
   /** @type {string} */
   let failure;
   /** @type {(part: string) => Promise<string>} */
-  const subject = part => session.overview.schemas && getOnce('subject', { name: `${name}-${part}` }).then(() => `${name}-${part}`, ifMissing)
+  const format = part => session.overview.schemas && getOnce('subject', { name: `${name}-${part}` }).then(found => found.shown.schemaType, ifMissing)
     .catch(error => {
       failure = error.message;
       return '';
     });
-  return { 'key-subject': await subject('key'), subject: await subject('value'), failure };
+  const key = await format('key');
+  const value = await format('value');
+  const messages = [key, value].includes('PROTOBUF') && await newestMessages(name);
+  return { 'key-subject': key && `${name}-key`, subject: value && `${name}-value`, ...messages, failure };
 }
 
 /** @type {(name: string, partitions: Partition[]) => Promise<void>} */
@@ -153,7 +173,7 @@ export async function sendAgain(topic, record) {
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'automatic' }),
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
-      schemaFields(topic, { 'key-subject': record.key?.schema?.version?.[0], subject, version, message: record.value?.schema?.message }, isEdited),
+      schemaFields(topic, { 'key-subject': record.key?.schema?.version?.[0], 'key-message': record.key?.schema?.message, subject, version, message: record.value?.schema?.message }, isEdited),
     ],
     preview: async values => {
       if (values.partition) return null;
@@ -170,7 +190,6 @@ export async function sendAgain(topic, record) {
         const { schema } = record[name] ?? {};
         if (text && schema?.file === 'framed') throw new Error(`The ${name} begins with the id of its schema, which a schema file cannot write.`);
         if (schema?.file) return text || null;
-        if (text && name === 'key' && schema?.message) throw new Error('A key in Protobuf cannot be edited here. Use ottla produce --key-message.');
         if (text && schema?.json && !schema.version && !given) throw new Error(`The ${name} has a schema. Enter its subject.`);
         return text || null;
       };

@@ -1,11 +1,12 @@
-// The .proto and .avsc files that were chosen for topics. They are sent with each request, and a reload forgets them.
+// The schema files that were chosen for topics. They are sent with each request, and a reload forgets them.
 import { getOnce } from './api.js';
 import { dialog } from './dialogs.js';
-import { element, input, select, small, update } from './elements.js';
+import { element, input, select, small, suggestions, update } from './elements.js';
 import { coloured, indented } from './fields.js';
 import { sum } from './values.js';
 
 const MAX_BYTES = 500000;
+const KINDS = [/\.(proto|avsc)$/i, /\.(desc|dsc|pb|binpb|protoset|protobin|fds|descriptor)$/i, /\.json$/i, /\.avdl$/i];
 
 /** @type {Map<string, Values>} */
 const chosen = new Map();
@@ -15,7 +16,10 @@ const chosen = new Map();
 export const schemaFiles = topic => chosen.get(topic) ?? {};
 
 /** @type {(schema: string) => string} */
-export const fileName = schema => /** @type {SchemaFiles} */ (JSON.parse(schema)).files[0].name;
+export function fileName(schema) {
+  const { files, message } = /** @type {SchemaFiles} */ (JSON.parse(schema));
+  return message ?? [...new Set(files.map(file => file.name.split('/')[0]))].join(', ');
+}
 
 // UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.
 /** @type {(file: File) => Promise<string>} */
@@ -29,40 +33,58 @@ export async function readText(file) {
   }
 }
 
-// The position of the first file that no other imports.
-/** @type {(files: File[]) => Promise<number>} */
-async function outermost(files) {
-  // The preview tells what is wrong with a file.
-  const texts = await Promise.all(files.map(file => file.size > MAX_BYTES ? '' : readText(file).catch(() => '')));
-  const imported = [...texts.join('\n').matchAll(/\bimport\s+(?:\w+\s+)?["']([^"']+)/g)].map(([, path]) => path.split('/').at(-1));
-  return Math.max(0, files.findIndex(file => !imported.includes(file.name)));
+/** @type {(file: File) => Promise<SchemaFiles['files'][number]>} */
+async function packed(file) {
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  return { name: file.webkitRelativePath || file.name, base64: btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join('')) };
+}
+
+// A project's folder has much else. Of the kinds of schema files, the first that it has counts.
+/** @type {(files: File[]) => File[]} */
+function schemasIn(files) {
+  const own = files.filter(file => !/\/(\.|node_modules\/)/.test(file.webkitRelativePath));
+  return KINDS.map(kind => own.filter(file => kind.test(file.name))).find(found => found.length) ?? [];
+}
+
+// The fields that choose files or a folder, and a type in them. The broker reads the files.
+/** @type {() => { fields: Content[], isUsed: () => boolean, isJson: () => boolean, read: (values: Values) => Promise<string> }} */
+export function schemaPicker() {
+  const pickers = [['files', 'Schema files, or a descriptor set'], ['folder', 'Or their folder']].map(([name, label], at) =>
+    input(name, label, { type: 'file', multiple: true, wide: true, oninput: () => {
+      (at ? files : folder).value = '';
+    } }));
+  /** @type {HTMLInputElement[]} */
+  const [files, folder] = pickers.map(one => one.querySelector('input'));
+  folder.webkitdirectory = true;
+  const types = suggestions('schema-types', []);
+  const isUsed = () => files.files.length + folder.files.length > 0;
+  const picked = () => [...files.files, ...schemasIn([...folder.files])];
+  return {
+    fields: [pickers, input('message', 'Message or type', { placeholder: 'the outermost', list: types.id, when: isUsed }), types],
+    isUsed,
+    isJson: () => picked().every(file => /\.json$/i.test(file.name)),
+    read: async ({ message, format }) => {
+      if (sum(picked(), file => file.size) > MAX_BYTES) throw new Error('The files have more than 500 kB. Choose fewer, or a descriptor set of protoc --include_imports -o.');
+      const upload = { files: await Promise.all(picked().map(packed)), folder: true, format };
+      const found = await getOnce('schema-types', { schema: JSON.stringify(upload) });
+      update(types, found.types.map(value => element('option', { value })));
+      return JSON.stringify({ ...upload, message: message.trim() || undefined });
+    },
+  };
 }
 
 /** @type {(topic: string) => void} */
 export function chooseSchemaFile(topic) {
-  const picker = input('files', 'A .proto or .avsc file, and those that it uses', { type: 'file', multiple: true, accept: '.proto,.avsc,.json', wide: true,
-    oninput: async () => {
-      const choice = main.querySelector('select');
-      update(choice, picked().map((file, value) => element('option', { value }, file.name)));
-      choice.selectedIndex = await outermost(picked());
-      choice.dispatchEvent(new Event('input', { bubbles: true }));
-    } });
-  /** @type {() => File[]} */
-  const picked = () => [...picker.querySelector('input').files];
-  const main = select('main', 'File with the type of the records', [], { when: () => picked().length > 1 });
+  const picker = schemaPicker();
   dialog(`Schema file for ${topic}`, {
     fields: [
-      picker, select('part', 'For', [['schema', 'Values'], ['key-schema', 'Keys']]), main,
-      input('message', 'Protobuf message', { placeholder: 'the outermost', when: () => picked().some(file => /\.proto$/i.test(file.name)) }),
+      picker.fields, select('part', 'For', [['schema', 'Values'], ['key-schema', 'Keys']]),
       small('Records are read and written with it until you reload the page.'),
     ],
-    preview: async ({ part, main: first = '0', message }, shown) => {
-      const old = schemaFiles(topic)[part];
-      if (!picked().length) return old && `Without a new file, this ends the use of ${fileName(old)}.`;
-      if (sum(picked(), file => file.size) > MAX_BYTES) throw new Error('The files have more than 500 kB.');
-      const files = await Promise.all(picked().map(async file => ({ name: file.name, text: await readText(file) })));
-      files.unshift(...files.splice(Number(first), 1));
-      shown.schema = JSON.stringify({ files, message: message || undefined });
+    preview: async (values, shown) => {
+      const old = schemaFiles(topic)[values.part];
+      if (!picker.isUsed()) return old && `Without a new file, this ends the use of ${fileName(old)}.`;
+      shown.schema = await picker.read(values);
       const { sample } = await getOnce('sample', shown);
       return [small('Its records look like this:'), element('pre', { class: 'card code' }, coloured(indented(sample)))];
     },

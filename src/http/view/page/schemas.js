@@ -2,8 +2,9 @@
 import { link, setQuery } from './address.js';
 import { get, getOnce, ifMissing, post, session } from './api.js';
 import { action, dialog, opener } from './dialogs.js';
-import { anchor, area, bar, element, empty, facts, heading, input, quiet, select, tabs } from './elements.js';
+import { anchor, area, bar, element, empty, facts, heading, input, problem, quiet, select, tabs } from './elements.js';
 import { coloured, indented } from './fields.js';
+import { schemaPicker } from './schema-files.js';
 import { list, table } from './tables.js';
 import { count, number } from './values.js';
 
@@ -59,34 +60,43 @@ export async function subject([name, tab], query) {
 // Registers a schema, or only checks it. It begins as the version `from`.
 /** @type {(verb: 'Register' | 'Check', subjectName?: string, from?: Version) => void} */
 function edit(verb, subjectName, from) {
+  const picker = schemaPicker();
+  const isTyped = () => !picker.isUsed();
   /** @type {(values: Values) => Values} */
-  const form = ({ name = subjectName, format, schema, references }) => ({ name, schema: JSON.stringify({
+  const typedForm = ({ name = subjectName, format, schema, references }) => ({ name, schema: JSON.stringify({
     schemaType: format, schema, references: references.split('\n').filter(line => line.trim()).map(line => {
       const [, reference, other, version] = line.trim().match(/^(.+?)=(.+):(\d+)$/) ?? [];
       if (!version) throw new Error('Write each reference as name=subject:version.');
       return { name: reference, subject: other, version: Number(version) };
     }),
   }) });
-  /** @type {(values: Values) => Promise<string>} */
+  /** @type {(values: Values) => Promise<Values>} */
+  const form = async values => isTyped() ? typedForm(values) : { name: values.name ?? subjectName, files: await picker.read(values) };
+  /** @type {(values: Values) => Promise<Content>} */
   const check = async values => {
-    const { problems } = await post('check-schema', form(values));
+    if (verb === 'Register' && isTyped()) return null;
+    const fields = await form(values);
+    if (!fields.name) return null;
+    /** @type {{ problems?: string[], subjects?: string[], warnings?: string[] }} */
+    const { problems, subjects: all = [], warnings = [] } = await post('check-schema', fields);
     if (problems) throw new Error(['The subject would refuse this schema.', ...problems].join('\n'));
-    return 'The subject would take this schema.';
+    return ['The subject would take this schema.', all.length > 1 && ` Its references have the subjects ${all.slice(0, -1).join(', ')}.`, warnings.map(one => problem(one))];
   };
   dialog(subjectName ? `${verb} a schema for ${subjectName}` : 'Register a schema', {
     fields: [
       !subjectName && input('name', 'Subject', { required: true, placeholder: 'orders-value' }),
-      select('format', 'Format', Object.entries(FORMATS), { value: from?.schemaType }),
-      area('schema', 'Schema', { rows: 14, required: true, autofocus: Boolean(from), value: from && schemaText(from) }),
-      area('references', 'References', { rows: 1, placeholder: 'name=subject:version, one on each line', value: from?.references?.map(one => `${one.name}=${one.subject}:${one.version}`).join('\n') }),
+      select('format', 'Format', Object.entries(FORMATS), { value: from?.schemaType, when: picker.isJson }),
+      area('schema', 'Schema', { when: isTyped, rows: 12, required: true, autofocus: Boolean(from), value: from && schemaText(from) }),
+      area('references', 'References', { when: isTyped, rows: 1, placeholder: 'name=subject:version, one on each line', value: from?.references?.map(one => `${one.name}=${one.subject}:${one.version}`).join('\n') }),
+      picker.fields,
     ],
-    preview: verb === 'Check' ? check : undefined,
+    preview: check,
     confirm: verb === 'Check' ? 'Done' : verb,
     send: async values => {
       if (verb === 'Check') return undefined;
-      const { name } = form(values);
-      const { id } = await post('register-schema', form(values));
-      location.assign(link('schemas', name));
+      const fields = await form(values);
+      const { id } = await post('register-schema', fields);
+      location.assign(link('schemas', fields.name));
       return `Registered with the id ${id}.`;
     },
   });

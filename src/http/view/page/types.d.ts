@@ -51,8 +51,8 @@ type TopicRecord = {
   error: string; transaction: string; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; next: number; undecoded: string; failed?: number[]; reason?: string };
-type SchemaFiles = { files: { name: string; text: string }[]; message?: string };
 type Uploaded = { format: string; state: string; read: number; first: string; warnings: string[]; stopped: string };
+type SchemaFiles = { files: { name: string; base64: string }[]; message?: string };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; format: string; id: number };
@@ -69,6 +69,7 @@ type Responses = {
   records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; field_note?: string; unseen?: string[] };
   count: Step & { origins: Origin[]; condition?: string; field_note?: string };
   sample: { sample: string };
+  'schema-types': { types: string[] };
   subject: { versions: number[]; compatibility: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
   faults: {

@@ -6,7 +6,7 @@ mod options;
 mod read;
 mod write;
 
-pub use self::read::read;
+pub use self::read::{read, read_as_written};
 pub use self::write::write;
 use super::types::{BUILTIN, Field, Kind, Type};
 

@@ -7,19 +7,30 @@ use crate::protobuf::ast::{
 };
 use crate::protobuf::normalize::join_extends;
 use crate::protobuf::text::is_word;
-use crate::protobuf::types::{Scalar, Type};
+use crate::protobuf::types::{Scalar, Type, camel_case};
 use crate::protobuf::wire::{Entry, Fields, Reader, utf8};
 use crate::protobuf::{MAX_WIRE_FIELDS, count_declaration, nested};
 use crate::{Budget, Result, bail};
 
+const TYPE_GROUP: i32 = 10;
+
 pub fn read(bytes: &[u8]) -> Result<File> {
+    read_file(bytes, false)
+}
+
+/// Unlike a registry, it keeps groups, and omits the `json_name` that `protoc -o` gives each field.
+pub fn read_as_written(bytes: &[u8]) -> Result<File> {
+    read_file(bytes, true)
+}
+
+fn read_file(bytes: &[u8], is_as_written: bool) -> Result<File> {
     let mut budget = Budget::new(MAX_WIRE_FIELDS);
     let node =
         Node { message: file_type(), fields: Fields::read(&[Entry::message(bytes)], &mut budget)? };
     // As in Confluent's registry, an edition becomes proto2 with the option `features`.
     let syntax = Some(node.string("syntax")?).filter(|it| *it != "editions");
     let mut file = File { syntax: syntax.unwrap_or_default().into(), ..File::default() };
-    let mut input = Input { budget, declarations: 0, is_proto3: file.is_proto3() };
+    let mut input = Input { budget, declarations: 0, is_proto3: file.is_proto3(), is_as_written };
     if !node.string("package")?.is_empty() {
         file.package = node.word("package")?;
     }
@@ -65,6 +76,7 @@ struct Input {
     budget: Budget,
     declarations: usize,
     is_proto3: bool,
+    is_as_written: bool,
 }
 
 impl Input {
@@ -125,7 +137,7 @@ impl Input {
             definitions.enums.push(self.enumeration(&child)?);
         }
         for child in self.children(node, extensions)? {
-            let fields = vec![self.field(&child)?];
+            let fields = vec![self.field(&child, &mut definitions.messages)?];
             definitions.extends.push(Block {
                 name: child.word("extendee")?,
                 options: Vec::new(),
@@ -149,7 +161,7 @@ impl Input {
             message.oneofs.push(Block { name: child.word("name")?, options, fields: Vec::new() });
         }
         for child in self.children(node, "field")? {
-            let field = self.field(&child)?;
+            let field = self.field(&child, &mut message.definitions.messages)?;
             if child.all("oneof_index").is_empty() || child.integer("proto3_optional") != 0 {
                 message.fields.push(field);
             } else if let Some(oneof) =
@@ -170,7 +182,8 @@ impl Input {
         Ok(message)
     }
 
-    fn field(&mut self, node: &Node<'_>) -> Result<Field> {
+    /// A group takes its message out of those `beside` it.
+    fn field(&mut self, node: &Node<'_>, beside: &mut Vec<Message>) -> Result<Field> {
         let label =
             match Label::ALL.into_iter().find(|label| *label as i32 == node.integer("label")) {
                 None | Some(Label::Optional) => (!self.is_proto3
@@ -184,19 +197,28 @@ impl Input {
         };
         let mut options = self.options(node)?;
         for (option, name) in [("default", "default_value"), ("json_name", "json_name")] {
-            if !node.all(name).is_empty() {
+            let is_implied = self.is_as_written
+                && name == "json_name"
+                && node.string(name)? == camel_case(node.string("name")?);
+            if !node.all(name).is_empty() && !is_implied {
                 options.push(Setting::new(option, Constant::String(node.string(name)?.into())));
             }
         }
         let number = node.integer("number");
-        Ok(Field {
-            label,
-            type_name,
-            name: node.word("name")?,
-            number,
-            options,
-            ..Field::default()
-        })
+        let name = node.word("name")?;
+        let mut field = Field { label, type_name, name, number, options, ..Field::default() };
+        if self.is_as_written && node.integer("type") == TYPE_GROUP {
+            self.budget.spend(beside.len())?;
+            let Some(at) = beside.iter().position(|it| it.name.eq_ignore_ascii_case(&field.name))
+            else {
+                bail!("the group {:.100} has no message", field.name);
+            };
+            let group = beside.remove(at);
+            field.type_name = "group".into();
+            field.name.clone_from(&group.name);
+            field.group = Some(group.into());
+        }
+        Ok(field)
     }
 
     fn reserved(&mut self, node: &Node<'_>, past_last: i32) -> Result<Vec<Ranges>> {

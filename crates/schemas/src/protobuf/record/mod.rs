@@ -14,6 +14,7 @@ use super::ast::{Message, full_name};
 use super::types::Type;
 use super::wire::{Reader, WireType, Writer, unzigzag, zigzag};
 use crate::limits::check_record_size;
+use crate::project::is_name_of;
 use crate::{Result, bail, json};
 
 pub fn decode(schema: &Schema, payload: &[u8], with_defaults: bool) -> Result<String> {
@@ -47,7 +48,8 @@ pub fn select<'s>(schema: &'s Schema, message: Option<&str>) -> Result<(&'s Type
         let messages = &schema.file.definitions.messages;
         let name = name.trim_start_matches('.');
         let relative = name.strip_prefix(&format!("{}.", schema.file.package));
-        match relative.and_then(|name| path_to(messages, name)).or_else(|| path_to(messages, name))
+        let find = |name| path_to(messages, name);
+        match relative.and_then(find).or_else(|| find(name)).or_else(|| find(nested(schema, name)?))
         {
             Some(found) if found == [0] => {}
             Some(found) => path = found,
@@ -62,6 +64,13 @@ pub fn select<'s>(schema: &'s Schema, message: Option<&str>) -> Result<(&'s Type
     out.bits(WireType::Varint, zigzag(path.len() as i64));
     path.iter().for_each(|index| out.bits(WireType::Varint, zigzag(*index)));
     Ok((message_at(schema, &path)?, out.0))
+}
+
+/// The name within the package of the only message whose name ends in this way.
+fn nested<'s>(schema: &'s Schema, name: &str) -> Option<&'s str> {
+    let own = schema.types.all().filter(|it| it.is_own && !it.is_enum);
+    let mut found = own.filter(|it| is_name_of(name, &it.name));
+    found.next().filter(|_| found.next().is_none()).map(Type::local_name)
 }
 
 fn path_to(mut messages: &[Message], name: &str) -> Option<Vec<i64>> {

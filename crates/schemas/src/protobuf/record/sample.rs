@@ -16,6 +16,20 @@ pub fn sample(types: &Types, message: &Type) -> Result<String> {
     Ok(sampler.out)
 }
 
+/// For the built-in messages that readers cannot convert if all their fields are zero.
+fn valid_value(message: &Type) -> Option<&'static str> {
+    Some(match message.name.as_str() {
+        _ if message.is_own => return None,
+        "confluent.type.Decimal" => r#"{"value":"AA==","precision":1,"scale":0}"#,
+        "google.type.Decimal" => r#"{"value":"0"}"#,
+        "google.type.Date" => r#"{"year":1970,"month":1,"day":1}"#,
+        "google.type.DateTime" => r#"{"year":1970,"month":1,"day":1,"hours":0,"minutes":0}"#,
+        "google.type.Fraction" => r#"{"numerator":0,"denominator":1}"#,
+        "google.type.Money" => r#"{"currencyCode":"USD","units":0,"nanos":0}"#,
+        _ => return None,
+    })
+}
+
 struct Sampler<'a> {
     types: &'a Types,
     /// The messages around the current value.
@@ -35,6 +49,7 @@ impl<'a> Sampler<'a> {
             Some(WellKnown::Duration) => write_string(&mut self.out, "0s"),
             Some(WellKnown::FieldMask | WellKnown::Value) => write_string(&mut self.out, ""),
             Some(WellKnown::Any) => self.out.push_str("{}"),
+            None if let Some(json) = valid_value(message) => self.out.push_str(json),
             None => self.members(message)?,
         }
         self.path.pop();

@@ -21,9 +21,10 @@ pub fn parse(text: &str, declarations: &mut usize) -> Result<File> {
 
 fn syntax(input: &mut Scanner<'_>) -> Result<String> {
     if input.peek_word() == "edition" {
-        return Err(
-            input.error("editions are not supported as text; send the descriptor in base64")
-        );
+        return Err(input.error(
+            "editions are not supported as text; use a descriptor set of protoc -o, or in the \
+             REST API the descriptor in base64",
+        ));
     }
     if !input.take_word("syntax") {
         return Ok(String::new());
@@ -74,8 +75,7 @@ impl Parser<'_> {
         if self.input.take_word("public") {
             file.public_imports.push(self.input.string()?);
         } else if self.input.take_word("weak") {
-            // The stored text lacks these.
-            self.input.string()?;
+            file.weak_imports.push(self.input.string()?);
         } else {
             file.imports.push(self.input.string()?);
         }
@@ -109,7 +109,8 @@ impl Parser<'_> {
             } else if !(take_statement(&mut self.input, &mut message.options)?
                 || self.take_definition(&mut message.definitions, depth)?)
             {
-                message.fields.push(self.field(false, depth)?);
+                let messages_before = message.definitions.messages.len();
+                message.fields.push(Field { messages_before, ..self.field(false, depth)? });
             }
         }
         Ok(message)
@@ -137,7 +138,8 @@ impl Parser<'_> {
         self.input.expect('=')?;
         let number = self.input.integer()?;
         let options = bracketed(&mut self.input)?;
-        let mut field = Field { label, map_key, type_name, name, number, options, group: None };
+        let mut field =
+            Field { label, map_key, type_name, name, number, options, ..Field::default() };
         arrange_options(&mut field);
         if field.type_name == "group" && field.map_key.is_none() && self.input.peek() == Some('{') {
             field.group = Some(self.message(field.name.clone(), nested(depth)?)?.into());

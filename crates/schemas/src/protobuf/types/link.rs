@@ -221,7 +221,8 @@ impl<'a> Linker<'a> {
             self.types.resolve(scope, &field.type_name)
         };
         // A registry holds maps of maps, though they have no encoding.
-        if kind.is_none() && !field.type_name.starts_with("map<") {
+        let is_unknown = kind.is_none() && !field.type_name.starts_with("map<");
+        if is_unknown {
             self.note_flaw(unknown_type(&full_name(scope, &name), &field.type_name));
         }
         let kind = match kind.unwrap_or(Kind::Scalar(Scalar::Bytes)) {
@@ -240,7 +241,9 @@ impl<'a> Linker<'a> {
         let json_name =
             option(&field.options, "json_name").map_or_else(|| camel_case(&name), String::from);
         let is_packed = packs && kind.is_numeric();
-        Field { name, json_name, number: field.number, label, kind, oneof: None, is_packed }
+        let unknown_type = is_unknown.then(|| field.type_name.as_str().into());
+        let number = field.number;
+        Field { name, json_name, number, label, kind, oneof: None, is_packed, unknown_type }
     }
 
     /// Normalizing removes the entry message of a map, so nothing else may need it.

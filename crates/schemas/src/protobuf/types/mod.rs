@@ -74,6 +74,8 @@ pub struct Field {
     /// An index into the message's oneofs.
     pub oneof: Option<usize>,
     pub is_packed: bool,
+    /// The name of its type if no file defines that. It then counts as bytes.
+    pub unknown_type: Option<Box<str>>,
 }
 
 impl Field {
@@ -156,7 +158,7 @@ impl Scalar {
         (Self::Sint64, "sint64"),
     ];
 
-    fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, other)| *other == name).map(|(scalar, _)| *scalar)
     }
 

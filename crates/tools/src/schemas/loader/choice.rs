@@ -1,0 +1,105 @@
+//! Which type is meant, and which file of a folder or descriptor set has it.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use ottla_schemas::Format;
+use ottla_schemas::project::{is_builtin_import, is_name_of};
+
+use super::source::{Source, short_name};
+use super::{Loader, listed};
+use crate::types::SortedSet;
+
+/// A file, and the full name of a type in it if one was asked for.
+pub type Choice = (Rc<Source>, Option<String>);
+
+impl Loader {
+    /// `None` if no file has a type of this full or short name, and none has it as its path.
+    pub(super) fn choose(
+        &mut self,
+        files: &[Rc<Source>],
+        name: &str,
+    ) -> Result<Option<Choice>, String> {
+        let mut found = SortedSet::new();
+        for file in files.iter().filter(|it| it.text.contains(short_name(name))) {
+            for it in file.types().iter().filter(|it| it.can_be_record) {
+                if is_name_of(name, &it.name) || is_local_name(file, name, &it.name) {
+                    let rank = (it.name != name, !is_local_name(file, name, &it.name));
+                    found.insert((rank, it.name.as_str()));
+                }
+            }
+        }
+        let best = found.first().map(|(rank, _)| *rank);
+        let mut names: Vec<_> =
+            found.iter().filter(|it| Some(it.0) == best).map(|it| it.1).collect();
+        if let [full_name] = names[..] {
+            let file = self.definer(files, full_name, None)?;
+            return Ok(file.map(|file| (file, Some(full_name.to_owned()))));
+        }
+        if names.is_empty() {
+            let by_path: Vec<_> = files.iter().filter(|it| it.path.ends_with(name)).collect();
+            if by_path.len() < 2 {
+                return Ok(by_path.first().map(|file| (Rc::clone(file), None)));
+            }
+            names = by_path.iter().map(|it| it.name.as_str()).collect();
+        }
+        Err(format!("{name:.200} is ambiguous: it can be {}", listed(names)))
+    }
+
+    /// The only file that no other one uses.
+    pub(super) fn outermost(&mut self, files: &[Rc<Source>]) -> Result<Rc<Source>, String> {
+        let mut imports = SortedSet::new();
+        for file in files {
+            // A broken file may be the one that is meant.
+            for import in &file.outline()?.imports {
+                imports.insert(import.as_str());
+            }
+        }
+        let mut outer = Vec::new();
+        for file in files {
+            self.store.spend(imports.len() / 4)?;
+            let is_used = file.types().iter().any(|it| imports.contains(it.name.as_str()))
+                || imports.iter().any(|import| may_import(import, file, files));
+            if !is_used {
+                outer.push(Rc::clone(file));
+            }
+        }
+        if let [only] = &outer[..] {
+            return Ok(Rc::clone(only));
+        }
+        let names = choices(if outer.is_empty() { files } else { &outer }, false);
+        Err(format!("name the message, one of {}", listed(names)))
+    }
+}
+
+/// Whether `name` is all of a Protobuf name after the package.
+fn is_local_name(file: &Source, name: &str, full_name: &str) -> bool {
+    let package = file.outline().map_or("", |it| &it.namespace);
+    let local = full_name.strip_prefix(package).map(|it| it.trim_start_matches('.'));
+    file.format == Format::Protobuf && local == Some(name.trim_start_matches('.'))
+}
+
+/// The base name is enough unless another file has the whole path.
+fn may_import(import: &str, file: &Source, files: &[Rc<Source>]) -> bool {
+    if file.format == Format::Avro {
+        return file.types().first().is_some_and(|it| it.name == short_name(import));
+    }
+    let is_elsewhere =
+        || is_builtin_import(import) || files.iter().any(|it| it.path.ends_with(import));
+    Path::new(import).file_name() == file.path.file_name()
+        && (file.path.ends_with(import) || !is_elsewhere())
+}
+
+/// The names of the types, and of the files that have none.
+pub fn choices(files: &[Rc<Source>], with_nested: bool) -> Vec<&str> {
+    let mut names = Vec::new();
+    for file in files {
+        let before = names.len();
+        let types = file.types().iter().filter(|it| it.can_be_record);
+        names.extend(types.filter(|it| with_nested || !it.is_nested).map(|it| it.name.as_str()));
+        if names.len() == before && file.format != Format::Protobuf && file.outline().is_ok() {
+            names.push(&file.name);
+        }
+    }
+    names
+}

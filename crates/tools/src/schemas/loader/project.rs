@@ -1,0 +1,133 @@
+//! The files that belong to a schema, as one parsed schema or as the schemas for a registry.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use ottla_schemas::project::{Unit, is_builtin_import};
+use ottla_schemas::{Format, Reference, Schema};
+
+use super::source::Source;
+use super::store::simplified;
+use crate::types::SortedMap;
+
+pub(super) struct Member {
+    pub file: Rc<Source>,
+    /// Its imports, with the positions of their files. One that closes a cycle has none.
+    pub uses: Vec<(String, Option<usize>)>,
+}
+
+#[derive(Default)]
+pub struct Project {
+    /// Of the main file.
+    pub name: String,
+    /// The full name of the type that was asked for.
+    pub type_name: Option<String>,
+    pub warnings: Vec<String>,
+    /// Why imports have no file.
+    pub gaps: Vec<String>,
+    /// Each after those that it uses.
+    pub(super) members: Vec<Member>,
+    pub(super) main: usize,
+    /// Files whose types a record may have in an `Any` or as extensions.
+    pub(super) unused: Vec<Rc<Source>>,
+}
+
+impl Project {
+    fn main(&self) -> &Source {
+        &self.members[self.main].file
+    }
+
+    pub fn format(&self) -> Format {
+        self.main().format
+    }
+
+    /// An error, with the missing files that may be its cause.
+    pub fn error(&self, reason: &dyn std::fmt::Display) -> String {
+        self.gaps.iter().fold(format!("{}: {reason}", self.name), |all, gap| all + ". " + gap)
+    }
+
+    pub fn schema(&self) -> Result<Schema, String> {
+        // A large folder can exceed the limits of one schema.
+        self.parse(&self.unused).or_else(|error| match self.unused.is_empty() {
+            true => Err(error),
+            false => self.parse(&[]),
+        })
+    }
+
+    fn parse(&self, more: &[Rc<Source>]) -> Result<Schema, String> {
+        // Avro's schema for one type of a file is the name of that type.
+        let chosen = self.type_name.as_ref().filter(|_| self.format() == Format::Avro);
+        let chosen = chosen.map(|name| serde_json::Value::from(name.as_str()).to_string());
+        let mut references: Vec<_> = more.iter().map(|it| reference(&it.name, it)).collect();
+        for (at, Member { file, uses }) in self.members.iter().enumerate() {
+            if file.format == Format::Json {
+                let known = uses.iter().filter_map(|(name, at)| Some((name, (*at)?)));
+                references.extend(known.map(|(name, at)| reference(name, &self.members[at].file)));
+            } else if at != self.main || chosen.is_some() {
+                references.push(reference(&file.name, file));
+            }
+        }
+        let text = chosen.as_ref().unwrap_or_else(|| &self.main().text);
+        Schema::parse(self.format(), text, &references).map_err(|error| self.error(&error))
+    }
+
+    /// The references, each after those that it uses, and then the schema itself.
+    pub fn units(&self) -> Result<Vec<Unit>, String> {
+        if self.format() == Format::Avro {
+            let others = self.members.iter().filter(|it| it.file.path != self.main().path);
+            let outer = others.flat_map(|it| it.file.types()).filter(|it| !it.is_nested);
+            let names: Vec<_> = outer.map(|it| it.name.as_str()).collect();
+            return self.schema()?.avro_units(&names).map_err(|error| self.error(&error));
+        }
+        let mut units = Units { project: self, all: Vec::new(), by_name: SortedMap::new() };
+        units.add(self.name.clone(), self.main)?;
+        Ok(units.all)
+    }
+
+    /// The import path; for a `$ref`, the path from the folder that the file shares with the main one.
+    fn subject(&self, import: &str, file: &Source) -> String {
+        let shared = self.main().path.ancestors().find_map(|it| file.path.strip_prefix(it).ok());
+        let path =
+            shared.filter(|_| file.format == Format::Json).unwrap_or_else(|| Path::new(import));
+        simplified(path).to_string_lossy().replace('\\', "/")
+    }
+}
+
+fn reference<'a>(name: &'a str, file: &'a Source) -> Reference<'a> {
+    Reference { name, text: &file.text }
+}
+
+struct Units<'a> {
+    project: &'a Project,
+    all: Vec<Unit>,
+    /// The member that each name of a reference or subject stands for.
+    by_name: SortedMap<String, usize>,
+}
+
+impl Units<'_> {
+    fn add(&mut self, subject: String, member: usize) -> Result<usize, String> {
+        let members = &self.project.members;
+        let Member { file, uses } = &members[member];
+        let mut references = Vec::new();
+        for (import, used) in uses.iter().filter(|(import, _)| !is_builtin_import(import)) {
+            let cycle =
+                || format!("{import:.200} uses it in turn, and references cannot form a cycle");
+            let used = used.ok_or_else(|| file.error(&cycle()))?;
+            debug_assert!(used < member);
+            let other = &members[used].file;
+            let subject = self.project.subject(import, other);
+            // A registry keeps one schema for each name, also across the references of references.
+            for name in [import, &subject] {
+                let first = &members[*self.by_name.entry(name.clone()).or_insert(used)].file;
+                if first.text != other.text {
+                    let both = format!("{} and {}", first.name, other.name);
+                    return Err(format!("a registry would know both {both} as {name:.200}"));
+                }
+            }
+            let known = self.all.iter().position(|unit| unit.name == subject);
+            references.push((import.clone(), known.map_or_else(|| self.add(subject, used), Ok)?));
+        }
+        self.all.push(Unit { name: subject, text: file.text.clone(), references });
+        Ok(self.all.len() - 1)
+    }
+}

@@ -1,0 +1,100 @@
+//! One schema file: its format, its text, and what it defines and needs.
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use ottla_schemas::Format;
+use ottla_schemas::project::{Definition, Outline, outline, without_docs};
+
+use crate::text_file::decoded;
+
+/// The bytes 0x80 to 0x9f of Windows-1252. All others are as in Unicode.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+pub struct Source {
+    pub path: PathBuf,
+    /// The path for messages.
+    pub name: String,
+    pub format: Format,
+    /// Empty if it cannot be read.
+    pub text: String,
+    outline: OnceCell<Result<Outline, String>>,
+}
+
+impl Source {
+    pub fn new(path: &Path, name: String, format: Format, bytes: Result<Vec<u8>, String>) -> Self {
+        let (text, outline) = match bytes.and_then(|bytes| text_of(format, &bytes)) {
+            Ok(text) => (text, OnceCell::new()),
+            Err(reason) => (String::new(), Err(reason).into()),
+        };
+        Self { path: path.into(), name, format, text, outline }
+    }
+
+    pub fn outline(&self) -> Result<&Outline, String> {
+        let parse = || outline(self.format, &self.text).map_err(|error| error.to_string());
+        self.outline.get_or_init(parse).as_ref().map_err(|reason| self.error(reason))
+    }
+
+    /// None if the file is broken.
+    pub fn types(&self) -> &[Definition] {
+        self.outline().map_or(&[], |outline| &outline.types)
+    }
+
+    pub fn definition(&self, name: &str) -> Option<&Definition> {
+        // Most files of a project need not be parsed.
+        let may_have_it = self.format == Format::Json || self.text.contains(short_name(name));
+        may_have_it.then(|| self.types().iter().find(|it| it.name == name))?
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    pub fn error(&self, reason: &dyn std::fmt::Display) -> String {
+        format!("{}: {reason}", self.name)
+    }
+}
+
+pub fn short_name(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
+}
+
+/// UTF-8 or UTF-16. Comments and documentation can also be in Windows-1252.
+pub fn text_of(format: Format, bytes: &[u8]) -> Result<String, String> {
+    decoded(bytes.to_vec()).or_else(|reason| {
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        let mut text = String::new();
+        for chunk in bytes.utf8_chunks() {
+            text.push_str(chunk.valid());
+            text.extend(chunk.invalid().iter().map(|byte| {
+                WINDOWS_1252.chars().nth(usize::from(byte & 0x7f)).unwrap_or_else(|| (*byte).into())
+            }));
+        }
+        // The encoding is a guess, so nothing that reaches a record may depend on it.
+        let meaning = |text: &str| without_docs(format, text, None);
+        if meaning(&text) == meaning(&String::from_utf8_lossy(bytes)) {
+            Ok(text)
+        } else {
+            Err(reason)
+        }
+    })
+}
+
+pub fn ending(path: &Path) -> String {
+    short_name(&path.file_name().unwrap_or_default().to_string_lossy()).to_ascii_lowercase()
+}
+
+/// A `.json` file can also be a JSON Schema.
+pub fn format_of(path: &Path) -> Option<Format> {
+    match ending(path).as_str() {
+        "proto" => Some(Format::Protobuf),
+        "avsc" | "json" => Some(Format::Avro),
+        _ => None,
+    }
+}
+
+/// By its name. A file that the user names is known by its content.
+pub fn is_descriptor_set(path: &Path) -> bool {
+    let endings = ["desc", "dsc", "pb", "binpb", "protoset", "protobin", "fds", "descriptor"];
+    endings.contains(&ending(path).as_str())
+}

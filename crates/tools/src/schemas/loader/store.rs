@@ -1,0 +1,214 @@
+//! The files that the loader can see: those on disk, or only those that a browser has sent.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+
+use ottla_schemas::project::descriptor_set;
+use ottla_schemas::{Budget, Format};
+
+use super::source::{Source, ending, format_of, is_descriptor_set};
+use crate::types::{Sort as _, SortedMap};
+
+/// Of all files that are read for one schema, also those that are only searched.
+const MAX_READ_BYTES: u64 = 64 << 20;
+/// Files and folders that are listed for one schema.
+const MAX_ENTRIES: usize = 200_000;
+/// A folder with one of these is a project.
+const PROJECT_FILES: &str = "buf.yaml buf.work.yaml pom.xml build.gradle build.gradle.kts \
+                             build.sbt go.mod package.json pyproject.toml Cargo.toml";
+const SCHEMA_FOLDERS: &str = "avro avsc proto protos protobuf schema schemas resources";
+
+#[derive(Default)]
+pub struct Store {
+    uses_disk: bool,
+    /// What was sent, and the texts of a descriptor set, which counts as their folder.
+    memory: SortedMap<PathBuf, Vec<u8>>,
+    sources: SortedMap<PathBuf, Rc<Source>>,
+    listings: SortedMap<PathBuf, Rc<[(PathBuf, bool)]>>,
+    working_folder: Option<PathBuf>,
+    read_bytes: u64,
+    entries: usize,
+    budget: Budget,
+}
+
+impl Store {
+    pub fn on_disk() -> Self {
+        Self { uses_disk: true, working_folder: fs::canonicalize(".").ok(), ..Self::default() }
+    }
+
+    /// Returns the path that the file has here.
+    pub fn add(&mut self, path: &Path, bytes: Vec<u8>) -> PathBuf {
+        let path = simplified(path);
+        self.memory.insert(path.clone(), bytes);
+        path
+    }
+
+    pub fn spend(&mut self, steps: usize) -> Result<(), String> {
+        self.budget.spend(steps).map_err(|error| format!("the search for files is {error}"))
+    }
+
+    /// The one path by which a file or folder is known, if it exists.
+    pub fn locate(&self, path: &Path) -> Result<PathBuf, String> {
+        let simple = simplified(path);
+        // On disk, the paths in memory are absolute, and "." is not their root.
+        let may_be_in_memory = !self.uses_disk || simple.is_absolute();
+        if may_be_in_memory && self.memory_within(&simple).next().is_some() {
+            return Ok(simple);
+        }
+        if !self.uses_disk {
+            return Err(format!("{:.200}: it is not among the files", path.display()));
+        }
+        path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    pub fn file_at(&self, path: &Path) -> Option<PathBuf> {
+        let path = self.locate(path).ok()?;
+        (self.memory.contains_key(&path) || self.uses_disk && path.is_file()).then_some(path)
+    }
+
+    pub fn is_folder(&self, path: &Path) -> bool {
+        self.memory_within(path).any(|it| it != path) || self.uses_disk && path.is_dir()
+    }
+
+    fn memory_within<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = &'a PathBuf> {
+        let paths = self.memory.range(folder.to_owned()..).map(|(path, _)| path);
+        paths.take_while(move |path| path.starts_with(folder))
+    }
+
+    /// A path for messages.
+    pub fn shown(&self, path: &Path) -> String {
+        let short = self.working_folder.as_ref().and_then(|it| path.strip_prefix(it).ok());
+        match short.unwrap_or(path).to_string_lossy() {
+            name if name.is_empty() => "the folder".into(),
+            name => name.into(),
+        }
+    }
+
+    fn read(&mut self, path: &Path) -> Result<Vec<u8>, String> {
+        if let Some(bytes) = self.memory.get(path) {
+            return Ok(bytes.clone());
+        }
+        if !self.uses_disk {
+            return Err("it is not among the files".into());
+        }
+        let left = MAX_READ_BYTES.saturating_sub(self.read_bytes);
+        let file = File::open(path).map_err(|error| error.to_string())?;
+        if file.metadata().is_ok_and(|it| it.len() > left) {
+            return Err(format!("the limit for all files is {} MiB", MAX_READ_BYTES >> 20));
+        }
+        let mut bytes = Vec::new();
+        file.take(left).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        self.read_bytes += bytes.len() as u64;
+        Ok(bytes)
+    }
+
+    /// Reads a file once. What is wrong with it counts only when it is used.
+    pub fn source(&mut self, path: &Path, format: Format) -> Rc<Source> {
+        if let Some(source) = self.sources.get(path).filter(|it| it.format == format) {
+            return Rc::clone(source);
+        }
+        let source = Rc::new(Source::new(path, self.shown(path), format, self.read(path)));
+        self.sources.insert(path.into(), Rc::clone(&source));
+        source
+    }
+
+    /// Makes a folder of a descriptor set.
+    pub fn unpack(&mut self, path: &Path) -> Result<(), String> {
+        let bytes = self.read(path)?;
+        let files = descriptor_set(&bytes).map_err(|error| error.to_string())?;
+        self.memory.remove(path);
+        for (name, text) in files {
+            // Its names lead nowhere else.
+            let parts =
+                Path::new(&name).components().filter(|it| matches!(it, Component::Normal(_)));
+            self.add(&path.join(parts.collect::<PathBuf>()), text.into());
+        }
+        Ok(())
+    }
+
+    /// The files that may be schemas, at any depth.
+    pub fn files_within(&mut self, folder: &Path) -> Result<Vec<PathBuf>, String> {
+        let mut files: Vec<_> = self.memory_within(folder).cloned().collect();
+        let mut folders = Vec::from_iter(self.uses_disk.then(|| folder.to_owned()));
+        while let Some(folder) = folders.pop() {
+            for (path, is_folder) in self.listing(&folder)?.iter() {
+                if *is_folder { &mut folders } else { &mut files }.push(path.clone());
+            }
+        }
+        self.spend(files.len())?;
+        files.order();
+        files.dedup();
+        Ok(files)
+    }
+
+    fn listing(&mut self, folder: &Path) -> Result<Rc<[(PathBuf, bool)]>, String> {
+        if let Some(listing) = self.listings.get(folder) {
+            return Ok(Rc::clone(listing));
+        }
+        let mut listing = Vec::new();
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            self.entries += 1;
+            if self.entries > MAX_ENTRIES {
+                return Err(format!("the search for files has ended after {MAX_ENTRIES} of them"));
+            }
+            let name = entry.file_name();
+            if name.as_encoded_bytes().starts_with(b".") || name == "node_modules" {
+                continue;
+            }
+            let path = entry.path();
+            // Links to folders are not followed, since they can form a cycle.
+            if entry.file_type().is_ok_and(|it| it.is_dir()) {
+                listing.push((path, true));
+            } else if (format_of(&path).is_some()
+                || is_descriptor_set(&path)
+                || ending(&path) == "avdl")
+                && path.is_file()
+            {
+                listing.push((path, false));
+            }
+        }
+        let listing = Rc::from(listing);
+        self.listings.insert(folder.into(), Rc::clone(&listing));
+        Ok(listing)
+    }
+
+    /// The folders around a file that belong to its project, the innermost first.
+    pub fn project_folders(&self, file: &Path, namespace: &str) -> Vec<PathBuf> {
+        let home = std::env::home_dir();
+        let is_shared = |it: &Path| it.parent().is_none() || Some(it) == home.as_deref();
+        let mut folders: Vec<PathBuf> = file.ancestors().skip(1).map(Into::into).collect();
+        if !self.uses_disk {
+            return folders;
+        }
+        folders.truncate(folders.iter().take_while(|it| !is_shared(it)).count().max(1));
+        let is_named = |folder: &Path, names: &str| {
+            let name = folder.file_name().unwrap_or_default();
+            names.split([' ', '.']).any(|it| name.eq_ignore_ascii_case(it))
+        };
+        let is_project = |folder: &PathBuf| {
+            Some(folder) == self.working_folder.as_ref()
+                || is_named(folder, SCHEMA_FOLDERS)
+                || PROJECT_FILES.split(' ').any(|name| folder.join(name).exists())
+        };
+        let by_namespace = folders.iter().take_while(|it| is_named(it, namespace)).count();
+        let repository = folders.iter().position(|it| it.join(".git").exists());
+        let root = folders.iter().rposition(is_project).unwrap_or(0).max(by_namespace);
+        folders.truncate(repository.unwrap_or(root) + 1);
+        folders
+    }
+}
+
+/// Without `.` and `..`.
+pub fn simplified(path: &Path) -> PathBuf {
+    let mut simple = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::CurDir => {}
+            Component::ParentDir => _ = simple.pop(),
+            part => simple.push(part),
+        }
+    }
+    simple
+}

@@ -1,0 +1,237 @@
+//! Registers a schema with the files that it uses, or tells whether a registry would take them.
+
+use ottla_schemas::project::{Unit, is_builtin_import, outline};
+use ottla_schemas::{Budget, Format, Policy, Reference, Schema, SchemaError};
+
+use super::client::{SchemaReference, context_of, invalid};
+use super::{Loader, Project, RegistryClient, RegistryError, SchemaVersion};
+use crate::types::SortedSet;
+
+pub struct Registration {
+    format: Format,
+    /// The references, each after those that it uses, and then the schema for `subject`.
+    units: Vec<Unit>,
+    subject: String,
+    /// References that the user has registered and named.
+    named_references: Vec<SchemaReference>,
+    pub normalize: bool,
+    pub warnings: Vec<String>,
+}
+
+impl Registration {
+    /// For a text that is sent as it is.
+    pub fn of_text(
+        subject: &str,
+        format: Format,
+        text: String,
+        references: Vec<SchemaReference>,
+    ) -> Self {
+        Self {
+            format,
+            units: vec![Unit { name: subject.into(), text, references: Vec::new() }],
+            subject: subject.into(),
+            named_references: references,
+            normalize: false,
+            warnings: Vec::new(),
+        }
+    }
+
+    pub fn load(subject: &str, loader: Loader, type_name: Option<&str>) -> Result<Self, String> {
+        // The registry is the judge of a file that needs no other. It may know more than our parsers.
+        if let Some((format, text)) = loader.single_file().filter(|_| type_name.is_none())
+            && !text.trim().is_empty()
+            && !needs_other_files(format, &text)
+        {
+            return Ok(Self::of_text(subject, format, text, Vec::new()));
+        }
+        Self::of_project(subject, &loader.load(type_name)?)
+    }
+
+    fn of_project(subject: &str, project: &Project) -> Result<Self, String> {
+        let mut this = Self::of_text(subject, project.format(), String::new(), Vec::new());
+        this.units = project.units()?;
+        this.warnings = [&project.warnings[..], &project.gaps].concat();
+        let last = this.units.len() - 1;
+        // A registry takes an empty text for the subject's latest schema.
+        if let Some(empty) = this.units.iter().find(|it| it.text.trim().is_empty()) {
+            return Err(format!("{}: the schema is empty", empty.name));
+        }
+        if this.subjects()[..last].contains(&this.subject) {
+            return Err(
+                project.error(&format!("one of its references needs the subject {subject}"))
+            );
+        }
+        // Whether Avro's defaults and a $ref to a URL are valid depends on the registry.
+        let is_checked = this.format == Format::Protobuf || this.format == Format::Json && last > 0;
+        let mut budget = Budget::default();
+        for at in (0..=last).filter(|_| is_checked) {
+            let schema = this.parse(at, &mut budget).and_then(|it| it.validate().map(|()| it));
+            let schema = schema.map_err(|error| match at == last {
+                true => project.error(&error),
+                false => project.error(&format!("{}: {error}", this.units[at].name)),
+            })?;
+            // Serializers look their files up in this spelling, and would add a version to another.
+            if last > 0
+                && let Some(text) = schema.compiled_text()
+            {
+                this.units[at].text = text;
+            }
+        }
+        Ok(this)
+    }
+
+    /// Those of the references, and then that of the schema.
+    pub fn subjects(&self) -> Vec<String> {
+        let references = self.units[..self.units.len() - 1].iter();
+        let subjects = references.map(|unit| [context_of(&self.subject), &unit.name].concat());
+        subjects.chain([self.subject.clone()]).collect()
+    }
+
+    /// Returns the schema's id. What the registry has already is left as it is.
+    pub fn register(&self, registry: &RegistryClient<'_>) -> Result<i64, RegistryError> {
+        // A refusal should not leave some of the references behind. The user may lack the rights
+        // for this check, and then the registry refuses in its turn.
+        if self.units.len() > 1
+            && let Ok(Some(reasons)) = self.incompatibilities(registry)
+        {
+            return Err(invalid(&format!("nothing was registered: {}", reasons.join(". "))));
+        }
+        let mut versions = Vec::new();
+        let lost = || invalid("the registry does not find a reference that it has just taken");
+        for subject in &self.subjects()[..self.units.len() - 1] {
+            let schema = self.next_request(&versions).ok_or_else(lost)?;
+            let mut version = registry.look_up(subject, &schema, self.normalize)?;
+            if version.is_none() {
+                registry.register(subject, &schema, self.normalize)?;
+                version = registry.look_up(subject, &schema, self.normalize)?;
+            }
+            versions.push(version.and_then(|it| it.version));
+        }
+        registry.register(
+            &self.subject,
+            &self.next_request(&versions).ok_or_else(lost)?,
+            self.normalize,
+        )
+    }
+
+    /// Why one of the subjects would refuse its schema; `None` if none would. It writes nothing.
+    pub fn incompatibilities(
+        &self,
+        registry: &RegistryClient<'_>,
+    ) -> Result<Option<Vec<String>>, RegistryError> {
+        let mut versions = Vec::new();
+        let mut budget = Budget::default();
+        for subject in self.subjects() {
+            let request = self.next_request(&versions);
+            let version = match request.as_ref().filter(|_| self.units.len() > 1) {
+                Some(schema) => registry.look_up(&subject, schema, self.normalize)?,
+                None => None,
+            };
+            let reasons = match request {
+                _ if version.is_some() => None,
+                Some(schema) => registry.incompatibilities(&subject, &schema, self.normalize)?,
+                // A registry cannot read a schema before it has its references.
+                None => compare(registry, &subject, &self.parse(versions.len(), &mut budget)?)?,
+            };
+            if let Some(mut reasons) = reasons {
+                if subject != self.subject {
+                    reasons.insert(0, format!("The subject {subject} would refuse its file"));
+                }
+                return Ok(Some(reasons));
+            }
+            versions.push(version.and_then(|it| it.version));
+        }
+        Ok(None)
+    }
+
+    /// For the unit after those with these versions. `None` if one that it uses is not registered.
+    fn next_request(&self, versions: &[Option<i32>]) -> Option<SchemaVersion> {
+        let unit = &self.units[versions.len()];
+        let mut references = self.named_references.clone();
+        for (name, at) in &unit.references {
+            let subject = self.units[*at].name.clone();
+            references.push(SchemaReference {
+                name: name.clone(),
+                subject,
+                version: versions[*at]?,
+            });
+        }
+        Some(SchemaVersion {
+            schema_type: self.format.name().into(),
+            schema: unit.text.clone(),
+            references: Some(references),
+            ..SchemaVersion::default()
+        })
+    }
+
+    /// A unit with just the references that a registry will give it.
+    fn parse(&self, at: usize, budget: &mut Budget) -> Result<Schema, SchemaError> {
+        let mut used = SortedSet::new();
+        let mut stack = vec![at];
+        while let Some(next) = stack.pop() {
+            budget.spend(1 + self.units[next].text.len() / 32)?;
+            for (name, at) in &self.units[next].references {
+                stack.extend(used.insert((*at, name)).then_some(*at));
+            }
+        }
+        let references =
+            used.iter().map(|(at, name)| Reference { name, text: &self.units[*at].text });
+        Schema::parse(self.format, &self.units[at].text, &Vec::from_iter(references))
+    }
+}
+
+impl From<SchemaError> for RegistryError {
+    fn from(error: SchemaError) -> Self {
+        invalid(&error.to_string())
+    }
+}
+
+fn needs_other_files(format: Format, text: &str) -> bool {
+    match format {
+        // A $ref can name a part of the same file by its $id.
+        Format::Json => Schema::parse(format, text, &[]).is_ok_and(|it| it.validate().is_err()),
+        _ => {
+            outline(format, text).is_ok_and(|it| !it.imports.iter().all(|it| is_builtin_import(it)))
+        }
+    }
+}
+
+/// Compares a schema with a subject's versions here, as the subject's level demands.
+fn compare(
+    registry: &RegistryClient<'_>,
+    subject: &str,
+    new: &Schema,
+) -> Result<Option<Vec<String>>, RegistryError> {
+    let config = registry.config(subject)?;
+    if config["validateNewSchemas"] != false
+        && let Err(error) = new.validate()
+    {
+        return Ok(Some(vec![format!("Invalid schema: {error}")]));
+    }
+    let versions = match registry.versions(subject) {
+        Err(RegistryError::Refused { status: 404, .. }) => return Ok(None),
+        versions => versions?,
+    };
+    let level = config["compatibilityLevel"].as_str().unwrap_or("BACKWARD");
+    let policy =
+        if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
+    let count =
+        if level.ends_with("TRANSITIVE") { usize::MAX } else { usize::from(level != "NONE") };
+    for number in versions.into_iter().rev().take(count) {
+        let (old, _) = registry.load(&registry.version(subject, Some(number))?)?;
+        for (direction, reader, writer) in [("BACKWARD", new, &old), ("FORWARD", &old, new)] {
+            if level.starts_with(direction) || level.starts_with("FULL") {
+                let mut reasons =
+                    reader.incompatibilities(writer, policy, &mut Budget::default())?;
+                if !reasons.is_empty() {
+                    reasons.insert(
+                        0,
+                        format!("It is not {direction} compatible with version {number}"),
+                    );
+                    return Ok(Some(reasons));
+                }
+            }
+        }
+    }
+    Ok(None)
+}
