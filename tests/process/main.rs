@@ -18,6 +18,7 @@ mod cluster;
 mod input;
 mod records;
 mod registry;
+mod schema_projects;
 mod schemas;
 #[cfg(unix)]
 mod signals;
