@@ -1,6 +1,5 @@
 //! Reads the text files that tools are given, as editors and shells on any system save them.
 
-use std::io::{self, Read as _};
 use std::path::Path;
 
 use crate::Failure;
@@ -10,13 +9,6 @@ use crate::reader::Utf16;
 pub fn read_text(path: &Path) -> Result<String, Failure> {
     let text = std::fs::read(path).map_err(|error| error.to_string()).and_then(decoded);
     text.map_err(|reason| Failure::Told(format!("{}: {reason}", path.display())))
-}
-
-/// The same for the standard input.
-pub fn read_input() -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes)?;
-    decoded(bytes).map_err(|reason| Failure::Told(format!("The input: {reason}")))
 }
 
 /// UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes for `>`.

@@ -51,6 +51,9 @@ impl Registration {
         let mut this = Self::of_text(subject, project.format(), String::new(), Vec::new());
         this.units = project.units()?;
         this.warnings = [&project.warnings[..], &project.gaps].concat();
+        if !project.gaps.is_empty() {
+            this.warnings.push("a reference is missing, so some deserializers will fail.".into());
+        }
         let last = this.units.len() - 1;
         // A registry takes an empty text for the subject's latest schema.
         if let Some(empty) = this.units.iter().find(|it| it.text.trim().is_empty()) {

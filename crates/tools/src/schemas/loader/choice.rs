@@ -55,15 +55,18 @@ impl Loader {
                 imports.insert(import.as_str());
             }
         }
-        let mut outer = Vec::new();
-        for file in files {
-            self.store.spend(imports.len() / 4)?;
-            let is_used = file.types().iter().any(|it| imports.contains(it.name.as_str()))
-                || imports.iter().any(|import| may_import(import, file, files));
-            if !is_used {
-                outer.push(Rc::clone(file));
-            }
+        let mut used = SortedSet::new();
+        for import in &imports {
+            self.store.spend(files.len() / 4)?;
+            used.extend(imported_files(import, files));
         }
+        // Avro also takes a name for one without a namespace.
+        imports.extend(Vec::from_iter(imports.iter().map(|it| short_name(it))));
+        let mut outer = files.to_vec();
+        outer.retain(|file| {
+            !used.contains(&*file.path)
+                && !file.types().iter().any(|it| imports.contains(&*it.name))
+        });
         if let [only] = &outer[..] {
             return Ok(Rc::clone(only));
         }
@@ -79,15 +82,15 @@ fn is_local_name(file: &Source, name: &str, full_name: &str) -> bool {
     file.format == Format::Protobuf && local == Some(name.trim_start_matches('.'))
 }
 
-/// The base name is enough unless another file has the whole path.
-fn may_import(import: &str, file: &Source, files: &[Rc<Source>]) -> bool {
-    if file.format == Format::Avro {
-        return file.types().first().is_some_and(|it| it.name == short_name(import));
+/// The base name is enough unless a file has the whole path.
+fn imported_files<'f>(import: &str, files: &'f [Rc<Source>]) -> Vec<&'f Path> {
+    let name = Path::new(import).file_name();
+    let mut paths: Vec<_> =
+        files.iter().map(|it| &*it.path).filter(|it| it.file_name() == name).collect();
+    if is_builtin_import(import) || paths.iter().any(|it| it.ends_with(import)) {
+        paths.retain(|it| it.ends_with(import));
     }
-    let is_elsewhere =
-        || is_builtin_import(import) || files.iter().any(|it| it.path.ends_with(import));
-    Path::new(import).file_name() == file.path.file_name()
-        && (file.path.ends_with(import) || !is_elsewhere())
+    paths
 }
 
 /// The names of the types, and of the files that have none.

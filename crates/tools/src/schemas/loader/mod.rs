@@ -64,7 +64,7 @@ impl Loader {
         import_paths: &[PathBuf],
         format: Option<Format>,
     ) -> Result<Self, String> {
-        let advice = "name the right file or its folder with -I";
+        let advice = "name the right file, or its folder with -I";
         let mut this = Self { store: Store::on_disk(), format, advice, ..Self::default() };
         let (first, others) = paths.split_first().ok_or("there is no schema file")?;
         let import_paths: Vec<_> = import_paths.iter().flat_map(std::env::split_paths).collect();
@@ -111,14 +111,15 @@ impl Loader {
             return Ok(());
         }
         let mut paths = self.store.files_within(&path)?;
-        // Beside .proto files, a descriptor set is most likely made of them.
-        if !paths.iter().any(|it| ending(it) == "proto") {
+        let is_schema = |path: &PathBuf| matches!(&*ending(path), "proto" | "avsc");
+        // Beside other schemas, such a file is made of them, or is data.
+        if !paths.iter().any(is_schema) {
             for set in paths.iter().filter(|it| is_descriptor_set(it)) {
                 self.open(set, None)?;
             }
             paths = self.store.files_within(&path)?;
         }
-        let has_only_json = !paths.iter().any(|it| matches!(&*ending(it), "proto" | "avsc"));
+        let has_only_json = !paths.iter().any(is_schema);
         for path in &paths {
             let format = match (ending(path) == "json", self.format) {
                 (true, Some(Format::Json)) => self.format,
@@ -266,6 +267,7 @@ impl Loader {
                 Ok(_) => {}
                 // Many imports only serve options, so this is no error before a type is missed.
                 Err(reason) if project.gaps.len() < MAX_LISTED => project.gaps.push(reason),
+                Err(_) if file.format == Format::Avro => break,
                 Err(_) => {}
             }
             self.store.spend(1)?;

@@ -3,12 +3,15 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ottla_schemas::project::{Unit, is_builtin_import};
+use ottla_schemas::project::{Unit, is_builtin_import, join_uri, outline};
 use ottla_schemas::{Format, Reference, Schema};
 
 use super::source::Source;
 use super::store::simplified;
-use crate::types::SortedMap;
+use crate::types::{SortedMap, SortedSet};
+
+/// A longer `$id` is not copied into the name of each reference.
+const MAX_URI_BYTES: usize = 1000;
 
 pub(super) struct Member {
     pub file: Rc<Source>,
@@ -81,6 +84,9 @@ impl Project {
         }
         let mut units = Units { project: self, all: Vec::new(), by_name: SortedMap::new() };
         units.add(self.name.clone(), self.main)?;
+        if self.format() == Format::Json {
+            add_resolved_names(&mut units.all);
+        }
         Ok(units.all)
     }
 
@@ -90,6 +96,35 @@ impl Project {
         let path =
             shared.filter(|_| file.format == Format::Json).unwrap_or_else(|| Path::new(import));
         simplified(path).to_string_lossy().replace('\\', "/")
+    }
+}
+
+/// Deserializers resolve a `$ref` within a reference against that one's URI, and look the result up
+/// among the names of all references. So the main schema also gets those names.
+fn add_resolved_names(units: &mut [Unit]) {
+    let id_of = |unit: &Unit| {
+        let ids = outline(Format::Json, &unit.text).map(|it| it.types).unwrap_or_default();
+        ids.into_iter()
+            .find(|it| !it.is_nested)
+            .map(|it| it.name)
+            .filter(|it| it.len() <= MAX_URI_BYTES)
+    };
+    let ids: Vec<_> = units.iter().map(id_of).collect();
+    let resolved = |base: &str, uri: &str| join_uri(base, uri).trim_start_matches('/').to_owned();
+    let last = units.len() - 1;
+    let mut names: SortedSet<_> =
+        units.iter().flat_map(|it| &it.references).map(|it| it.0.clone()).collect();
+    let mut uris = vec![String::new(); units.len()];
+    for at in (0..=last).rev() {
+        let base = ids[at].as_ref().map_or_else(|| uris[at].clone(), |id| resolved(&uris[at], id));
+        for (name, used) in units[at].references.clone() {
+            let uri = resolved(&base, &name);
+            let is_known = at == last || ids[used].as_ref() == Some(&uri);
+            if !is_known && names.insert(uri.clone()) {
+                units[last].references.push((uri.clone(), used));
+            }
+            uris[used] = uri;
+        }
     }
 }
 

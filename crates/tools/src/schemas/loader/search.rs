@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 
 use super::source::{Source, ending, format_of, short_name};
 use super::{Loader, listed};
+use crate::types::Sort as _;
 
 /// `None` if no file is needed.
 type Found = Result<Option<Rc<Source>>, String>;
@@ -24,7 +25,8 @@ impl Loader {
 
     fn find_import(&mut self, from: &Source, import: &str) -> Found {
         let is_other = |path: &PathBuf| *path != from.path;
-        self.store.spend(self.named.len() + 10 * from.path.ancestors().count())?;
+        let folders = self.import_paths.len() + self.roots.len() + from.path.ancestors().count();
+        self.store.spend(self.named.len() + folders * (10 + import.len() / 16))?;
         let within = |folder: &Path| self.store.file_at(&folder.join(import)).filter(is_other);
         // As in protoc, the first of the user's folders that has it decides.
         if let Some(path) = self.import_paths.iter().find_map(|folder| within(folder)) {
@@ -68,13 +70,15 @@ impl Loader {
         };
         let mut files: Vec<_> = paths.iter().map(|it| self.store.source(it, from.format)).collect();
         keep_best(&mut files, &|it| it.path.ends_with(wanted).into());
+        let fits_package = |file: &Source| {
+            let package = file.outline().map_or("", |it| &it.namespace).replace('.', "/");
+            !package.is_empty() && wanted.parent().is_some_and(|it| it.ends_with(&package))
+        };
+        keep_best(&mut files, &|it| fits_package(it).into());
         let (mut files, is_used) = self.with_used_types(from, files)?;
         // An equal base name alone says too little.
         files.retain(|it| {
-            let package = it.outline().map_or("", |it| &it.namespace).replace('.', "/");
-            let fits_package =
-                !package.is_empty() && wanted.parent().is_some_and(|it| it.ends_with(&package));
-            is_used || fits_package || it.path.ends_with(wanted) || common_end(&it.path) > 1
+            is_used || fits_package(it) || it.path.ends_with(wanted) || common_end(&it.path) > 1
         });
         keep_best(&mut files, &|it| common_end(&it.path));
         keep_best(&mut files, &|it| {
@@ -131,8 +135,8 @@ impl Loader {
         names: &[&str],
         noun: &str,
     ) -> Result<Rc<Source>, String> {
-        self.store.spend(self.named.len() + self.entered.len())?;
         let mut known = self.named.iter().chain(&self.entered);
+        self.store.spend(known.clone().map(|it| 1 + it.types().len() / 8).sum())?;
         if let Some(file) = known.find(|it| it.definition(names[0]).is_some()) {
             return Ok(Rc::clone(file));
         }
@@ -146,8 +150,10 @@ impl Loader {
             // Far away, most .json files are data.
             let is_near = |it: &Path| at <= near && format_of(it) == Some(Format::Avro);
             paths.retain(|it| is_near(it) || [&ending(&from.path), "avsc"].contains(&&*ending(it)));
+            // If there is too much to read, that should hit the data.
+            paths.order_by_key(|it| ending(it) == "json");
             let all: Vec<_> = paths.iter().map(|it| self.store.source(it, from.format)).collect();
-            self.store.spend(all.iter().map(|it| it.text.len() / 1024).sum())?;
+            self.store.spend(all.iter().map(|it| it.text.len() / 256).sum())?;
             for name in names {
                 if let Some(file) = self.named.iter().find(|it| it.definition(name).is_some()) {
                     return Ok(Rc::clone(file));

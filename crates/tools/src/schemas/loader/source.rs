@@ -42,7 +42,9 @@ impl Source {
 
     pub fn definition(&self, name: &str) -> Option<&Definition> {
         // Most files of a project need not be parsed.
-        let may_have_it = self.format == Format::Json || self.text.contains(short_name(name));
+        let may_have_it = self.outline.get().is_some()
+            || self.format == Format::Json
+            || self.text.contains(short_name(name));
         may_have_it.then(|| self.types().iter().find(|it| it.name == name))?
     }
 

@@ -13,6 +13,8 @@ use crate::types::{Sort as _, SortedMap};
 
 /// Of all files that are read for one schema, also those that are only searched.
 const MAX_READ_BYTES: u64 = 64 << 20;
+/// A larger `.json` file in a folder is taken for data.
+const MAX_JSON_BYTES: u64 = 1 << 20;
 /// Files and folders that are listed for one schema.
 const MAX_ENTRIES: usize = 200_000;
 /// A folder with one of these is a project.
@@ -137,7 +139,7 @@ impl Store {
                 if *is_folder { &mut folders } else { &mut files }.push(path.clone());
             }
         }
-        self.spend(files.len())?;
+        self.spend(files.iter().map(|it| 1 + it.as_os_str().len() / 64).sum())?;
         files.order();
         files.dedup();
         Ok(files)
@@ -161,11 +163,7 @@ impl Store {
             // Links to folders are not followed, since they can form a cycle.
             if entry.file_type().is_ok_and(|it| it.is_dir()) {
                 listing.push((path, true));
-            } else if (format_of(&path).is_some()
-                || is_descriptor_set(&path)
-                || ending(&path) == "avdl")
-                && path.is_file()
-            {
+            } else if may_be_schema(&path) {
                 listing.push((path, false));
             }
         }
@@ -198,6 +196,14 @@ impl Store {
         folders.truncate(repository.unwrap_or(root) + 1);
         folders
     }
+}
+
+fn may_be_schema(path: &Path) -> bool {
+    let ending = ending(path);
+    (format_of(path).is_some() || is_descriptor_set(path) || ending == "avdl")
+        && path
+            .metadata()
+            .is_ok_and(|it| it.is_file() && (ending != "json" || it.len() <= MAX_JSON_BYTES))
 }
 
 /// Without `.` and `..`.
