@@ -89,6 +89,9 @@ fn imported_files<'f>(import: &str, files: &'f [Rc<Source>]) -> Vec<&'f Path> {
         files.iter().map(|it| &*it.path).filter(|it| it.file_name() == name).collect();
     if is_builtin_import(import) || paths.iter().any(|it| it.ends_with(import)) {
         paths.retain(|it| it.ends_with(import));
+        // Imports count from the root, so the others are namesakes in deeper folders.
+        let depth = paths.iter().map(|it| it.iter().count()).min();
+        paths.retain(|it| Some(it.iter().count()) == depth);
     }
     paths
 }

@@ -131,7 +131,8 @@ impl Loader {
         }
         if self.candidates.is_empty() {
             let has_idl = paths.iter().any(|it| ending(it) == "avdl");
-            let reason = if has_idl { AVRO_IDL } else { "it has no schema files" };
+            let reason =
+                if has_idl { AVRO_IDL } else { "it has no schema files of a fitting format" };
             return Err(format!("{}: {reason}", self.name));
         }
         self.roots.push(path.clone());

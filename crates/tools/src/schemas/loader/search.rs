@@ -40,6 +40,11 @@ impl Loader {
         paths.dedup();
         let mut files: Vec<_> = paths.iter().map(|it| self.store.source(it, from.format)).collect();
         if files.len() > 1 {
+            // With imports of both `a/b.proto` and `b.proto`, the second is not the file in `a`.
+            let imports = &from.outline()?.imports;
+            self.store.spend(files.len() * imports.len())?;
+            let longer = || imports.iter().filter(|it| it.len() > import.len());
+            keep_best(&mut files, &|file| longer().all(|it| !file.path.ends_with(it)).into());
             files = self.with_used_types(from, files)?.0;
         }
         let file = match files.into_iter().next() {
