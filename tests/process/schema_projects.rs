@@ -93,6 +93,9 @@ fn imports_are_found_and_any_message_can_be_chosen() {
         proto("package acme; message Money { int32 cents = 2; }").as_bytes(),
     );
     project.refuses("api", "acme/money.proto is ambiguous");
+    let line = "produce t --schema-file api/shop/order.proto";
+    assert!(project.run(line, "{}").err.contains("Warning"));
+    project.run(line, r#"{"item":{"price":"text"}}"#).fails(1, "no file defines its type");
     assert!(project.encoded("api -I old", json).ends_with("\x10\x05"));
 }
 

@@ -31,7 +31,8 @@ pub(super) fn outermost_message(schema: &Schema) -> Result<Option<String>, Strin
 
 impl SchemaFile {
     pub fn load(loader: Loader, type_name: Option<&str>) -> Result<Self, String> {
-        let project = loader.load(type_name)?;
+        let is_single_file = loader.single_file().is_some();
+        let mut project = loader.load(type_name)?;
         let schema = project.schema()?;
         let name = format!("{:.200}", project.name);
         let mut message = None;
@@ -44,10 +45,12 @@ impl SchemaFile {
             };
         }
         if let Some(message) = &message {
-            // A type of a missing import would be read as bytes.
-            let found =
-                schema.check_complete(message).and_then(|()| schema.message_indexes(message));
-            indexes = found.map_err(|error| project.error(&error))?;
+            indexes = schema.message_indexes(message).map_err(|error| project.error(&error))?;
+            match schema.check_complete(message).map_err(|error| project.error(&error)) {
+                // Scripts name such files, and their records need not have that field.
+                Err(reason) if is_single_file => project.warnings.push(reason),
+                checked => checked?,
+            }
         }
         Ok(Self { name, message, warnings: project.warnings, schema, indexes })
     }

@@ -21,18 +21,6 @@ export function fileName(schema) {
   return message ?? [...new Set(files.map(file => file.name.split('/')[0]))].join(', ');
 }
 
-// UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.
-/** @type {(file: File) => Promise<string>} */
-export async function readText(file) {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  const mark = bytes[0] << 8 | bytes[1];
-  try {
-    return new TextDecoder(mark === 0xfffe ? 'utf-16le' : mark === 0xfeff ? 'utf-16be' : 'utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    throw new Error(`${file.name} is not text in UTF-8 or UTF-16.`);
-  }
-}
-
 /** @type {(file: File) => Promise<SchemaFiles['files'][number]>} */
 async function packed(file) {
   const bytes = new Uint8Array(await file.arrayBuffer());

@@ -100,6 +100,9 @@ impl Encoder<'_> {
     }
 
     fn field(&self, out: &mut Writer, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
+        if let Some(name) = &field.unknown_type {
+            bail!("no file defines its type {name}");
+        }
         if let Some(kinds) = self.types.map(field) {
             return self.map(out, field.number, kinds, value, deeper(depth)?);
         }

@@ -74,7 +74,7 @@ pub struct Field {
     /// An index into the message's oneofs.
     pub oneof: Option<usize>,
     pub is_packed: bool,
-    /// The name of its type if no file defines that. It then counts as bytes.
+    /// The name of its type if no file defines that. It is then read as bytes.
     pub unknown_type: Option<Box<str>>,
 }
 

@@ -19,7 +19,8 @@ const MAX_JSON_BYTES: u64 = 1 << 20;
 const MAX_ENTRIES: usize = 200_000;
 /// A folder with one of these is a project.
 const PROJECT_FILES: &str = "buf.yaml buf.work.yaml pom.xml build.gradle build.gradle.kts \
-                             build.sbt go.mod package.json pyproject.toml Cargo.toml";
+                             build.sbt go.mod package.json pyproject.toml Cargo.toml \
+                             third_party vendor include";
 const SCHEMA_FOLDERS: &str = "avro avsc proto protos protobuf schema schemas resources";
 
 #[derive(Default)]
