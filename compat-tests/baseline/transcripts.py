@@ -110,8 +110,8 @@ class Shell:
         return "".join(f"    {line}\n" for line in lines), done.stderr.decode(errors="replace")
 
 
-def differences(file: Path, binary: Path, records: bool) -> list[str]:
-    """With `records`, commands without results get those of this program."""
+def differences(file: Path, binary: Path, records: bool, programs: Path | None = None) -> list[str]:
+    """With `records`, commands without results get those of this run. The directory `programs` comes first in the path."""
     text = file.read_text(encoding="utf-8")
     found = []
 
@@ -130,6 +130,8 @@ def differences(file: Path, binary: Path, records: bool) -> list[str]:
         brokers = {prefix: stack.enter_context(WatchedBroker(directory / f"{prefix}broker", binary, free_ports(3))).format().start()
                    for prefix in (["", "OTHER_"] if "$OTHER_" in text else [""])}
         shell = Shell(directory, binary, brokers)
+        if programs:
+            shell.variables["PATH"] = f"{programs.resolve()}:{shell.variables['PATH']}"
         completed = COMMAND.sub(compare, text)
     if records:
         file.write_text(completed, encoding="utf-8")

@@ -330,13 +330,16 @@ def confluents_schema_registry() -> None:
         with broker(name=REGISTRY, **OF_REGISTRY):
             post = r"""-X POST -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"schema": "\"string\""}'"""
             expect('"id":1', job(f"cub sr-ready {REGISTRY} 8081 20; curl -fsS {post} http://{REGISTRY}:8081/subjects/a/versions"))
+            tools = f"""echo 7 | kafka-avro-console-producer --broker-list {INSIDE} --topic b --property value.schema='"int"'
+                kafka-avro-console-consumer --bootstrap-server {INSIDE} --topic b --from-beginning --max-messages 1"""
+            expect("(?m)^7$", docker("exec", REGISTRY, "sh", "-ec", tools, timeout=READY_SECONDS))
             docker("stop", REGISTRY)
             same("exit code", 0, inspect(".State.ExitCode", REGISTRY))
         by_script = f"export SCHEMA_REGISTRY_LISTENERS=http://{REGISTRY}:8085; /etc/confluent/docker/run"
         by_file = f"cd /tmp; printf 'kafkastore.bootstrap.servers={INSIDE}\\nport=8085\\n' > own; schema-registry-start own"
         for script, variables in (by_script, OF_REGISTRY), (by_file, {}), ("schema-registry-start --override port=8085", shared):
             with broker(name=REGISTRY, command=["sh", "-c", script], **variables):
-                same("subjects", '["a"]', job(f"curl -f {REGISTRY}:8085/subjects"))
+                same("subjects", '["a","b-value"]', job(f"curl -f {REGISTRY}:8085/subjects"))
     with broker(SCHEMA_REGISTRY_URL="http://registry:8081", SCHEMA_REGISTRY_HOST_NAME="registry"):
         write()
 

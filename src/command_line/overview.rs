@@ -51,7 +51,7 @@ const EXAMPLES: &str = "  \
   ottla consume greetings               Read it, and wait for more";
 
 /// Kafka's tools are listed by name, so many in a line.
-const TOOLS_PER_LINE: usize = 3;
+const TOOLS_PER_LINE: usize = 2;
 
 fn heading(title: &str) -> String {
     Style::Heading.paint(&format!("{title}:"))
@@ -81,7 +81,7 @@ pub fn other_tools() -> String {
     let names = Vec::from_iter(tools::names().filter(|name| !is_in_a_group(name)));
     let mut text = format!("\n{}\n", heading("Kafka's tools"));
     for names in names.chunks(TOOLS_PER_LINE) {
-        let line = Vec::from_iter(names.iter().map(|name| format!("{name:24}"))).concat();
+        let line = Vec::from_iter(names.iter().map(|name| format!("{name:30}"))).concat();
         let _ = writeln!(text, "  {}", Style::Literal.paint(line.trim_end()));
     }
     text

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 mod client;
 #[cfg(unix)]
 mod cluster;
+mod console_schemas;
 mod input;
 mod records;
 mod registry;

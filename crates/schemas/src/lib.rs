@@ -142,6 +142,11 @@ impl Schema {
         }
     }
 
+    /// True for an Avro schema whose outermost type is a union.
+    pub fn is_union(&self) -> bool {
+        matches!(&self.0, Parsed::Avro(schema) if schema.is_union())
+    }
+
     /// The stricter checks for new schemas. One that is already stored stays usable without them.
     pub fn validate(&self) -> Result<()> {
         match &self.0 {
@@ -221,10 +226,7 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.decode(payload, notation),
             Parsed::Json(_) => json_schema::decode(payload),
-            Parsed::Protobuf(schema) if notation == Notation::WithDefaults => {
-                schema.decode_with_defaults(payload)
-            }
-            Parsed::Protobuf(schema) => schema.decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload, notation),
         }
     }
 

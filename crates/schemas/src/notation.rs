@@ -10,6 +10,8 @@ pub enum Notation {
     Plain,
     /// The same, with the fields that Protobuf leaves out when they are zero.
     WithDefaults,
+    /// As `WithDefaults`, with the names of the `.proto` file in place of camel case.
+    ProtoNames,
     /// The JSON encoding of Avro's specification: unions name their branch, and a logical type is
     /// written as its underlying type, so a decimal as bytes.
     Avro,

@@ -50,6 +50,7 @@ use ottla_types as types;
 
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};
+use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
 pub use self::records::internal_records::Decoder as InternalDecoder;
 pub use self::security::scram::scram_upsertion;
 #[cfg(any(test, feature = "testing"))]
@@ -62,6 +63,8 @@ use crate::types::{JavaTrim as _, KAFKA_VERSION};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
+    console_schemas::consumer::<AVRO>(),
+    console_schemas::producer::<AVRO>(),
     entry::<cluster::api_versions::Options>("broker-api-versions"),
     entry::<cluster::client_metrics::Options>("client-metrics"),
     entry::<cluster::nodes::Options>("cluster"),
@@ -78,10 +81,14 @@ const TOOLS: &[Entry] = &[
     entry::<cluster::features::Options>("features"),
     entry::<topics::get_offsets::Options>("get-offsets"),
     entry::<groups::list::Options>("groups"),
+    console_schemas::consumer::<JSON>(),
+    console_schemas::producer::<JSON>(),
     entry::<topics::leader_election::Options>("leader-election"),
     entry::<cluster::log_dirs::Options>("log-dirs"),
     entry::<cluster::metadata_quorum::Options>("metadata-quorum"),
     entry::<load::producer_perf::Options>("producer-perf-test"),
+    console_schemas::consumer::<PROTOBUF>(),
+    console_schemas::producer::<PROTOBUF>(),
     entry::<topics::reassign_partitions::Options>("reassign-partitions"),
     entry::<groups::share_groups::Options>("share-groups"),
     entry::<storage::directories::Options>("storage"),

@@ -106,7 +106,7 @@ pub fn run(
     err: &mut dyn Write,
 ) -> u8 {
     // Tools that print records or schemas decide themselves what they escape.
-    let prints_data = matches!(tool.syntax, Syntax::Native) || tool.name.starts_with("console-");
+    let prints_data = matches!(tool.syntax, Syntax::Native) || tool.name.contains("console-");
     let out = &mut Escaping { inner: out, is_on: !prints_data && io::stdout().is_terminal() };
     let err = &mut Escaping { inner: &mut Messages(err), is_on: io::stderr().is_terminal() };
     let console = &mut Console { out, err, spelling, has_failed: false };

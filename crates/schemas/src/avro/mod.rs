@@ -153,6 +153,10 @@ fn is_non_finite(text: &str) -> bool {
 }
 
 impl Schema {
+    pub fn is_union(&self) -> bool {
+        matches!(self.types[self.root].kind, Kind::Union(_))
+    }
+
     pub fn field_names(&self) -> Vec<String> {
         let Kind::Record { fields, .. } = &self.types[self.root].kind else { return Vec::new() };
         fields.keys().cloned().collect()

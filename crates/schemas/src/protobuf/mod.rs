@@ -30,7 +30,7 @@ use indexmap::IndexSet;
 
 use self::types::Types;
 use crate::limits::{MAX_SCHEMA_BYTES, check};
-use crate::{Budget, Reference, Result, SchemaError, bail};
+use crate::{Budget, Notation, Reference, Result, SchemaError, bail};
 
 /// Types, fields, constants, imports, ranges and values of options in a schema with its references.
 const MAX_DECLARATIONS: usize = 100_000;
@@ -103,12 +103,8 @@ impl Schema {
         compatibility::compare(self, writer, budget)
     }
 
-    pub fn decode(&self, payload: &[u8]) -> Result<String> {
-        record::decode(self, payload, false)
-    }
-
-    pub fn decode_with_defaults(&self, payload: &[u8]) -> Result<String> {
-        record::decode(self, payload, true)
+    pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
+        record::decode(self, payload, notation)
     }
 
     pub fn root_messages(&self) -> Vec<String> {

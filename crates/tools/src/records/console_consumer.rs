@@ -73,9 +73,9 @@ impl Tool for Options {
         set(&mut properties, "group.id", group);
         let isolation = given.has("isolation-level").then_some(&self.isolation_level);
         set(&mut properties, "isolation.level", isolation);
-        let format = self.format.format(console)?;
-        let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
         let mut config = ClientConfig::new(&properties);
+        let format = self.format.format(&mut config, console)?;
+        let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
         let (settings, group) = (config.fetching(&usual)?, config.group()?);
         let source = self.source(&mut config)?;
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());

@@ -7,12 +7,14 @@ use std::time::Duration;
 use clap::Args;
 
 use super::console_producer::replaced;
+use super::console_schemas::format_of_formatter;
 use super::formatter::RecordFormat;
 use super::internal_records::Decoder;
 use super::json_lines;
+use super::schema_formatter::record_format;
 use super::text_format::TextFormat;
 use crate::client::producer::NewRecord;
-use crate::client_config::simple_name;
+use crate::client_config::{ClientConfig, simple_name};
 use crate::types::TopicPartition;
 use crate::{Console, Failure, Properties, lookup, pairs, read_properties, warn_of_others};
 use ottla_records::batch::BatchView;
@@ -71,7 +73,7 @@ impl SettingOptions {
                  instead."
             )
         };
-        replaced(&names, note, console)?;
+        replaced(&names, note, format_of_formatter(&format.formatter).is_some(), console)?;
         let file = self.command_config.as_deref().or(old_file);
         let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
         properties.extend(pairs(&self.command_property));
@@ -99,7 +101,7 @@ pub fn group_id(
 /// The options that say how records are printed.
 #[derive(Debug, Args)]
 pub struct FormatOptions {
-    /// The class that prints records: DefaultMessageFormatter or NoOpMessageFormatter.
+    /// The class that prints records: one of Kafka's, or of Confluent's for schemas.
     #[arg(long, default_value = "org.apache.kafka.tools.consumer.DefaultMessageFormatter")]
     formatter: String,
     /// What is printed: print.timestamp, print.key, print.offset, print.delivery, print.epoch,
@@ -123,7 +125,15 @@ pub struct FormatOptions {
 }
 
 impl FormatOptions {
-    pub fn format(&self, console: &mut Console<'_>) -> Result<Format, Failure> {
+    pub fn format(
+        &self,
+        client: &mut ClientConfig,
+        console: &mut Console<'_>,
+    ) -> Result<Format, Failure> {
+        if let Some(format) = format_of_formatter(&self.formatter) {
+            return record_format(format, self.properties()?, client, console.err)
+                .map(Format::Plain);
+        }
         match simple_name(&self.formatter) {
             "DefaultMessageFormatter" | "LoggingMessageFormatter" => {}
             "NoOpMessageFormatter" => return Ok(Format::Nothing),
@@ -140,6 +150,12 @@ impl FormatOptions {
             }
             _ => return Err(Failure::Usage(format!("{} is not supported", self.formatter))),
         }
+        let properties = self.properties()?;
+        warn_of_others(&properties, &RecordFormat::PROPERTIES, console.err)?;
+        RecordFormat::new(&properties).map(Format::Plain).map_err(Failure::Usage)
+    }
+
+    fn properties(&self) -> Result<Properties, Failure> {
         let mut properties =
             self.formatter_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
         let classes = [
@@ -151,8 +167,7 @@ impl FormatOptions {
         }
         properties.extend(pairs(&self.formatter_property));
         properties.extend(pairs(&self.property));
-        warn_of_others(&properties, &RecordFormat::PROPERTIES, console.err)?;
-        RecordFormat::new(&properties).map(Format::Plain).map_err(Failure::Usage)
+        Ok(properties)
     }
 }
 

@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use clap::Parser;
 
+use super::console_schemas::{format_of_reader, registry, warn_of_unread};
 use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin, write_lines};
 use super::lines::LineFormat;
+use super::produce::warn;
+use super::schema_reader::SchemaReader;
 use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
-use crate::reader::{Layout, Place};
+use crate::escape::visible;
+use crate::reader::{Layout, MAX_EXPANSION, Place};
 use crate::types::Timestamp;
 use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
@@ -63,7 +67,7 @@ pub struct Options {
     /// Accepted, without effect.
     #[arg(long)]
     socket_buffer_size: Option<i32>,
-    /// The class that reads lines; only org.apache.kafka.tools.LineMessageReader is there.
+    /// The class that reads lines: Kafka's LineMessageReader, or one of Confluent's for schemas.
     #[arg(long, default_value = LINE_READER)]
     line_reader: String,
     /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter,
@@ -96,6 +100,7 @@ const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 pub fn replaced(
     pairs: &[(&str, bool, &str, bool)],
     note: impl Fn(&str, &str) -> String,
+    has_schemas: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     for (old, has_old, new, has_new) in pairs {
@@ -104,6 +109,10 @@ pub fn replaced(
                 "Options --{new} and --{old} cannot be specified together."
             )));
         }
+    }
+    // Scripts call Confluent's tools with the old names, and expect only JSON in the output.
+    if has_schemas {
+        return Ok(());
     }
     for (old, _, new, _) in pairs.iter().filter(|(_, has_old, ..)| *has_old) {
         writeln!(console.out, "{}", note(old, new))?;
@@ -116,16 +125,15 @@ impl Tool for Options {
         given.require(&["topic"])?;
         self.check_old_names(console)?;
         given.require(&["bootstrap-server"])?;
-        if self.line_reader != LINE_READER {
-            return Err(Failure::Told(format!("{} is not supported", self.line_reader)));
-        }
         let mut reading = self.reader_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
         reading.extend(pairs(&self.reader_property));
         reading.extend(pairs(&self.property));
-        let mut format = LineFormat::new(&reading).map_err(Failure::Told)?;
-        warn_of_others(&reading, &LineFormat::PROPERTIES, console.err)?;
+        let format = LineFormat::new(&reading).map_err(Failure::Told)?;
         let properties = self.properties(given)?;
         let mut config = ClientConfig::new(&properties);
+        let topic = self.topic.as_deref().unwrap_or_default();
+        let schemas = self.schema_reader(topic, &reading, &mut config, console)?;
+        let expansion = if schemas.is_some() { MAX_EXPANSION } else { 1 };
         let request_timeout = Duration::from_millis(self.request_timeout_ms);
         let settings = config.producer(&ProducerSettings {
             request_timeout,
@@ -134,20 +142,24 @@ impl Tool for Options {
         })?;
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let client = config.client(servers, "console-producer")?;
-        let topic = self.topic.as_deref().unwrap_or_default();
         let input = LineInput {
             topic,
-            max_len: settings.max_request_size,
+            max_len: settings.max_request_size.saturating_mul(expansion),
             origin: Origin::StandardInput,
             layout: Layout::RawLines,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
-            sender: &mut format,
+            sender: &mut LineSender { format, schemas },
         };
         write_lines(Producer::new(client, topic, settings)?, input, console.err).map(drop)
     }
 }
 
-impl ItemSender for LineFormat {
+struct LineSender {
+    format: LineFormat,
+    schemas: Option<SchemaReader>,
+}
+
+impl ItemSender for LineSender {
     fn send(
         &mut self,
         producer: &mut Producer<usize>,
@@ -155,12 +167,40 @@ impl ItemSender for LineFormat {
         place: Place,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let record = self.record(line, place.number).map_err(Failure::Told)?;
-        Ok(producer.send(&record, now, place.number)?)
+        let number = place.number;
+        let mut buffers = Default::default();
+        let mut record = self.format.record(line, number).map_err(Failure::Told)?;
+        if let Some(schemas) = &self.schemas {
+            let failed = |reason| Failure::Told(format!("Line {number}: {reason}"));
+            for warning in schemas.encode(&mut record, &mut buffers).map_err(failed)? {
+                warn(&format!("line {number}: {}", visible(&warning)));
+            }
+        }
+        Ok(producer.send(&record, now, number)?)
     }
 }
 
 impl Options {
+    /// `None` with Kafka's own reader.
+    fn schema_reader(
+        &self,
+        topic: &str,
+        reading: &Properties,
+        client: &mut ClientConfig,
+        console: &mut Console<'_>,
+    ) -> Result<Option<SchemaReader>, Failure> {
+        if self.line_reader == LINE_READER {
+            warn_of_others(reading, &LineFormat::PROPERTIES, console.err)?;
+            return Ok(None);
+        }
+        let format = format_of_reader(&self.line_reader)
+            .ok_or_else(|| Failure::Told(format!("{} is not supported", self.line_reader)))?;
+        let mut config = ClientConfig::new(reading);
+        let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &config)?;
+        warn_of_unread(config, &LineFormat::PROPERTIES, console.err)?;
+        Ok(Some(reader))
+    }
+
     fn check_old_names(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         let (old, new) = (&self.producer_config, &self.command_config);
         let names = [
@@ -184,7 +224,7 @@ impl Options {
                  --{new} instead."
             )
         };
-        replaced(&names, note, console)?;
+        replaced(&names, note, format_of_reader(&self.line_reader).is_some(), console)?;
         if self.max_partition_memory_bytes.is_some() {
             writeln!(
                 console.out,

@@ -74,15 +74,15 @@ impl Tool for Options {
         let mut properties = self.settings.read(old_file, &self.format, console)?;
         let group = group_id(self.group.as_deref(), &properties, "consumer-config")?;
         set(&mut properties, "group.id", group.as_deref().or(Some(NAME)));
+        let mut config = ClientConfig::new(&properties);
         let mut printer = Printer {
-            format: self.format.format(console)?,
+            format: self.format.format(&mut config, console)?,
             verdict,
             rejects_errors: self.reject_message_on_error,
             count: 0,
             max_count: self.max_messages.filter(|most| *most >= 0).unwrap_or(i64::MAX),
             buffer: Vec::new(),
         };
-        let config = ClientConfig::new(&properties);
         let settings = config.sharing()?;
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let client = config.client(servers, NAME)?;

@@ -3,13 +3,14 @@
 use std::io::Write as _;
 
 use super::deserializer::Deserializer;
+use super::schema_formatter::SchemaFormatter;
+use crate::schemas::Part;
 use crate::types::TopicPartition;
 use crate::{Properties, lookup};
 use ottla_records::batch::{BatchView, TimestampType};
 use ottla_records::record::Record;
 
 /// The parts of a record to print, and their format.
-#[derive(Debug)]
 pub struct RecordFormat {
     timestamp: bool,
     partition: bool,
@@ -26,6 +27,13 @@ pub struct RecordFormat {
     key_type: Deserializer,
     value_type: Deserializer,
     header_type: Deserializer,
+    schemas: Option<Box<SchemaFormatter>>,
+}
+
+/// A property as it was given, since separators can be spaces.
+pub fn untrimmed(properties: &Properties, key: &str, default: &str) -> String {
+    let given = properties.iter().rfind(|(name, _)| name == key);
+    given.map_or(default, |(_, value)| value).to_owned()
 }
 
 impl RecordFormat {
@@ -53,11 +61,7 @@ impl RecordFormat {
         let is = |key: &str| {
             lookup(properties, key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
         };
-        // Separators can be spaces, so values are not trimmed.
-        let text = |key: &str, default: &str| {
-            let given = properties.iter().rfind(|(name, _)| name == key);
-            given.map_or(default, |(_, value)| value).to_owned()
-        };
+        let text = |key: &str, default: &str| untrimmed(properties, key, default);
         Ok(Self {
             timestamp: is("print.timestamp"),
             partition: is("print.partition"),
@@ -74,7 +78,12 @@ impl RecordFormat {
             key_type: Deserializer::new(lookup(properties, "key.deserializer"))?,
             value_type: Deserializer::new(lookup(properties, "value.deserializer"))?,
             header_type: Deserializer::new(lookup(properties, "headers.deserializer"))?,
+            schemas: None,
         })
+    }
+
+    pub fn with_schemas(self, schemas: SchemaFormatter) -> Self {
+        Self { schemas: Some(schemas.into()), ..self }
     }
 
     /// Appends the line of a record, given its partition, batch and delivery count. Fails if a
@@ -113,14 +122,30 @@ impl RecordFormat {
                 // Kafka's tool does not pass the epoch to the formatter.
                 4 => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
                 5 => self.print_headers(record, out)?,
-                6 => self.print_bytes(record.key, self.key_type, out)?,
-                _ => self.print_bytes(record.value, self.value_type, out)?,
+                6 => self.print_part(&name.topic, record, Part::Key, out)?,
+                _ => self.print_part(&name.topic, record, Part::Value, out)?,
             }
             let is_last = !columns.iter().skip(column + 1).any(|is_shown| *is_shown);
             let separator = if is_last { &self.line_separator } else { &self.separator };
             out.extend_from_slice(separator.as_bytes());
         }
         Ok(())
+    }
+
+    fn print_part(
+        &self,
+        topic: &str,
+        record: &Record<'_>,
+        part: Part,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        match (&self.schemas, part) {
+            (Some(schemas), _) if part == Part::Value || schemas.decodes_keys => {
+                schemas.print(topic, record, part, &self.null, out)
+            }
+            (_, Part::Key) => self.print_bytes(record.key, self.key_type, out),
+            (_, Part::Value) => self.print_bytes(record.value, self.value_type, out),
+        }
     }
 
     fn print_headers(&self, record: &Record<'_>, out: &mut Vec<u8>) -> Result<(), String> {

@@ -3,6 +3,7 @@
 pub mod console_consumer;
 pub mod console_format;
 pub mod console_producer;
+pub mod console_schemas;
 pub mod console_share_consumer;
 pub mod consume;
 mod copy_source;
@@ -20,5 +21,7 @@ pub mod produce;
 mod range;
 mod record_sender;
 mod remote_log_metadata;
+mod schema_formatter;
+mod schema_reader;
 mod text_format;
 pub mod topic_options;

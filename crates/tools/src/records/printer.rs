@@ -94,6 +94,8 @@ impl Printer {
                     return Err(Failure::Told(line));
                 }
                 writeln!(console.err, "{line}")?;
+                // The cause may be a registry that has timed out.
+                is_paused = pauses();
             }
             if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
                 self.flush(console.out)?;

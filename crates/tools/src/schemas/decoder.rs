@@ -21,7 +21,7 @@ pub const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The schema that a record was written with.
 pub struct WriterSchema {
-    schema: Schema,
+    pub(crate) schema: Schema,
     /// A subject and version that have it, if the registry tells.
     pub version: Option<(String, i32)>,
     text_bytes: usize,

@@ -24,7 +24,7 @@ pub struct Encoder {
     doubted: RefCell<Vec<DoubtKind>>,
 }
 
-enum Framing {
+pub(super) enum Framing {
     /// The schema's id comes first, as Confluent's deserializers expect.
     Registry { id: i32 },
     /// Nothing comes first, not even Protobuf's message indexes.
@@ -57,7 +57,12 @@ impl Encoder {
         Self::of(part, framing, file.schema, file.message)
     }
 
-    fn of(part: Part, framing: Framing, schema: Schema, message: Option<String>) -> Self {
+    pub(super) fn of(
+        part: Part,
+        framing: Framing,
+        schema: Schema,
+        message: Option<String>,
+    ) -> Self {
         Self {
             part,
             framing,

@@ -15,6 +15,7 @@ mod loader;
 pub(crate) mod options;
 mod registration;
 mod remote;
+pub(crate) mod serializer;
 #[cfg(test)]
 mod tests;
 mod wire;

@@ -19,7 +19,7 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub type Registry = RegistryClient<'static>;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct RegistryOption {
     /// The schema registry; by default the setting schema.registry.url, $OTTLA_SCHEMA_REGISTRY, or
     /// else port 8081 of localhost.

@@ -12,11 +12,11 @@ use crate::limits::{check_record_size, deeper};
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types, camel_case};
 use crate::protobuf::wire::{Entry, Fields, Reader, WireType, unzigzag, utf8};
 use crate::protobuf::{BASE64, MAX_WIRE_FIELDS, within};
-use crate::{Budget, Result, bail};
+use crate::{Budget, Notation, Result, bail};
 
-pub fn to_json(types: &Types, message: &Type, bytes: &[u8], with_defaults: bool) -> Result<String> {
+pub fn to_json(types: &Types, message: &Type, bytes: &[u8], notation: Notation) -> Result<String> {
     let mut decoder =
-        Decoder { types, with_defaults, budget: Budget::new(MAX_WIRE_FIELDS), out: String::new() };
+        Decoder { types, notation, budget: Budget::new(MAX_WIRE_FIELDS), out: String::new() };
     decoder.message(message, &[Entry::message(bytes)], 0)?;
     check_record_size(decoder.out.len())?;
     Ok(decoder.out)
@@ -24,7 +24,7 @@ pub fn to_json(types: &Types, message: &Type, bytes: &[u8], with_defaults: bool)
 
 struct Decoder<'a> {
     types: &'a Types,
-    with_defaults: bool,
+    notation: Notation,
     budget: Budget,
     out: String,
 }
@@ -79,7 +79,7 @@ impl Decoder<'_> {
 
     fn members(&mut self, message: &Type, fields: &Fields<'_>, depth: usize) -> Result<()> {
         let mut members = present(message, fields);
-        if self.with_defaults {
+        if matches!(self.notation, Notation::WithDefaults | Notation::ProtoNames) {
             self.budget.spend(message.fields.len())?;
             for field in message.fields.values() {
                 let has_default = field.is_repeated() || !field.has_presence();
@@ -92,7 +92,8 @@ impl Decoder<'_> {
         for (field, entries) in members {
             // `a_b` and `aB` have the same name in JSON.
             let is_unique = message.numbers.get(&field.json_name) == Some(&field.number);
-            write_key(&mut self.out, if is_unique { &field.json_name } else { &field.name });
+            let is_camel = is_unique && self.notation != Notation::ProtoNames;
+            write_key(&mut self.out, if is_camel { &field.json_name } else { &field.name });
             check_record_size(self.out.len())?;
             self.field(field, entries, depth).map_err(|error| within(&field.name, error))?;
         }

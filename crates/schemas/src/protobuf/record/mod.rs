@@ -17,10 +17,10 @@ use crate::limits::check_record_size;
 use crate::project::is_name_of;
 use crate::{Result, bail, json};
 
-pub fn decode(schema: &Schema, payload: &[u8], with_defaults: bool) -> Result<String> {
+pub fn decode(schema: &Schema, payload: &[u8], notation: crate::Notation) -> Result<String> {
     check_record_size(payload.len())?;
     let (message, rest) = split(schema, payload)?;
-    decode::to_json(&schema.types, message, rest, with_defaults)
+    decode::to_json(&schema.types, message, rest, notation)
 }
 
 /// The message that the indexes at the start name, and the bytes after them.
