@@ -75,3 +75,30 @@ fn the_registry_of_the_clients_settings_comes_before_the_variable() {
     assert_eq!(run(&format!("avro-console-consumer {FIRST}")), ZOE);
     assert_eq!(laptop.out("schemas list --json"), "[]\n");
 }
+
+#[test]
+fn a_schema_file_is_registered_with_the_files_that_it_uses() {
+    let registry = Registry::start();
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("p.avsc", AVRO),
+        ("p.proto", PROTOBUF),
+        ("t.avsc", r#"{"type":"record","name":"T","fields":[{"name":"lead","type":"P"}]}"#),
+        ("t.proto", r#"syntax = "proto3"; import "p.proto"; message T { P lead = 1; }"#),
+    ] {
+        std::fs::write(folder.path().join(name), text).unwrap();
+    }
+    let record = "{\"lead\":{\"name\":\"Zoë\"}}\n";
+    for (format, file) in [("avro", "t.avsc"), ("protobuf", "t.proto")] {
+        let run = |file: &str, more: &str| {
+            let line = format!("{format}-console-producer --topic {format} --property {more}");
+            let mut command = registry.tools.command(&line);
+            command.arg(format!("--property=value.schema.file={file}")).current_dir(&folder);
+            finish(command.env("OTTLA_SCHEMA_REGISTRY", &registry.url), record)
+        };
+        run(file, "auto.register=false").fails(1, "is not registered");
+        run(".", "value.schema.full.name=T").ok();
+        run(file, "auto.register=false").ok();
+        assert_eq!(registry.out(&format!("consume {format} -e --decode")), record.repeat(2));
+    }
+}

@@ -196,7 +196,7 @@ impl Options {
         let format = format_of_reader(&self.line_reader)
             .ok_or_else(|| Failure::Told(format!("{} is not supported", self.line_reader)))?;
         let mut config = ClientConfig::new(reading);
-        let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &config)?;
+        let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &mut config)?;
         warn_of_unread(config, &LineFormat::PROPERTIES, console.err)?;
         Ok(Some(reader))
     }

@@ -55,7 +55,7 @@ Each line is JSON. Further properties, of which those for values also exist for 
   schema.registry.url          by default $OTTLA_SCHEMA_REGISTRY, or http://localhost:8081
   value.schema                 the schema; or value.schema.file, or value.schema.id
   value.refs, value.metadata   its references and metadata, as JSON
-  value.schema.full.name       a Protobuf message other than the first
+  value.schema.full.name       a Protobuf message other than the first, or a type in a folder
   value.subject.name.strategy  TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy
   value.schema.id.serializer   PrefixSchemaIdSerializer or HeaderSchemaIdSerializer
   key.serializer               for keys without a schema, such as StringSerializer

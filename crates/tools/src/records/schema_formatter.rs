@@ -10,7 +10,7 @@ use super::console_schemas::{registry, warn_of_unread};
 use super::formatter::{RecordFormat, untrimmed};
 use crate::client_config::{ClientConfig, simple_name};
 use crate::escape::append_json;
-use crate::schemas::serializer::explained;
+use crate::schemas::given_schema::explained;
 use crate::schemas::{Decoder, Part};
 use crate::sys::clock::SystemClock;
 use crate::{Failure, Properties};

@@ -24,7 +24,7 @@ impl SchemaReader {
         format: Format,
         topic: &str,
         registry: Registry,
-        config: &ClientConfig,
+        config: &mut ClientConfig,
     ) -> Result<Self, Failure> {
         let serializer = |part| Serializer::new(format, topic, part, &registry, config);
         let mut serializers = vec![serializer(Part::Value)?];
@@ -36,6 +36,7 @@ impl SchemaReader {
                 Some(class) => numeric_key = Some(number_serializer(class)?),
             }
         }
+        config.warnings.extend(serializers.iter().flat_map(Serializer::warnings).cloned());
         Ok(Self { registry, serializers, numeric_key })
     }
 

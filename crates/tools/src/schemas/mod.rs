@@ -11,6 +11,7 @@ mod decoder;
 mod encoder;
 mod encoding;
 mod file;
+pub(crate) mod given_schema;
 mod loader;
 pub(crate) mod options;
 mod registration;

@@ -11,7 +11,7 @@ pub struct Registration {
     format: Format,
     /// The references, each after those that it uses, and then the schema for `subject`.
     units: Vec<Unit>,
-    subject: String,
+    pub(super) subject: String,
     /// References that the user has registered and named.
     named_references: Vec<SchemaReference>,
     pub normalize: bool,
@@ -92,9 +92,25 @@ impl Registration {
 
     /// Returns the schema's id. What the registry has already is left as it is.
     pub fn register(&self, registry: &RegistryClient<'_>) -> Result<i64, RegistryError> {
+        registry.register(&self.subject, &self.request(registry, true)?, self.normalize)
+    }
+
+    /// The schema as the registry will read it.
+    pub(super) fn schema(&self) -> Result<Schema, SchemaError> {
+        self.parse(self.units.len() - 1, &mut Budget::default())
+    }
+
+    /// The schema with the versions of its references. Those that the registry lacks are added, or
+    /// else an error.
+    pub(super) fn request(
+        &self,
+        registry: &RegistryClient<'_>,
+        adds_references: bool,
+    ) -> Result<SchemaVersion, RegistryError> {
         // A refusal should not leave some of the references behind. The user may lack the rights
         // for this check, and then the registry refuses in its turn.
-        if self.units.len() > 1
+        if adds_references
+            && self.units.len() > 1
             && let Ok(Some(reasons)) = self.incompatibilities(registry)
         {
             return Err(invalid(&format!("nothing was registered: {}", reasons.join(". "))));
@@ -105,16 +121,15 @@ impl Registration {
             let schema = self.next_request(&versions).ok_or_else(lost)?;
             let mut version = registry.look_up(subject, &schema, self.normalize)?;
             if version.is_none() {
+                if !adds_references {
+                    return Err(invalid(&format!("its reference {subject} is not registered")));
+                }
                 registry.register(subject, &schema, self.normalize)?;
                 version = registry.look_up(subject, &schema, self.normalize)?;
             }
             versions.push(version.and_then(|it| it.version));
         }
-        registry.register(
-            &self.subject,
-            &self.next_request(&versions).ok_or_else(lost)?,
-            self.normalize,
-        )
+        self.next_request(&versions).ok_or_else(lost)
     }
 
     /// Why one of the subjects would refuse its schema; `None` if none would. It writes nothing.
