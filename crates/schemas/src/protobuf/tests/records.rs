@@ -91,7 +91,8 @@ fn indexes_select_the_message() {
         assert_eq!(schema.encode(r#"{"c":true}"#, Some(name)).unwrap(), [4, 2, 0, 8, 1]);
     }
     assert_eq!(schema.decode(&[4, 2, 0, 8, 1]).unwrap(), r#"{"c":true}"#);
-    assert_refused(schema.encode("{}", Some("C")), "no message 'C', but [A, B]");
+    assert_eq!(schema.message_indexes("C").unwrap(), schema.message_indexes("B.C").unwrap());
+    assert_refused(schema.encode("{}", Some("X")), "no message 'X', but [A, B]");
     assert_refused(schema.decode(&[2, 4]), "indexes [2]");
     assert_refused(schema.decode(&[1]), "message indexes");
 }
