@@ -9,11 +9,14 @@ import { originsOf } from './resend.js';
 import { fileName, schemaFiles } from './schema-files.js';
 import { count } from './values.js';
 
-export const MAX_BYTES = 1e6; // of the records in a form
+const MAX_BYTES = 1e6; // of the records in a form
 const FILE_FIELDS = [['key', 'key-schema'], ['value', 'schema']];
 const HEADERS = 'name=value, one on each line';
 // In place of a message. With several to choose from, the broker then asks, and does not take the first.
 const OUTERMOST = '*';
+
+/** @type {(warnings?: string[]) => string} */
+const warningText = (warnings = []) => warnings.map(one => ` Warning: ${one}.`).join('');
 
 // What was last written to each topic, as the start of the next record.
 const drafts = new Map();
@@ -113,11 +116,11 @@ export async function produce(name, partitions) {
     ],
     confirm: 'Produce',
     send: async ({ mode, ...values }) => {
-      await post('produce', { name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
+      const { warnings } = await post('produce', { name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
       // A subject whose field was hidden still counts for the next record.
       drafts.set(name, { ...draft, ...values });
       reloadRecords();
-      return `Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.`;
+      return `Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.${warningText(warnings)}`;
     },
   });
 }
@@ -169,7 +172,7 @@ export async function sendAgain(topic, record) {
   }
   dialog('Send this record again', {
     fields: [
-      input('name', 'To topic', { value: topic, required: true, list: 'topics' }), suggestions('topics', topics.map(one => one.name)),
+      input('name', 'To topic', { value: originsOf(record)[0]?.topic ?? topic, required: true, list: 'topics' }), suggestions('topics', topics.map(one => one.name)),
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'automatic' }),
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
@@ -196,9 +199,9 @@ export async function sendAgain(topic, record) {
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
       rest.partition ||= String(await automaticPartition(values) ?? '');
-      await post('produce', { ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
+      const { warnings } = await post('produce', { ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
       if (rest.name === topic) reloadRecords();
-      return `Wrote 1 record to ${rest.name}.`;
+      return `Wrote 1 record to ${rest.name}.${warningText(warnings)}`;
     },
   });
 }
