@@ -285,7 +285,7 @@ def a_terminal_gets_progress_and_no_control_characters(tools: Tools) -> None:
         return text
 
     tools.run("topics --create --topic screen")
-    equal("messages without a terminal", tools.run("produce screen", ["\x1b[2J", "end"]).stderr, "")
+    expect(r"\AWriting to screen at .*\n\Z", tools.run("produce screen", ["\x1b[2J", "end"]).stderr)
     equal("records", shown("consume screen", b"end", with_output=True), b"\\x1b[2J\r\nend\r\n")
     for line, progress in [("consume screen", b"2 records ("), ("produce screen", b"0 records written (")]:
         text = shown(line, progress)

@@ -17,7 +17,7 @@ const MARKER_BYTES: usize = 16;
 /// Of a block, compressed or not, unless items may be longer. Libraries write about 64 kB.
 const MAX_BLOCK_BYTES: usize = 16 << 20;
 /// The schema in it becomes a tree.
-const MAX_HEADER_BYTES: usize = 1 << 20;
+pub const MAX_HEADER_BYTES: usize = 1 << 20;
 const TRUNCATED: &str = "the Avro file ends too early";
 
 pub struct Container {

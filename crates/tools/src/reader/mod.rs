@@ -18,8 +18,8 @@ mod utf16;
 
 use std::fmt;
 
-pub use self::container::container_schema;
 use self::container::{Container, MAGIC};
+pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, container_schema};
 use self::documents::DocumentSplitter;
 pub use self::documents::without_blanks;
 pub use self::json_record::{JsonRecord, MAX_EXPANSION};

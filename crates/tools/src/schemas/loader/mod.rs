@@ -158,6 +158,10 @@ impl Loader {
         if self.store.is_folder(&path) || format_of(given).is_some() {
             return Ok(path);
         }
+        let is_container = self.store.open_container(&path);
+        if is_container.map_err(|reason| format!("{}: {reason}", self.store.shown(given)))? {
+            return Ok(path);
+        }
         let unpacked = self.store.unpack(&path);
         let reason = match (unpacked, &*ending(given)) {
             (Ok(()), _) => {
@@ -169,8 +173,8 @@ impl Loader {
             (Err(reason), _) if is_descriptor_set(given) => {
                 format!("it is no descriptor set, as protoc -o writes it: {reason}")
             }
-            _ => "the name of a schema file must end in .proto or .avsc, unless it is a binary \
-                  descriptor set without compression"
+            _ => "the name of a schema file must end in .proto or .avsc, unless it is an Avro \
+                  container, or a binary descriptor set without compression"
                 .into(),
         };
         Err(format!("{}: {reason}", self.store.shown(given)))

@@ -9,6 +9,7 @@ use ottla_schemas::project::descriptor_set;
 use ottla_schemas::{Budget, Format};
 
 use super::source::{Source, ending, format_of, is_descriptor_set};
+use crate::reader::{MAX_CONTAINER_HEADER_BYTES, container_schema};
 use crate::types::{Sort as _, SortedMap};
 
 /// Of all files that are read for one schema, also those that are only searched.
@@ -115,6 +116,19 @@ impl Store {
         let source = Rc::new(Source::new(path, self.shown(path), format, self.read(path)));
         self.sources.insert(path.into(), Rc::clone(&source));
         source
+    }
+
+    /// Lets an Avro container stand for the schema in its header. False for any other file.
+    pub fn open_container(&mut self, path: &Path) -> Result<bool, String> {
+        let mut start = self.memory.get(path).cloned().unwrap_or_default();
+        if self.uses_disk && start.is_empty() && path.is_file() {
+            let limit = MAX_CONTAINER_HEADER_BYTES as u64;
+            let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut start));
+            read.map_err(|error| error.to_string())?;
+        }
+        let Some(schema) = container_schema(&start).transpose()? else { return Ok(false) };
+        self.memory.insert(path.into(), schema.into());
+        Ok(true)
     }
 
     /// Makes a folder of a descriptor set.

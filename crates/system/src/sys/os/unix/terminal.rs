@@ -10,9 +10,6 @@ pub use std::io::stdout;
 /// The keys that end typed input.
 pub const END_OF_INPUT: &str = "Ctrl-D";
 
-/// The command that converts text from UTF-16 to UTF-8.
-pub const CONVERT_UTF16: &str = "iconv -f utf-16 -t utf-8";
-
 /// Whether the terminal, if there is one, understands escape sequences; `None` if it does not say.
 pub fn has_escapes() -> Option<bool> {
     std::env::var_os("TERM").map(|name| name != "dumb")

@@ -11,8 +11,6 @@ use windows_sys::Win32::Foundation::ERROR_PIPE_NOT_CONNECTED;
 
 pub const END_OF_INPUT: &str = "Ctrl-Z";
 
-pub const CONVERT_UTF16: &str = "Get-Content FILE | Set-Content -Encoding utf8 NEW-FILE";
-
 /// Takes any bytes. The standard library refuses to write those to a console that are not UTF-8.
 pub fn stdout() -> impl Write {
     let inner = io::stdout();
