@@ -196,3 +196,48 @@ fn damaged_projects_are_refused_or_loaded() {
         fuzz(300, &[files[0].1.clone().into()], |damaged| _ = load(damaged));
     }
 }
+
+#[test]
+fn an_old_copy_does_not_take_the_place_of_a_file() {
+    let status = |symbols: &[&str]| json!({"type": "enum", "name": "n.Status", "symbols": symbols});
+    let legacy = json!({"type": "record", "name": "L", "fields": [{"name": "a", "type": status(&["SENT"])}]});
+    let project = Project::new(&[
+        ("common/status.avsc", status(&["PAID", "SENT"]).to_string()),
+        ("shop/legacy.avsc", legacy.to_string()),
+        ("shop/order.avsc", record("n.Order", &["Status"])),
+        ("libs/acme/id.proto", proto("message Id { int32 n = 1; }")),
+        ("shop/build/acme/id.proto", proto("message Id { int32 n = 2; }")),
+        ("shop/order.proto", proto("import 'acme/id.proto'; message Order { Id a = 1; }")),
+    ]);
+    for (file, json, bytes) in [
+        ("shop/order.avsc", r#"{"a":"SENT"}"#, "\x02"),
+        ("shop/order.proto", r#"{"a":{"n":1}}"#, "\n\x02\x08\x01"),
+    ] {
+        assert_eq!(project.encoded(file, json), bytes);
+        let done = project.run(&format!("produce t --schema-file {file}"), json);
+        assert!(done.err.contains("and differs in"), "{done:?}");
+    }
+}
+
+#[test]
+fn a_reference_is_found_in_either_spelling_and_only_in_its_context() {
+    let project = Project::new(&[
+        ("id.proto", proto("message Part {} message Id { Part p = 1; }")),
+        ("order.proto", proto("import 'id.proto'; message Order { Id a = 1; }")),
+        ("free.proto", proto("import 'id.proto'; message Free {}")),
+    ]);
+    project.run("schemas register id.proto id.proto", "").ok();
+    let id = project.run("schemas register s order.proto -r id.proto=id.proto:1", "").ok();
+    assert_eq!(project.run("schemas register s order.proto", "").ok(), id);
+    assert_eq!(project.subjects(), "id.proto:1 s:1 ");
+    assert!(project.run("produce t -s id.proto", "{}").err.contains("Part is written"));
+    project.write("id.proto", proto("message Part {} message Id { int32 p = 1; }").as_bytes());
+    project.run("schemas register :.other:s order.proto", "").ok();
+    project.run("schemas check s order.proto", "").fails(1, "id.proto would refuse");
+    // A file that is valid on its own does not fail because of its imports.
+    for text in ["message Id { int32 p = 1; }", "message Id { Missing p = 1; }"] {
+        project.write("id.proto", proto(text).as_bytes());
+        let done = project.run("schemas register free free.proto", "");
+        assert!(done.code == Some(0) && done.err.contains("left out"), "{done:?}");
+    }
+}

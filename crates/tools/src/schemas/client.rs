@@ -172,11 +172,27 @@ impl<'t> RegistryClient<'t> {
         normalize: bool,
     ) -> Result<Option<SchemaVersion>, RegistryError> {
         let query = if normalize { "?normalize=true" } else { "" };
-        match self.post(&format!("/subjects/{}{query}", segment(self.require(subject)?)?), schema) {
+        let path = format!("/subjects/{}{query}", segment(self.require(subject)?)?);
+        let found = self.post(&path, schema).and_then(|found| {
+            let found: SchemaVersion =
+                serde_json::from_slice(found.to_string().as_bytes()).map_err(|_| malformed())?;
+            // A registry also searches the namesakes in other contexts. But the name can just as
+            // well differ because of an alias, or a context in the URL.
+            let is_own = found.subject.as_deref().is_none_or(|name| name == subject)
+                || self.version(subject, self.versions(subject)?.pop())?.subject == found.subject;
+            Ok(is_own.then_some(found))
+        });
+        match found {
             Err(RegistryError::Refused { status: NOT_FOUND, .. }) => Ok(None),
-            found => serde_json::from_slice(found?.to_string().as_bytes())
-                .map(Some)
-                .map_err(|_| malformed()),
+            found => found,
+        }
+    }
+
+    /// Whether the schema with this id reads the payload; `None` if the registry does not tell.
+    pub(super) fn can_read(&self, subject: &str, id: SchemaId, payload: &[u8]) -> Option<bool> {
+        match self.by_id(id, Some(subject)) {
+            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => Some(false),
+            found => Some(self.load(&found.ok()?).ok()?.0.decode(payload).is_ok()),
         }
     }
 

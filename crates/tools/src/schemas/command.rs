@@ -132,7 +132,11 @@ fn reference(text: &str) -> Result<SchemaReference, &'static str> {
 }
 
 impl NewSchema {
-    fn read(&self, console: &mut Console<'_>) -> Result<Registration, Failure> {
+    fn read(
+        &self,
+        registry: &RegistryClient<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<Registration, Failure> {
         let name = self.file.to_string_lossy().to_ascii_lowercase();
         // Avro's schemas are often in .json files, too, and some are valid in both formats.
         let endings =
@@ -144,7 +148,7 @@ impl NewSchema {
             name == "-" || self.file.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
         let mut registration = match is_pipe || !self.reference.is_empty() {
             true => self.read_alone(format.ok_or_else(needs_type)?)?,
-            false => self.load(format)?,
+            false => self.load(format)?.without_refused_references(registry),
         };
         registration.normalize = self.normalize;
         for warning in &registration.warnings {
@@ -223,7 +227,7 @@ impl Tool for Options {
                 if json { print_json(&found, console) } else { print_text(&found.schema, console) }
             }
             Action::Register(new) => {
-                let id = new.read(console)?.register(&registry)?;
+                let id = new.read(&registry, console)?.register(&registry)?;
                 Ok(writeln!(console.out, "{id}")?)
             }
             Action::Check(new) => check(&registry, &new, console),
@@ -264,7 +268,7 @@ fn check(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let subject = &new.subject;
-    if let Some(reasons) = new.read(console)?.incompatibilities(registry)? {
+    if let Some(reasons) = new.read(registry, console)?.incompatibilities(registry)? {
         let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
         return Err(Failure::Told(format!("The schema is not compatible with {subject}:{lines}")));
     }

@@ -77,6 +77,12 @@ impl Encoder {
         Self { notation, ..self }
     }
 
+    /// The first message of a Protobuf schema, if it is used for lack of a name and another is as likely.
+    pub(super) fn assumed_message(&self) -> Option<String> {
+        let first = self.schema.message_of(&[0]).filter(|_| self.message.is_none())?;
+        (self.schema.root_messages() != [first.as_str()]).then_some(first)
+    }
+
     pub fn part(&self) -> Part {
         self.part
     }

@@ -16,6 +16,8 @@ pub struct SchemaFile {
     pub(super) schema: Schema,
     /// The message's indexes, which [`Schema`] has in front of a record, and plain Protobuf lacks.
     pub(super) indexes: Vec<u8>,
+    /// Only then can a record's own indexes be taken for another message of the same file.
+    is_single_file: bool,
 }
 
 /// The one Protobuf message that is no part of another. Other formats have none.
@@ -52,7 +54,7 @@ impl SchemaFile {
                 checked => checked?,
             }
         }
-        Ok(Self { name, message, warnings: project.warnings, schema, indexes })
+        Ok(Self { name, message, warnings: project.warnings, schema, indexes, is_single_file })
     }
 
     pub fn format(&self) -> &'static str {
@@ -71,7 +73,9 @@ impl SchemaFile {
         };
         let json = match bytes.strip_prefix(SINGLE_OBJECT) {
             Some(rest) if self.message.is_none() => rest.get(FINGERPRINT_BYTES..).map(decode),
-            _ => wire::split(bytes, None).map(|(_, payload)| decode(&payload)),
+            _ => wire::split(bytes, None)
+                .filter(|(_, payload)| self.is_single_file || payload.starts_with(&self.indexes))
+                .map(|(_, payload)| decode(&payload)),
         };
         json.and_then(Result::ok).map(|json| (json, true)).ok_or_else(|| error.to_string())
     }

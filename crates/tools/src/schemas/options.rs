@@ -213,7 +213,13 @@ impl EncodingOptions {
             (Part::Value, subject, self.schema_version, &self.files.message),
         ] {
             if let Some(subject) = subject {
-                encoders.push(Encoder::new(&registry, part, subject, version, message.as_deref())?);
+                let encoder = Encoder::new(&registry, part, subject, version, message.as_deref())?;
+                if let Some(first) = encoder.assumed_message() {
+                    let option = if part == Part::Key { "--key-message" } else { "--message" };
+                    config.warnings.push(visible(&format!(
+"{subject} has several messages, and {first} is written. {option} chooses one.")));
+                }
+                encoders.push(encoder);
             }
         }
         Ok(encoders)

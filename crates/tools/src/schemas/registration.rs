@@ -11,6 +11,10 @@ pub struct Registration {
     format: Format,
     /// The references, each after those that it uses, and then the schema for `subject`.
     units: Vec<Unit>,
+    /// The texts of the units as their files have them.
+    written: Vec<String>,
+    /// The schema is also valid without its references, which only serve its options.
+    stands_alone: bool,
     pub(super) subject: String,
     /// References that the user has registered and named.
     named_references: Vec<SchemaReference>,
@@ -29,6 +33,8 @@ impl Registration {
         Self {
             format,
             units: vec![Unit { name: subject.into(), text, references: Vec::new() }],
+            written: Vec::new(),
+            stands_alone: false,
             subject: subject.into(),
             named_references: references,
             normalize: false,
@@ -37,19 +43,45 @@ impl Registration {
     }
 
     pub fn load(subject: &str, loader: Loader, type_name: Option<&str>) -> Result<Self, String> {
+        let single =
+            loader.single_file().filter(|(_, text)| type_name.is_none() && !text.trim().is_empty());
+        let Some((format, text)) = single else {
+            return Self::of_project(subject, &loader.load(type_name)?);
+        };
         // The registry is the judge of a file that needs no other. It may know more than our parsers.
-        if let Some((format, text)) = loader.single_file().filter(|_| type_name.is_none())
-            && !text.trim().is_empty()
-            && !needs_other_files(format, &text)
-        {
+        if !needs_other_files(format, &text) {
             return Ok(Self::of_text(subject, format, text, Vec::new()));
         }
-        Self::of_project(subject, &loader.load(type_name)?)
+        let stands_alone = Schema::parse(format, &text, &[]).is_ok_and(|it| it.validate().is_ok());
+        match loader.load(None).and_then(|project| Self::of_project(subject, &project)) {
+            Err(reason) if stands_alone => Ok(Self::alone(subject, format, text, &reason)),
+            loaded => Ok(Self { stands_alone, ..loaded? }),
+        }
+    }
+
+    fn alone(subject: &str, format: Format, text: String, reason: &str) -> Self {
+        let warning =
+            format!("its imports are left out, so some deserializers will fail: {reason}");
+        Self { warnings: vec![warning], ..Self::of_text(subject, format, text, Vec::new()) }
+    }
+
+    /// Leaves out the references if the schema does not need them, and only they would be refused.
+    pub(super) fn without_refused_references(self, registry: &RegistryClient<'_>) -> Self {
+        if let (true, [_, .., text]) = (self.stands_alone, &self.written[..])
+            && let Ok(Some(reasons)) = self.incompatibilities(registry)
+            && let alone =
+                Self::alone(&self.subject, self.format, text.clone(), &reasons.join(". "))
+            && alone.incompatibilities(registry) == Ok(None)
+        {
+            return alone;
+        }
+        self
     }
 
     fn of_project(subject: &str, project: &Project) -> Result<Self, String> {
         let mut this = Self::of_text(subject, project.format(), String::new(), Vec::new());
         this.units = project.units()?;
+        this.written = this.units.iter().map(|unit| unit.text.clone()).collect();
         this.warnings = [&project.warnings[..], &project.gaps].concat();
         if !project.gaps.is_empty() {
             this.warnings.push("a reference is missing, so some deserializers will fail.".into());
@@ -119,7 +151,7 @@ impl Registration {
         let lost = || invalid("the registry does not find a reference that it has just taken");
         for subject in &self.subjects()[..self.units.len() - 1] {
             let schema = self.next_request(&versions).ok_or_else(lost)?;
-            let mut version = registry.look_up(subject, &schema, self.normalize)?;
+            let mut version = self.look_up(registry, subject, &versions)?;
             if version.is_none() {
                 if !adds_references {
                     return Err(invalid(&format!("its reference {subject} is not registered")));
@@ -129,7 +161,31 @@ impl Registration {
             }
             versions.push(version.and_then(|it| it.version));
         }
-        self.next_request(&versions).ok_or_else(lost)
+        let mut request = self.next_request(&versions).ok_or_else(lost)?;
+        if self.written.last().is_some_and(|text| *text != request.schema)
+            && let Ok(Some(found)) = self.look_up(registry, &self.subject, &versions)
+        {
+            request.schema = found.schema;
+        }
+        Ok(request)
+    }
+
+    /// The version of the next unit. A file that was registered on its own has its own spelling.
+    fn look_up(
+        &self,
+        registry: &RegistryClient<'_>,
+        subject: &str,
+        versions: &[Option<i32>],
+    ) -> Result<Option<SchemaVersion>, RegistryError> {
+        let Some(mut request) = self.next_request(versions) else { return Ok(None) };
+        let found = registry.look_up(subject, &request, self.normalize)?;
+        match self.written.get(versions.len()) {
+            Some(text) if found.is_none() && *text != request.schema => {
+                request.schema.clone_from(text);
+                registry.look_up(subject, &request, self.normalize)
+            }
+            _ => Ok(found),
+        }
     }
 
     /// Why one of the subjects would refuse its schema; `None` if none would. It writes nothing.
@@ -141,9 +197,9 @@ impl Registration {
         let mut budget = Budget::default();
         for subject in self.subjects() {
             let request = self.next_request(&versions);
-            let version = match request.as_ref().filter(|_| self.units.len() > 1) {
-                Some(schema) => registry.look_up(&subject, schema, self.normalize)?,
-                None => None,
+            let version = match self.units.len() {
+                1 => None,
+                _ => self.look_up(registry, &subject, &versions)?,
             };
             let reasons = match request {
                 _ if version.is_some() => None,

@@ -73,9 +73,10 @@ impl Serializer {
         };
         // By its name, since it can have another position in another version.
         let message = match format {
-            Format::Protobuf => {
-                properties.get("schema.full.name").map(str::to_owned).or(name_of(&given.schema))
-            }
+            Format::Protobuf => properties
+                .get("schema.full.name")
+                .map(str::to_owned)
+                .or_else(|| name_of(&given.schema)),
             _ => None,
         };
         Ok(Self {

@@ -55,6 +55,7 @@ pub struct Loader {
     entered: Vec<Rc<Source>>,
     /// The files that were found where the user may not expect them.
     distant: Vec<Rc<Source>>,
+    warnings: SortedSet<String>,
 }
 
 impl Loader {
@@ -215,6 +216,7 @@ impl Loader {
             let note = format!("it is read with {names}; -I chooses other files");
             project.warnings.push(main.error(&note));
         }
+        project.warnings.extend(self.warnings.iter().take(MAX_LISTED).cloned());
         project.unused = self.unused(&main);
         Ok(project)
     }

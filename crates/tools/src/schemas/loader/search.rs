@@ -14,6 +14,11 @@ use crate::types::Sort as _;
 /// `None` if no file is needed.
 type Found = Result<Option<Rc<Source>>, String>;
 
+const NOT_AVRO: &str = "it is read as Avro, but seems to be a JSON Schema. Register it with the \
+                        format JSON, and use its subject";
+/// Their copies of schemas can be out of date.
+const BUILD_FOLDERS: [&str; 4] = ["build", "target", "bin", "out"];
+
 impl Loader {
     pub(super) fn find(&mut self, from: &Source, import: &str) -> Found {
         match from.format {
@@ -46,6 +51,7 @@ impl Loader {
             let longer = || imports.iter().filter(|it| it.len() > import.len());
             keep_best(&mut files, &|file| longer().all(|it| !file.path.ends_with(it)).into());
             files = self.with_used_types(from, files)?.0;
+            self.note_rivals(&files[0], &files, import)?;
         }
         let file = match files.into_iter().next() {
             Some(file) => file,
@@ -86,10 +92,13 @@ impl Loader {
             is_used || fits_package(it) || it.path.ends_with(wanted) || common_end(&it.path) > 1
         });
         keep_best(&mut files, &|it| common_end(&it.path));
+        let rivals = files.clone();
+        keep_best(&mut files, &|it| (!is_build_output(from, it)).into());
         keep_best(&mut files, &|it| {
             it.path.iter().zip(&from.path).take_while(|(a, b)| a == b).count()
         });
         let file = self.only(files, import)?.ok_or_else(|| self.not_found("import", import))?;
+        self.note_rivals(&file, &rivals, import)?;
         self.note_if_distant(from, &file);
         Ok(file)
     }
@@ -118,7 +127,8 @@ impl Loader {
 
     fn find_avro_type(&mut self, from: &Source, name: &str) -> Result<Rc<Source>, String> {
         // Avro also takes a name for one without a namespace.
-        self.find_definition(from, &[name, short_name(name)], "type")
+        let found = self.find_definition(from, &[name, short_name(name)], "type");
+        found.map_err(|reason| if name == "object" { NOT_AVRO.into() } else { reason })
     }
 
     fn find_ref(&mut self, from: &Source, uri: &str) -> Result<Rc<Source>, String> {
@@ -145,6 +155,28 @@ impl Loader {
         if let Some(file) = known.find(|it| it.definition(names[0]).is_some()) {
             return Ok(Rc::clone(file));
         }
+        let mut substitutes = Vec::new();
+        let file = match self.search_folders(from, names, noun, &mut substitutes) {
+            Ok(file) => file,
+            Err(reason) => {
+                keep_best(&mut substitutes, &|it| it.definition(names[0]).is_some().into());
+                Rc::clone(substitutes.first().ok_or(reason)?)
+            }
+        };
+        self.note_rivals(&file, &substitutes, names[0])?;
+        self.note_if_distant(from, &file);
+        Ok(file)
+    }
+
+    /// Finds the type's own file. Nearer ones that have it within another type, or without its
+    /// namespace, are added to `substitutes`: they can be old copies, or namesakes.
+    fn search_folders(
+        &mut self,
+        from: &Source,
+        names: &[&str],
+        noun: &str,
+        substitutes: &mut Vec<Rc<Source>>,
+    ) -> Result<Rc<Source>, String> {
         let mut folders = self.import_paths.clone();
         let near = folders.len();
         folders.extend(self.store.project_folders(&from.path, &from.outline()?.namespace));
@@ -164,8 +196,12 @@ impl Loader {
                     return Ok(Rc::clone(file));
                 }
                 if let Some(file) = self.definer(&all, name, Some(from.folder()))? {
-                    self.note_if_distant(from, &file);
-                    return Ok(file);
+                    let is_own = file.definition(names[0]).is_some_and(|it| !it.is_nested);
+                    if is_own || at < near || from.format != Format::Avro {
+                        return Ok(file);
+                    }
+                    substitutes.push(file);
+                    break;
                 }
             }
             let mut suspects = all.iter().filter(|it| {
@@ -186,9 +222,9 @@ impl Loader {
     ) -> Found {
         let mut files: Vec<_> =
             files.iter().filter(|it| it.definition(name).is_some()).cloned().collect();
-        keep_best(&mut files, &|it| (Some(it.folder()) == near).into());
         // Generated files repeat the types that they use.
         keep_best(&mut files, &|it| it.definition(name).is_some_and(|it| !it.is_nested).into());
+        keep_best(&mut files, &|it| (Some(it.folder()) == near).into());
         self.only(files, name)
     }
 
@@ -213,6 +249,28 @@ impl Loader {
         format!("the {noun} {name:.200} is not found; {}", self.advice)
     }
 
+    /// Warns if the place of a file has decided against another with different contents.
+    fn note_rivals(
+        &mut self,
+        chosen: &Source,
+        rivals: &[Rc<Source>],
+        name: &str,
+    ) -> Result<(), String> {
+        let meaning = |it: &Source| without_docs(it.format, &it.text, Some(name));
+        let is_named = self.named.iter().any(|it| it.path == chosen.path);
+        for rival in rivals.iter().filter(|it| !is_named && it.text != chosen.text) {
+            self.store.spend((chosen.text.len() + rival.text.len()) / 8)?;
+            if meaning(chosen) != meaning(rival) {
+                self.warnings.insert(format!(
+                    "{name:.200} is taken from {}, and differs in {}; if that is wrong, {}",
+                    chosen.name, rival.name, self.advice
+                ));
+                break;
+            }
+        }
+        Ok(())
+    }
+
     fn note_if_distant(&mut self, from: &Source, file: &Rc<Source>) {
         let named = self.named.iter().map(|it| &it.path).chain(&self.folders);
         let mut expected = named.map(PathBuf::as_path).chain([from.folder()]);
@@ -220,6 +278,11 @@ impl Loader {
             self.distant.push(Rc::clone(file));
         }
     }
+}
+
+fn is_build_output(from: &Source, file: &Source) -> bool {
+    let own_folders = file.folder().ancestors().take_while(|it| !from.path.starts_with(it));
+    own_folders.filter_map(Path::file_name).any(|name| BUILD_FOLDERS.iter().any(|it| name == *it))
 }
 
 /// Keeps the files of the highest rank, and returns that.
