@@ -61,7 +61,7 @@ class Desk:
         """Both ways must give the records of the source, the upload with other times. Returns the command's messages."""
         messages = self.ottla(f"produce {topic} --json", data).stderr
         self.client("are_equal", self.broker.address, source, topic)
-        self.upload(f"{topic}-up", data, "decoded", 97, partitions=3)
+        self.upload(f"{topic}-up", data, "records", 97, partitions=3)
         first, second = ([self.ottla(f"consume {name} -e -p {at} -f %K%k%S%s%h").stdout for at in range(3)] for name in (source, f"{topic}-up"))
         require(first == second, f"{second} in place of {first}")
         return messages

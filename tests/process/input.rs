@@ -24,6 +24,8 @@ fn a_copy_does_not_go_back_into_its_source() {
     let record: Value = export.lines().last().unwrap().parse().unwrap();
     for (field, other) in [
         ("offset", json!(null)),
+        ("partition", json!(null)),
+        ("offset", json!(9)),
         ("timestamp", json!(1)),
         ("topic", json!("u")),
         ("value", json!(ZOE)),
@@ -32,7 +34,7 @@ fn a_copy_does_not_go_back_into_its_source() {
         filtered[field] = other;
         copy_of(&filtered.to_string(), "t").fails(1, "source of the copy");
     }
-    copy("t").fails(1, "(from OTTLA_COMMAND_CONFIG) has these records already");
+    copy("t").fails(1, "(from OTTLA_COMMAND_CONFIG) has records with the source's schema ids");
     copy("renamed").fails(1, "source of the copy");
     for registry in [&team.url, &laptop.url] {
         let line =
@@ -50,6 +52,9 @@ fn a_copy_does_not_go_back_into_its_source() {
     copy("t").fails(1, "source of the copy");
     assert_eq!(team.out("consume t -e --json"), export);
     assert_eq!(team.out("topics list"), "_schemas\nt\n");
+    // The variable can also name the real target.
+    std::fs::write(&settings, format!("bootstrap.servers={}", laptop.tools.0.address)).unwrap();
+    copy_of(&json!({"value": record["value"]}).to_string(), "t").ok();
     let again = team.run("produce t --json", &export);
     assert!(again.code == Some(0) && again.err.contains("gets them again"), "{again:?}");
 }
@@ -93,7 +98,9 @@ fn text_is_a_decimal_only_if_it_is_a_plain_number() {
     let bytes = registry.run("produce u -s t-value --avro-json", "\"23.55\"");
     assert!(bytes.err.contains("does not fit its precision"), "{bytes:?}");
     registry.run("produce u --avro-json", "1").fails(2, "Avro schema");
-    assert!(registry.run("produce t", "\0\0\0\0\x07\0").err.contains("with schema 7"));
+    assert!(
+        registry.run("produce t", "\0\0\0\0\x01\0\n\0\0\0\0\x07\0").err.contains("with schema 7")
+    );
 }
 
 #[test]

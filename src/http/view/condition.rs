@@ -97,6 +97,11 @@ impl Parser {
         if let Some(advice) = advice_for(value) {
             let text = format!("“{path}{operator}{value}” was taken as one condition. {advice}.");
             self.doubts.push(Doubt { text, matches_too_many: operator != "=" });
+        } else if operator != "=" && [",", ";", " & ", " | "].iter().any(|it| value.contains(it)) {
+            // Names such as `Smith, John` are too common to be refused.
+            let text =
+                format!("“{value}” was taken as one value. Only “and” and “or” join conditions.");
+            self.doubts.push(Doubt { text, matches_too_many: false });
         }
         let (names, has_or) = names_at_start(rest);
         let is_bound = operator.contains(['<', '>']) && value.parse::<f64>().is_ok();

@@ -1,5 +1,7 @@
 //! Writes the records of the page's form.
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 use ottla_tools::reader::JsonRecord;
 use ottla_tools::schemas::{Encoder, Encoding, Notation, Part};
@@ -14,6 +16,8 @@ use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 
 const MAX_RECORDS: usize = 1000;
+/// A registry that is down must not hold up plain records for long.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_HEADERS: usize = 100;
 /// Of all records together: each repeats key and headers, and a schema adds its defaults. It is below
 /// what a topic takes by default.
@@ -170,15 +174,11 @@ impl Schemas {
         Ok(encoders.into_iter().map(|encoder| encoder.with_notation(notation)).collect())
     }
 
-    /// With `advises`, it also asks the registry whether consumers can read the values.
-    pub fn encoding<'s>(
-        &self,
-        source: &Source<'s>,
-        topic: &str,
-        advises: bool,
-    ) -> Result<Encoding<'s>, Refusal> {
-        let adviser = source.registry().ok().filter(|_| advises);
-        Ok(Encoding::new(self.encoders(source)?, MAX_BYTES, topic, adviser))
+    /// It also asks the registry whether consumers can read the records.
+    pub fn encoding<'s>(&self, source: &Source<'s>, topic: &str) -> Result<Encoding<'s>, Refusal> {
+        let encoders = self.encoders(source)?;
+        let adviser = source.registry_within(ADVICE_TIMEOUT).ok();
+        Ok(Encoding::new(encoders, MAX_BYTES, topic, adviser))
     }
 }
 
@@ -205,7 +205,7 @@ pub fn check_partition(
 pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     let topic = source.topic(Operation::Write, &form.name)?;
-    let mut encoding = parsed::<Schemas>(fields)?.encoding(source, &topic.name, form.check)?;
+    let mut encoding = parsed::<Schemas>(fields)?.encoding(source, &topic.name)?;
     let json = form.json_records()?;
     let mut records = match &json {
         Some(all) => all.iter().map(|(number, json)| (*number, json.record())).collect(),

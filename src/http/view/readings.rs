@@ -104,6 +104,7 @@ mod tests {
         for (texts, expected) in [
             ("a!=New York;a!='x' or b;b or a!=x;a!=x || b;a>1 or b", None),
             ("a!=x and b;a=x and b;a=1, b=2;a=1 b>2;a=~x;a~=x;a=>1;a=<1;a='x' y", Some(false)),
+            ("a!=x & b;a!=x,y;a!=x | b", Some(false)),
             ("a=x or b;a!=x and;a!=x &&;a!=x and !b;c and a!=1,b=2;a!='x;a!=1 and (b)", Some(true)),
         ] {
             for text in texts.split(';') {

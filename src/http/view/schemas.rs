@@ -37,6 +37,10 @@ impl<'a> Source<'a> {
 
     /// A client with the user's rights, whose calls together take at most [`TIMEOUT`].
     pub(super) fn registry(&self) -> Result<RegistryClient<'a>, Refusal> {
+        self.registry_within(TIMEOUT)
+    }
+
+    pub(super) fn registry_within(&self, timeout: Duration) -> Result<RegistryClient<'a>, Refusal> {
         const NONE: &str = "There is no schema registry. Start the broker with --schema-registry, \
                             or set ottla.http.view.schema.registry.url.";
         if !self.has_registry() {
@@ -44,7 +48,7 @@ impl<'a> Source<'a> {
         }
         let broker = self.broker;
         let user = self.user.clone();
-        let deadline = broker.parts.clock.monotonic() + TIMEOUT;
+        let deadline = broker.parts.clock.monotonic() + timeout;
         let client = RegistryClient::new(Box::new(move |method, path, body| {
             let left = deadline.checked_sub(broker.parts.clock.monotonic());
             let left = left.ok_or("the schema registry takes too long")?;

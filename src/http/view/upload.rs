@@ -100,7 +100,7 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         source,
         form: &form,
         format,
-        encoding: parsed::<Schemas>(fields)?.encoding(source, &topic.name, form.check)?,
+        encoding: parsed::<Schemas>(fields)?.encoding(source, &topic.name)?,
         producer: (!form.check).then(|| producer(source, &topic.name)).transpose()?,
         deadline: source.broker.parts.clock.monotonic() + TIME_LIMIT,
         response: Response { read: state.records as usize, ..Response::default() },

@@ -1,10 +1,7 @@
 //! What an uploaded file can consist of, and what the page suggests for one. `[P]`
 
 use ottla_tools::reader::{Item, JsonRecord, Layout, ReadError, Reader, container_schema};
-use ottla_tools::schemas::Part;
 use serde::{Deserialize, Serialize};
-
-use crate::client::producer::NewRecord;
 
 /// The start of a file that is searched for signs of binary data, or of an array.
 const SNIFFED_BYTES: usize = 100_000;
@@ -43,15 +40,8 @@ pub fn suggest(name: &str, data: &[u8]) -> Format {
     }
     let items = first_items(data, Layout::RecordDocuments);
     if items.first().is_some_and(|text| JsonRecord::is_likely(text)) {
-        let is_json = |record: NewRecord<'_>| {
-            Part::Value.split(&record).is_none() && matches!(record.value, Some([b'{' | b'[', ..]))
-        };
         let mut records = items.iter().flat_map(|text| JsonRecord::parse(text, 1));
-        return if records.any(|it| is_json(it.record())) {
-            Format::Decoded
-        } else {
-            Format::Records
-        };
+        return if records.any(|it| it.has_json_value) { Format::Decoded } else { Format::Records };
     }
     let start = &data[..data.len().min(SNIFFED_BYTES)];
     let lines = first_items(start, Layout::Lines);
@@ -81,9 +71,9 @@ mod tests {
     #[test]
     fn values_that_resemble_something_else_stay_values() {
         for (text, format) in [
-            (r#"{"key":"a","value":"b"}"#, Format::Records),
+            (r#"{"key":"a","value":"{}"}"#, Format::Records),
             (r#"{"topic":"t","partition":0,"offset":0,"vlaue":"b"}"#, Format::Records),
-            (r#"[{"key":"a","value":"{}"}]"#, Format::Decoded),
+            (r#"[{"key":"a","value":{}}]"#, Format::Decoded),
             (r#"{"key":"a","ts":1,"payload":{}}"#, Format::Lines),
             (r#"{"key":"a","value":3,"unit":"C"}"#, Format::Lines),
             ("8=FIX\x019=1\n", Format::Lines),

@@ -1,4 +1,4 @@
-//! Fits the description of a group into a terminal. Names are moved, and never cut: people copy them.
+//! Fits the description of a group into a terminal. Names are moved or wrapped, and never shortened.
 
 use std::io::{self, IsTerminal as _};
 

@@ -37,6 +37,8 @@ pub struct JsonRecord {
     /// Where it was read from.
     pub topic: Option<String>,
     pub offset: Option<i64>,
+    /// The value is JSON other than text or base64, which no exact export has.
+    pub has_json_value: bool,
     /// Why it may differ from the record that was exported.
     pub doubt: Option<&'static str>,
 }
@@ -74,6 +76,7 @@ impl JsonRecord {
             partition: partition(fields.get("partition").unwrap_or(&Node::Null))?,
             topic: fields.get("topic").and_then(Node::as_str).map(str::to_owned),
             offset: fields.get("offset").and_then(|it| it.as_number()?.parse().ok()),
+            has_json_value: value.is_some_and(|it| !is_bytes(it)),
             doubt: None,
         };
         record.doubt = record.find_loss(&fields, text)?;
@@ -252,14 +255,12 @@ impl Values {
     }
 
     fn add_header(&mut self, name: &Node<'_>, value: &Node<'_>) -> Result<()> {
-        let [name, value] = [name, value].map(|json| {
-            match matches!(json, Node::Null | Node::String(_)) || base64_member(json).is_some() {
-                true => self.content(json),
-                false => Err(format!(
-                    r#"in a header, expected a string, null or {{"base64": "..."}}, found {}"#,
-                    json.describe()
-                )),
-            }
+        let [name, value] = [name, value].map(|json| match is_bytes(json) {
+            true => self.content(json),
+            false => Err(format!(
+                r#"in a header, expected a string, null or {{"base64": "..."}}, found {}"#,
+                json.describe()
+            )),
         });
         let name = name?.ok_or("the key of a header cannot be null")?;
         let value = value?;
@@ -270,6 +271,10 @@ impl Values {
         self.headers.push((name, value));
         Ok(())
     }
+}
+
+fn is_bytes(json: &Node<'_>) -> bool {
+    matches!(json, Node::Null | Node::String(_)) || base64_member(json).is_some()
 }
 
 fn base64_member<'t>(json: &Node<'t>) -> Option<Node<'t>> {

@@ -2,9 +2,13 @@
 //!
 //! A variable names the cluster for both ends of a pipe, so this happens by leaving out one option.
 //! Cluster ids cannot tell, since exports lack them and Compose files share them. Instead, one record
-//! of the input is looked up at the place that it was read from.
+//! of the input is looked up at the place that it was read from. A filter in the pipe can hide that,
+//! so the target topic is also asked whose schema ids it has.
 
 use std::io;
+use std::ops::Range;
+
+use ottla_records::record::Record;
 
 use super::produce::warn;
 use super::range::Bounds;
@@ -18,6 +22,9 @@ use crate::schemas::copier::Copier;
 use crate::schemas::options::TargetRegistry;
 use crate::schemas::{Part, SchemaId};
 use crate::types::TopicPartition;
+
+/// Of the target topic, in the search for a record with a schema.
+const SEARCHED_PARTITIONS: usize = 3;
 
 /// Where a copy goes.
 pub struct Destination<'d> {
@@ -49,28 +56,40 @@ impl Destination<'_> {
             Some(false) if origin != *topic => is_stored(client, topic, sample),
             found => found,
         };
-        // An earlier copy looks like the source, and records can be sent again on purpose. So a
-        // refusal needs a second sign, and a cluster that the command line names is never refused.
-        let is_refused = cluster.variable.is_some()
-            && match (found, copier, registry) {
-                (Some(false), ..) => false,
-                (_, Some(_), _) if cluster.uses_config_variable => true,
-                (_, Some(_), Some(TargetRegistry::Source)) => true,
-                (_, Some(_), Some(TargetRegistry::Default)) => !cluster.is_default(),
-                (Some(true), Some(copier), _) => copier.changes_ids(origin, &sample.record()),
-                (Some(true), None, Some(TargetRegistry::Default)) => {
-                    cluster.uses_config_variable && !cluster.is_default()
+        let has_source_ids =
+            copier.is_some_and(|it| has_source_ids(client, topic, it) == Some(true));
+        let has_wrong_registry = match registry {
+            Some(TargetRegistry::Default) => !cluster.is_default(),
+            other => *other == Some(TargetRegistry::Source),
+        };
+        // An earlier copy looks like the source, and records can be sent again on purpose. So equal
+        // records need a second sign.
+        let is_source = has_source_ids
+            || match (found, copier) {
+                (Some(true), Some(copier)) => {
+                    has_wrong_registry
+                        || cluster.uses_config_variable
+                        || copier.changes_ids(origin, &sample.record())
                 }
+                (Some(true), None) => has_wrong_registry && cluster.uses_config_variable,
+                (None, Some(_)) => has_wrong_registry,
                 _ => false,
             };
-        if is_refused {
-            let sign = if found.is_some() { "these records" } else { "such a topic" };
+        let sign = match found {
+            _ if has_source_ids => "records with the source's schema ids",
+            Some(_) => "these records",
+            None => "such a topic",
+        };
+        // A cluster that the command line names is meant.
+        if is_source && cluster.variable.is_some() {
             return Err(Failure::Told(format!(
                 "Nothing was written: {cluster} has {sign} already, so it seems to be the source \
                  of the copy. Name the target with --bootstrap-server and --schema-registry."
             )));
         }
-        if found == Some(true) {
+        if has_source_ids {
+            warn(&format!("{topic} at {cluster} has {sign}, and now gets other ids."));
+        } else if found == Some(true) {
             warn(&format!("{cluster} has these records already, and gets them again."));
         }
         if *registry == Some(TargetRegistry::Source) {
@@ -85,35 +104,66 @@ impl Destination<'_> {
 
 /// Whether the topic has this record where the input says that it was; `None` if that is not known.
 fn is_stored(client: &Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
-    let mut client = client.fork();
-    let Some(count) = look_up(&mut client, topic, false).ok()? else { return Some(false) };
-    let partitions = (0..count).filter(|it| sample.partition.is_none_or(|own| own == *it));
-    let names = Vec::from_iter(partitions.map(|partition| TopicPartition::new(topic, partition)));
-    let bounds = Bounds::look_up(&mut client, &names, false, &mut io::sink()).ok()?;
-    if bounds.ends.values().all(|end| *end <= sample.offset.unwrap_or(0)) {
-        return Some(false);
-    }
-    let [name] = <[_; 1]>::try_from(names).ok()?;
-    let offset = sample.offset?;
-    if bounds.nearest(offset)[&name] != offset {
-        return None;
-    }
-    let settings = FetchSettings { creates_topics: false, ..FetchSettings::default() };
-    let mut reader = Consumer::new(client, Source::Ranges(topic.into()), settings, None).ok()?;
+    let mut logs = logs_with_records(client, topic, sample.partition)?;
+    logs.retain(|(_, offsets)| sample.offset.is_none_or(|it| it < offsets.end));
+    let [(name, offsets)] = &logs[..] else { return logs.is_empty().then_some(false) };
+    let offset = sample.offset.filter(|it| offsets.contains(it))?;
     let copy = sample.record();
-    let mut is_same = None;
-    let read = reader.fetch_at(&name, offset, false).ok()?.read(|stored, _| {
-        let record = NewRecord {
-            key: stored.key,
-            value: stored.value,
-            headers: stored.headers.iter().collect(),
-        };
+    find(client, name, offset, &|stored, record| {
         // A filter in the pipe may have changed the time or the contents, but not an id to another.
         let is_alike = sample.timestamp == Some(stored.timestamp.0) || record.value == copy.value;
-        let mut ids = schema_ids(&record).into_iter().zip(schema_ids(&copy));
+        let mut ids = schema_ids(record).into_iter().zip(schema_ids(&copy));
         let has_other_id = ids.any(|pair| matches!(pair, (Some(a), Some(b)) if a != b));
-        is_same = (stored.offset.0 == offset).then_some(is_alike && !has_other_id);
-        Ok::<_, ClientError>(false)
+        (stored.offset.0 == offset).then_some(is_alike && !has_other_id)
+    })
+}
+
+/// Judges by one of the topic's oldest records with a schema.
+fn has_source_ids(client: &Client, topic: &str, copier: &Copier) -> Option<bool> {
+    let logs = logs_with_records(client, topic, None)?;
+    logs.iter().take(SEARCHED_PARTITIONS).find_map(|(name, offsets)| {
+        find(client, name, offsets.start, &|_, record| {
+            (schema_ids(record) != [None; 2]).then(|| copier.needs_source(record))
+        })
+    })
+}
+
+/// Of this partition, or of all.
+fn logs_with_records(
+    client: &Client,
+    topic: &str,
+    partition: Option<i32>,
+) -> Option<Vec<(TopicPartition, Range<i64>)>> {
+    let mut client = client.fork();
+    let count = look_up(&mut client, topic, false).ok()?.unwrap_or(0);
+    let partitions = (0..count).filter(|it| partition.is_none_or(|own| own == *it));
+    let names = Vec::from_iter(partitions.map(|partition| TopicPartition::new(topic, partition)));
+    if names.is_empty() {
+        return Some(Vec::new());
+    }
+    let bounds = Bounds::look_up(&mut client, &names, false, &mut io::sink()).ok()?;
+    let logs = bounds
+        .nearest(0)
+        .into_iter()
+        .map(|(name, start)| (name.clone(), start..bounds.ends[&name]));
+    Some(logs.filter(|(_, offsets)| !offsets.is_empty()).collect())
+}
+
+/// The first verdict on the records of one fetch.
+fn find(
+    client: &Client,
+    name: &TopicPartition,
+    offset: i64,
+    judge: &dyn Fn(&Record<'_>, &NewRecord<'_>) -> Option<bool>,
+) -> Option<bool> {
+    let settings = FetchSettings { creates_topics: false, ..FetchSettings::default() };
+    let source = Source::Ranges(name.topic.to_string());
+    let mut reader = Consumer::new(client.fork(), source, settings, None).ok()?;
+    let mut verdict = None;
+    let read = reader.fetch_at(name, offset, false).ok()?.read(|stored, _| {
+        let headers = stored.headers.iter().collect();
+        verdict = judge(stored, &NewRecord { key: stored.key, value: stored.value, headers });
+        Ok::<_, ClientError>(verdict.is_none())
     });
-    read.ok().and(is_same)
+    read.ok().and(verdict)
 }

@@ -17,8 +17,8 @@ use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
 use crate::reader::{Item, JsonRecord, Layout, Place, Reader, Unit, container_schema};
-use crate::schemas::Encoding;
 use crate::schemas::copier::Copier;
+use crate::schemas::{Encoding, Part};
 use crate::text_file::decoded;
 use crate::types::Timestamp;
 
@@ -193,7 +193,7 @@ impl RecordSender<'_> {
         if self.options.key_separator.is_some() {
             return Err(place.error("an Avro container has no keys to separate").into());
         }
-        if !self.encoding.encodes_values() && !self.options.documents {
+        if !self.encoding.encodes(Part::Value) && !self.options.documents {
             return Err(place.error(CONTAINER_CHOICES).into());
         }
         Ok(of_value(json))

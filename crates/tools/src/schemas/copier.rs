@@ -98,6 +98,16 @@ impl Copier {
         })
     }
 
+    /// True if the source's schemas read this record, and those of the target do not.
+    pub fn needs_source(&self, record: &NewRecord<'_>) -> bool {
+        [Part::Key, Part::Value].into_iter().any(|part| {
+            let Some((id, payload)) = self.split(part, record) else { return false };
+            let subject = format!("{}-{}", self.topic, part.name());
+            self.target.can_read(&subject, id, &payload) == Some(false)
+                && self.source.can_read(&subject, id, &payload) == Some(true)
+        })
+    }
+
     fn split<'r>(&self, part: Part, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         part.split(record).filter(|_| self.raw.as_deref() != Some(part.name()))
     }

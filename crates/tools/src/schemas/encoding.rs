@@ -3,18 +3,21 @@
 use ottla_schemas::Format;
 use ottla_schemas::json::Node;
 
-use super::{Encoder, Part, RegistryClient, RegistryError};
+use super::{Encoder, Part, RegistryClient, SchemaId};
 use crate::client::producer::NewRecord;
+
+/// Binary data can look like a new id in each record.
+const MAX_QUESTIONS: usize = 10;
 
 pub struct Encoding<'t> {
     encoders: Vec<Encoder>,
     /// Larger records are refused by the caller's producer.
     max_bytes: usize,
-    /// The topic's own subject, and the registry to ask about it.
-    subject: String,
+    topic: String,
+    /// The registry to ask about the topic's own subjects, until it fails.
     adviser: Option<RegistryClient<'t>>,
-    /// It is asked about the first value with a schema's id, and the first without.
-    has_asked: [bool; 2],
+    /// The ids that it was asked about; `None` for a part without one.
+    asked: Vec<(Part, Option<SchemaId>)>,
 }
 
 impl<'t> Encoding<'t> {
@@ -24,17 +27,11 @@ impl<'t> Encoding<'t> {
         topic: &str,
         adviser: Option<RegistryClient<'t>>,
     ) -> Self {
-        Self {
-            encoders,
-            max_bytes,
-            subject: format!("{topic}-value"),
-            adviser,
-            has_asked: [false; 2],
-        }
+        Self { encoders, max_bytes, topic: topic.into(), adviser, asked: Vec::new() }
     }
 
-    pub fn encodes_values(&self) -> bool {
-        self.encoders.iter().any(|encoder| encoder.part() == Part::Value)
+    pub fn encodes(&self, part: Part) -> bool {
+        self.encoders.iter().any(|encoder| encoder.part() == part)
     }
 
     /// Replaces JSON by bytes, which `buffers` keep. Returns warnings, each kind only once.
@@ -52,7 +49,9 @@ impl<'t> Encoding<'t> {
             }
             warnings.extend(encoder.encode(record, buffer)?);
         }
-        warnings.extend(self.advice(record));
+        for (part, bytes) in [(Part::Value, record.value), (Part::Key, record.key)] {
+            warnings.extend(bytes.and_then(|_| self.advice(part, record)));
+        }
         Ok(warnings)
     }
 
@@ -61,30 +60,31 @@ impl<'t> Encoding<'t> {
         json.len() > self.max_bytes && stored_len().is_none_or(|len| len > self.max_bytes)
     }
 
-    fn advice(&mut self, record: &NewRecord<'_>) -> Option<String> {
-        let registry = self.adviser.as_ref().filter(|_| record.value.is_some())?;
-        let framed = Part::Value.split(record);
-        if std::mem::replace(&mut self.has_asked[usize::from(framed.is_some())], true)
-            || framed.is_some() && self.encodes_values()
-        {
+    fn advice(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
+        let registry = self.adviser.as_ref().filter(|_| self.asked.len() < MAX_QUESTIONS)?;
+        let framed = part.split(record);
+        let question = (part, framed.as_ref().map(|(id, _)| *id));
+        if self.asked.contains(&question) || framed.is_some() && self.encodes(part) {
             return None;
         }
-        let subject = &self.subject;
-        registry.versions(subject).ok()?;
+        self.asked.push(question);
+        let name = part.name();
+        let subject = format!("{}-{name}", self.topic);
+        if let Err(error) = registry.versions(&subject) {
+            self.adviser.take_if(|_| error.is_outage());
+            return None;
+        }
         let Some((id, payload)) = framed else {
+            let option = if part == Part::Key { "--key-subject" } else { "--subject" };
             return Some(format!(
-                "the value is written without the schema that the registry has for this topic, so \
-                 consumers may fail. `ottla produce --subject {subject}` encodes such values"
+                "the {name} is written without the schema that the registry has for this topic, so \
+                 consumers may fail. To encode it, name the subject ({option} {subject})"
             ));
         };
-        let is_readable = match registry.by_id(id, Some(subject)) {
-            Err(RegistryError::Refused { status: 404, .. }) => false,
-            found => registry.load(&found.ok()?).ok()?.0.decode(&payload).is_ok(),
-        };
-        (!is_readable).then(|| {
+        (!registry.can_read(&subject, id, &payload)?).then(|| {
             format!(
-                "the value cannot be read with schema {id} of this registry, so consumers may fail. \
-                 `ottla produce --schemas-from URL` copies the schemas of another registry"
+                "the {name} cannot be read with schema {id} of this registry, so consumers may \
+                 fail. `ottla produce --schemas-from URL` copies the schemas of another registry"
             )
         })
     }

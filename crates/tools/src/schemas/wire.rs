@@ -34,8 +34,8 @@ impl Part {
         }
     }
 
-    /// The id and what its schema reads, for this part of a record.
-    pub fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+    /// [`split`] for this part of a record.
+    pub(crate) fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         let header = record.headers.iter().rfind(|(name, _)| *name == self.header());
         let bytes = if self == Self::Key { record.key } else { record.value };
         split(bytes?, header.and_then(|(_, value)| *value))

@@ -118,6 +118,7 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       if (inputs.inert) effect.replaceChildren();
       if (box.open) failure.replaceChildren(problem(explain(error)));
       else announce(explain(error));
+      submit.scrollIntoView({ block: 'nearest' });
     } finally {
       form.ariaBusy = null;
       inputs.inert = false;

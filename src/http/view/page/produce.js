@@ -99,7 +99,10 @@ export async function ownSubjects(name) {
 
 /** @type {(name: string, partitions: Partition[]) => Promise<void>} */
 export async function produce(name, partitions) {
-  const { failure, ...draft } = drafts.get(name) ?? await ownSubjects(name);
+  const last = drafts.get(name);
+  // The topic may have got its schema since the last record.
+  const own = last?.subject ? {} : await ownSubjects(name);
+  const { failure, ...draft } = own.subject ? { ...last, ...own } : last ?? own;
   /** @type {(values: Values) => boolean} */
   const hasValue = ({ mode }) => mode !== 'tombstone';
   /** @type {(values: Values, part: string) => unknown} */

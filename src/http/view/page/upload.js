@@ -92,6 +92,7 @@ export async function upload(name) {
       shown.total = String(total);
       return [
         [...warnings].slice(0, MAX_WARNINGS).map(one => problem(`Warning: ${one}.`)),
+        warnings.size > 0 && subjects.subject && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”.'),
         element('p', {}, element('b', {}, count(total, 'record')), ' will be written, with the current time. The first:'),
         element('pre', { class: 'card code' }, first),
       ];
