@@ -56,6 +56,10 @@ impl Destination<'_> {
             Some(false) if origin != *topic => is_stored(client, topic, sample),
             found => found,
         };
+        // Within one cluster, the option gives a second topic the subjects of the first.
+        if *registry == Some(TargetRegistry::Source) && origin != *topic && found != Some(false) {
+            return Ok(());
+        }
         let has_source_ids =
             copier.is_some_and(|it| has_source_ids(client, topic, it) == Some(true));
         let has_wrong_registry = match registry {
