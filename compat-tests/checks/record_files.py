@@ -145,8 +145,10 @@ def large_records_take_little_memory(desk):
         desk.ottla(f"schemas register {kind} - --type {kind}", text.encode())
     record = '{"value":{"list":[' + ",".join(['{"a":1}'] * 600_000) + "]}}"
     for subject in ["", *schemas]:
-        pid = desk.broker.process.pid
-        Path(f"/proc/{pid}/clear_refs").write_text("5")
+        # A used process would reuse what it has freed.
+        desk.broker.stop()
+        pid = desk.broker.start().process.pid
+        desk.ottla("schemas list")
         before = peak_bytes(pid)
         # Without escapes, so that it fits into a form.
         form = f"name=large&records={record}" + f"&subject={subject}" * bool(subject)
