@@ -58,9 +58,9 @@ LIMITS = {
     "syncs of a temporary broker": 0,
     # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
     # cache: the same program measures between 54 and 60 MiB.
-    "memory after the start, MiB": 68,
-    # 3.4 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
-    "allocated after the start, MiB": 5.15,
+    "memory after the start, MiB": 69,
+    # 3.7 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
+    "allocated after the start, MiB": 5.22,
     "memory at most, MiB": 73,
     "1000 partitions, KiB each": 2.72,
     "1000 partitions, descriptors each": 0.05,
