@@ -99,6 +99,8 @@ def a_container_has_its_own_schema(desk):
 def a_container_is_never_cut_into_lines(desk):
     expect("Avro container.*--subject", desk.ottla("produce cut", desk.read("null.avro"), code=1).stderr)
     expect("codec xz", desk.ottla("produce cut --documents", desk.read("xz.avro"), code=1).stderr)
+    (desk.directory / "text.avsc").write_bytes(desk.read("sale.avsc").replace(b'"string", "bytes"', b'"string"'))
+    expect("note is bytes in the file, but string", desk.ottla("produce cut --schema-file text.avsc", desk.read("null.avro"), code=1).stderr)
     expect("does not exist", desk.ottla("consume cut -e", code=1).stderr)
     expect("ends too early", desk.ottla("produce cut --documents", desk.read("null.avro")[:-1], code=1).stderr)
 

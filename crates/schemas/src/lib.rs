@@ -222,6 +222,14 @@ impl Schema {
         schema.decode_next(records)
     }
 
+    /// Fails if JSON that `writer` has decoded would be encoded as another value.
+    pub fn check_conversion(&self, writer: &Self) -> Result<()> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(own), Parsed::Avro(writer)) => own.check_conversion(writer),
+            _ => Ok(()),
+        }
+    }
+
     pub fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<String> {
         match &self.0 {
             Parsed::Avro(schema) => schema.decode(payload, notation),

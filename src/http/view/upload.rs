@@ -166,8 +166,11 @@ impl Upload<'_, '_> {
         Ok(State { lines, items, records, unread: URL_SAFE.encode(unread) })
     }
 
-    fn take(&mut self, Item { place, text }: Item<'_>) -> Result<(), ReadError> {
+    fn take(&mut self, Item { place, text, schema }: Item<'_>) -> Result<(), ReadError> {
         let text = text.map_err(|_| place.error(TOO_LARGE))?;
+        if let Some(schema) = schema {
+            self.encoding.check_container(schema).map_err(|reason| place.error(reason))?;
+        }
         let written = match (self.format, place.unit == Unit::AvroRecord) {
             (Format::Avro, true) => self.write(text, place),
             (Format::Avro, false) => Err("the file is no Avro container".into()),

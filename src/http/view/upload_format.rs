@@ -24,7 +24,7 @@ pub enum Format {
 fn first_items(data: &[u8], layout: Layout) -> Vec<Vec<u8>> {
     const MAX_ITEMS: usize = 100;
     let mut items = Vec::new();
-    let mut take = |Item { place, text }: Item<'_>| {
+    let mut take = |Item { place, text, .. }: Item<'_>| {
         items.push(text.unwrap_or_default().to_vec());
         if items.len() < MAX_ITEMS { Ok(()) } else { Err(place.error("")) }
     };

@@ -6,6 +6,7 @@
 //! All types of a schema and its references are in one list and refer to each other by index.
 
 mod compatibility;
+mod conversion;
 mod decode;
 mod defaults;
 mod encode;

@@ -153,7 +153,11 @@ impl Header {
                 place.error(format!("it cannot be read with the file's schema: {error}"))
             })?;
             counts.items += 1;
-            take(Item { place, text: Ok(json.as_bytes()) })?;
+            take(Item {
+                place,
+                text: Ok(json.as_bytes()),
+                schema: (place.number == 1).then_some(&self.schema),
+            })?;
         }
         match block {
             [] => Ok(()),

@@ -181,14 +181,14 @@ impl DocumentSplitter {
         let text = self.pending.end_with(part);
         // Records are checked when they are parsed.
         let (Ok(value), false) = (text, self.layout.has_records()) else {
-            return take(Item { place, text });
+            return take(Item { place, text, schema: None });
         };
         let parsed = serde_json::from_slice::<IgnoredAny>(value);
         parsed.map_err(|error| place.error(format!("it is not JSON: {error}")))?;
         match self.layout {
             // Their indentation belongs to the array.
-            Layout::Array => take(Item { place, text: Ok(&without_blanks(value)) }),
-            _ => take(Item { place, text }),
+            Layout::Array => take(Item { place, text: Ok(&without_blanks(value)), schema: None }),
+            _ => take(Item { place, text, schema: None }),
         }
     }
 }

@@ -28,7 +28,7 @@ impl LineSplitter {
                 self.counts.lines += 1;
                 let text = self.pending.end_with(&piece[..end]);
                 let text = text.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-                take(Item { place: Place::of_line(self.counts.lines), text })?;
+                take(Item { place: Place::of_line(self.counts.lines), text, schema: None })?;
             }
             piece = &piece[end + 1..];
         }
@@ -50,7 +50,7 @@ impl LineSplitter {
                 again.push(all, take)?;
                 again.finish(take)
             }
-            text => take(Item { place: Place::of_line(self.counts.lines + 1), text }),
+            text => take(Item { place: Place::of_line(self.counts.lines + 1), text, schema: None }),
         }
     }
 

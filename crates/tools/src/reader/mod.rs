@@ -18,6 +18,8 @@ mod utf16;
 
 use std::fmt;
 
+use ottla_schemas::Schema;
+
 use self::container::{Container, MAGIC};
 pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, container_schema};
 use self::documents::DocumentSplitter;
@@ -118,6 +120,8 @@ pub struct Item<'i> {
     pub place: Place,
     /// Only its length if it is too long.
     pub text: Result<&'i [u8], usize>,
+    /// That of an Avro container, with its first record.
+    pub schema: Option<&'i Schema>,
 }
 
 /// Gets each item. An error ends the reading.

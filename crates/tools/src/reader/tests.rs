@@ -25,7 +25,7 @@ const TEXTS: [(Layout, &str, &str); 13] = [
 /// The items with their lines, and the place of an error. `None` if it cannot be suspended.
 fn read(input: &[u8], layout: Layout, size: usize, suspends: bool) -> Option<String> {
     let mut all = Vec::new();
-    let mut take = |Item { place, text }: Item<'_>| {
+    let mut take = |Item { place, text, .. }: Item<'_>| {
         let text = text.map_or_else(|len| len.to_string().into(), String::from_utf8_lossy);
         all.push(format!("{}:{text}", place.line));
         Ok::<_, ReadError>(())

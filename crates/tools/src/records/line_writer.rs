@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use ottla_schemas::Schema;
+
 use crate::client::producer::{Producer, too_large};
 use crate::client::{ClientError, Waker};
 use crate::escape::visible;
@@ -48,6 +50,11 @@ pub trait ItemSender {
         place: Place,
         now: Timestamp,
     ) -> Result<(), Failure>;
+
+    /// Gets the schema of an Avro container before its records.
+    fn check_container(&self, _: &Schema) -> Result<(), String> {
+        Ok(())
+    }
 
     fn wants_preview(&self) -> bool {
         false
@@ -170,7 +177,7 @@ impl LineWriter<'_> {
             Ok(len) if len == self.input.max_len => "it is too large for max.request.size".into(),
             Ok(_) => {
                 return self.write(
-                    Item { place, text: Ok(&bytes) },
+                    Item { place, text: Ok(&bytes), schema: None },
                     self.producer.client().clock().wall(),
                 );
             }
@@ -257,12 +264,19 @@ impl LineWriter<'_> {
         }
     }
 
-    fn write(&mut self, Item { place, text }: Item<'_>, now: Timestamp) -> Result<(), Failure> {
+    fn write(
+        &mut self,
+        Item { place, text, schema }: Item<'_>,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
         // With `--sync`, the rest of a piece of input can take minutes.
         if self.producer.client().is_stopping() {
             return Ok(());
         }
         self.last = place;
+        if let Some(schema) = schema {
+            self.input.sender.check_container(schema).map_err(|reason| place.error(reason))?;
+        }
         let text = match text {
             Ok(text) => text,
             Err(len) => return self.report(&[place.number], too_large(len, self.input.max_len)),

@@ -3,6 +3,7 @@
 use std::io::BufRead;
 use std::ops::Range;
 
+use ottla_schemas::Schema;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -45,6 +46,10 @@ pub struct RecordSender<'s> {
 }
 
 impl ItemSender for RecordSender<'_> {
+    fn check_container(&self, schema: &Schema) -> Result<(), String> {
+        self.encoding.check_container(schema)
+    }
+
     fn wants_preview(&self) -> bool {
         self.options.keeps_partitions() || self.copier.is_some()
     }
@@ -61,7 +66,7 @@ impl ItemSender for RecordSender<'_> {
         }
         let mut highest = None;
         let mut sample = None;
-        let mut note = |Item { place, text }: Item<'_>| {
+        let mut note = |Item { place, text, .. }: Item<'_>| {
             if producer.client().is_stopping() || place.unit == Unit::AvroRecord {
                 return Err(Failure::Client(ClientError::Stopped));
             }

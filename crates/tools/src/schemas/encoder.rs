@@ -17,7 +17,7 @@ const OUTERMOST: &str = "*";
 pub struct Encoder {
     part: Part,
     framing: Framing,
-    schema: Schema,
+    pub(super) schema: Schema,
     message: Option<String>,
     notation: Notation,
     /// Each kind gets one warning.

@@ -1,7 +1,7 @@
 //! Encodes records on their way into a topic, and warns of those that its consumers cannot read.
 
-use ottla_schemas::Format;
 use ottla_schemas::json::Node;
+use ottla_schemas::{Format, Schema};
 
 use super::{Encoder, Part, RegistryClient, SchemaId};
 use crate::client::producer::NewRecord;
@@ -32,6 +32,12 @@ impl<'t> Encoding<'t> {
 
     pub fn encodes(&self, part: Part) -> bool {
         self.encoders.iter().any(|encoder| encoder.part() == part)
+    }
+
+    /// Fails if the records of an Avro container with this schema would change.
+    pub fn check_container(&self, writer: &Schema) -> Result<(), String> {
+        let mut encoders = self.encoders.iter().filter(|it| it.part() == Part::Value);
+        encoders.try_for_each(|it| it.schema.check_conversion(writer)).map_err(|it| it.to_string())
     }
 
     /// Replaces JSON by bytes, which `buffers` keep. Returns warnings, each kind only once.
