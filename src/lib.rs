@@ -28,39 +28,41 @@
 #[cfg(feature = "program")]
 pub mod command_line;
 pub mod config;
+pub mod faults;
 pub mod logging;
 #[cfg(feature = "program")]
 pub mod server;
 
 mod node;
 
-pub use broker::faults;
 pub use config::Config;
 pub use node::test_broker::{
     TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster, Wait, WaitError,
 };
 pub use node::{Broker, StartError};
 
-mod broker;
-mod handlers;
-mod http;
-mod metrics;
-
+use ottla_broker as broker;
 use ottla_client as client;
+#[cfg(test)]
 use ottla_coordinator as coordinator;
-use ottla_metadata::{cluster, controller, raft, replicated};
+use ottla_handlers as handlers;
+use ottla_http as http;
+#[cfg(test)]
+use ottla_metadata::raft;
+use ottla_metadata::{cluster, controller};
 use ottla_network as network;
+#[cfg(test)]
 use ottla_partition as partition;
 use ottla_protocol as protocol;
+#[cfg(test)]
 use ottla_records as records;
 use ottla_security as security;
-use ottla_storage::{log, log_manager};
+#[cfg(test)]
+use ottla_storage::log;
+use ottla_storage::log_manager;
 use ottla_system::sys;
-use ottla_tiering as tiering;
 use ottla_types as types;
 
-#[cfg(test)]
-mod simulation;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

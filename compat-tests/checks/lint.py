@@ -89,7 +89,7 @@ def web_ui():
     tools = libraries.node_package()
     page = software.WORK / "page"
     shutil.rmtree(page, ignore_errors=True)
-    shutil.copytree(software.REPOSITORY / "src/http/view/page", page)
+    shutil.copytree(software.REPOSITORY / "crates/http/src/view/page", page)
     (page / "node_modules").symlink_to((tools / "node_modules").resolve())
     # tsc knows the names of the browser, and reports others.
     for command in (["eslint", "--max-warnings=0", "--rule", "no-undef: off", "--config", shutil.copy(tools / "eslint.config.mjs", page)], ["tsc"]):

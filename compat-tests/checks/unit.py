@@ -10,7 +10,7 @@ import sys
 from rig import software
 from rig.steps import total
 
-PORTABLE = (["--lib", "--", "sys::", "handlers::tests::data"], ["--test", "process"])
+PORTABLE = (["--lib", "--", "sys::", "tests::data::"], ["--test", "process"])
 
 
 def cargo_test(*selection, **variables):

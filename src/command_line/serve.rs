@@ -73,7 +73,7 @@ fn print_addresses(
     out: &mut dyn Write,
 ) -> std::io::Result<()> {
     let (config, address) = (broker.config(), broker.bootstrap_server());
-    let http = broker.http_address().map(local::reachable);
+    let http = broker.http_address().map(ottla_node::listeners::reachable);
     let node = json!({
         "id": broker.node_id(),
         "address": address,

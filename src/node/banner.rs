@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Broker, local};
+use super::{Broker, listeners};
 use crate::broker::advertised;
 use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
@@ -15,7 +15,7 @@ impl Broker {
     /// HOST:PORT of the first listener for clients on this computer, or else of the controller.
     pub(crate) fn bootstrap_server(&self) -> String {
         let first = self.clients.iter().chain(&self.controllers).next();
-        first.map(|it| local::reachable(it.local_address()).to_string()).unwrap_or_default()
+        first.map(|it| listeners::reachable(it.local_address()).to_string()).unwrap_or_default()
     }
 
     /// A warning if clients get stored addresses in place of those in the static settings.
@@ -96,7 +96,7 @@ impl Broker {
     }
 
     fn http_page(&self) -> Option<(&'static str, String)> {
-        Some(http_page(&self.config(), &local::reachable(self.http_address()?).to_string()))
+        Some(http_page(&self.config(), &listeners::reachable(self.http_address()?).to_string()))
     }
 }
 

@@ -110,12 +110,3 @@ pub fn temporary_directory() -> io::Result<TempDir> {
     let made = tempfile::Builder::new().prefix("ottla-").disable_cleanup(true).make(create)?;
     Ok(TempDir(made.path().to_owned()))
 }
-
-/// Where this computer reaches a socket that is bound to this address.
-pub fn reachable(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        // Sockets on all addresses accept IPv4, and containers often have no `::1`.
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    address
-}

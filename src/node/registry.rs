@@ -4,18 +4,14 @@ use std::sync::Arc;
 
 use tracing::warn;
 
-use super::{Broker, StartError, local};
+pub use super::listeners::registry_address as address;
+use super::{Broker, StartError, listeners};
 use crate::config::listeners::parse_address;
 use crate::config::{Config, keys};
 use crate::http::registry::BuiltIn;
 use crate::http::{Started, needs_credentials};
 use crate::network::{Listener, ListenerInfo, SocketSettings};
 use crate::protocol::apis::ListenerKind;
-
-/// `ottla.schema.registry.listener`, if it is set.
-pub fn address(config: &Config) -> Option<String> {
-    config.get(keys::OTTLA_SCHEMA_REGISTRY_LISTENER).filter(|it| !it.is_empty())
-}
 
 /// A socket that does not listen yet.
 pub fn bind_port(host: &str, port: u16) -> Result<Listener, StartError> {
@@ -95,7 +91,7 @@ fn start(
     BuiltIn::start(
         broker,
         listener,
-        format!("{scheme}://{}", local::reachable(address)),
+        format!("{scheme}://{}", listeners::reachable(address)),
         descriptors,
     )
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_zookeeper::{Environment, Node, Presence};
 use tracing::warn;
 
-use super::core::Core;
+use super::core::{Core, GATHERING_TIMEOUT};
 use super::storage::Platform;
 use super::{StartError, permissions, shared_listener};
 use crate::cluster::ClusterImage;
@@ -15,9 +15,6 @@ use crate::config::listeners::Endpoint;
 use crate::controller::{Amend, Controller};
 use crate::network::client::Pending;
 use crate::sys::clock::within;
-
-/// How long a new cluster waits for brokers that have started together with this one.
-pub const GATHERING_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Brokers that start together have a majority sooner.
 const ADVICE_DELAY: Duration = Duration::from_secs(5);

@@ -79,30 +79,30 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Probes and metrics",
         "A probe responds with 200, or with 503 and the reason. See [Monitoring](monitoring.md).",
-        &["src/http/mod.rs"],
+        &["crates/http/src/lib.rs"],
     ),
     (
         "Reports and waits",
         "These cover the whole cluster, and are also at the control address of `ottla cluster`. See \
          [Waits and reports](waits-and-reports.md#over-http).",
-        &["src/http/report.rs"],
+        &["crates/http/src/report.rs"],
     ),
     (
         "Data of the web UI",
         "These need the header `Ottla-View: 1`, and on a secured broker [a login](security.md). Fields \
          are in the query, and responses are JSON.",
-        &["src/http/view/mod.rs"],
+        &["crates/http/src/view/mod.rs"],
     ),
     (
         "Changes from the web UI",
         "These also need [`ottla.http.view.write.enable`](monitoring.md#web-ui). Fields are sent as a URL-encoded form.",
-        &["src/http/view/changes.rs"],
+        &["crates/http/src/view/changes.rs"],
     ),
     (
         "Failures on demand",
         "These need `ottla.faults.enable=true`. Bodies are JSON; [Testing](testing.md#failures-on-demand) \
          has the fields of rules and actions.",
-        &["src/http/faults.rs", "src/command_line/cluster/control.rs"],
+        &["crates/http/src/faults.rs", "src/command_line/cluster/control.rs"],
     ),
 ];
 

@@ -104,7 +104,8 @@ fn roots() -> Vec<PathBuf> {
 
 /// All source files; those for tests only if asked for.
 fn sources(with_tests: bool) -> Vec<Source> {
-    roots().iter().flat_map(|root| sources_of(root, with_tests)).collect()
+    let roots = roots().into_iter().filter(|it| with_tests || !it.ends_with("simulation/src"));
+    roots.flat_map(|root| sources_of(&root, with_tests)).collect()
 }
 
 fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
@@ -193,7 +194,7 @@ fn layers_use_only_what_the_architecture_allows() {
     let mut found = Vec::new();
     for source in sources(false) {
         let layer = source.layer();
-        if ["lib", "main", "protocol"].contains(&layer.as_str()) {
+        if ["lib", "main", "faults", "protocol"].contains(&layer.as_str()) {
             continue;
         }
         let Some(allowed) = layers.get(&layer) else {
@@ -335,7 +336,7 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
         "config/ignored.rs",
         "controller/setting_rules.rs",
         "handlers/configs",
-        "node/unsupported",
+        "node/unsupported.rs",
         "zookeeper/metadata/settings.rs",
         "command_line",
         "protocol",

@@ -1,5 +1,10 @@
-//! Tests of the client and the tools that need a whole broker.
+//! Tests of other crates that need a whole node.
 
+mod actions;
 mod consumer;
+mod fault_rules;
+mod http;
+mod reports;
 mod scram;
 mod streams_groups;
+mod telemetry;

@@ -10,14 +10,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ottla::{Broker, Config};
-use ottla_protocol as protocol;
+use ottla_network::test_client as client;
 use ottla_protocol::apis::Api;
 use peak_alloc::PeakAlloc;
 use tokio::runtime::Runtime;
 
-#[path = "../../src/testing/client.rs"]
-#[expect(dead_code, reason = "other tests use the rest")]
-mod client;
 mod state;
 #[path = "../../crates/protocol/tests/wire/mod.rs"]
 mod wire;

@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use ottla::{Broker, Config};
-use ottla_protocol as protocol;
+use ottla_network::test_client as client;
 use ottla_protocol::apis::Api;
 use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
@@ -21,9 +21,6 @@ use tokio::runtime::Runtime;
 
 mod batches;
 mod broker;
-#[path = "../../src/testing/client.rs"]
-#[expect(dead_code, reason = "other tests use the rest")]
-mod client;
 use ottla_system::testing::script;
 mod transactions;
 #[path = "../../crates/protocol/tests/wire/mod.rs"]

@@ -12,11 +12,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use ottla::{Broker, Config};
-use ottla_protocol as protocol;
+use ottla_network::test_client as client;
 use tokio::runtime::Runtime;
 
-#[path = "../../src/testing/client.rs"]
-mod client;
 mod clients;
 mod random_histories;
 mod requests;

@@ -7,12 +7,10 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use ottla_network::test_client as client;
 use ottla_protocol as protocol;
 use tempfile::TempDir;
 
-#[path = "../../src/testing/client.rs"]
-#[expect(dead_code, reason = "other tests use the rest")]
-mod client;
 #[cfg(unix)]
 mod cluster;
 mod console_schemas;

@@ -24,6 +24,7 @@ pub mod exchange;
 mod frame;
 mod frame_buffers;
 mod http_client;
+pub mod http_limits;
 mod jwks;
 mod listener;
 mod local;
@@ -32,6 +33,8 @@ mod oauth;
 mod outgoing;
 mod routes;
 mod stream;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_client;
 #[cfg(test)]
 mod tests;
 mod tls;

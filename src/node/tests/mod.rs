@@ -6,11 +6,14 @@ pub mod replication;
 pub mod sasl;
 pub mod secured;
 pub mod tls;
+mod topics_at_start;
+mod unsupported;
 
 use std::path::Path;
 
 use self::moves::{produce, two_dirs};
 use super::*;
+use crate::cluster::ClusterImage;
 use crate::cluster::ConfigResource;
 use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
 use crate::protocol::ErrorCode;
@@ -28,7 +31,9 @@ use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::sys::clock::within;
 use crate::testing::client::Client;
+use crate::types::BrokerId;
 use crate::types::Offset;
+use crate::types::TopicPartition;
 
 fn config(dir: &Path) -> Config {
     let dir = dir.to_str().unwrap();

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::super::*;
 use super::{client, create, until};
+use crate::cluster::ClusterImage;
 use crate::log::ProducerContext;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Acks, Limits, Partition, Position, Reader};
@@ -18,6 +19,8 @@ use crate::records::validate::ProducedBatch;
 use crate::sys::clock::sleep;
 use crate::sys::thread::{Priority, spawn};
 use crate::testing::client::Client;
+use crate::types::BrokerId;
+use crate::types::TopicPartition;
 use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp};
 
 const NODE: BrokerId = BrokerId(1);

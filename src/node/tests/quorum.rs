@@ -14,6 +14,7 @@ use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest
 use crate::protocol::{ApiError, ErrorCode};
 use crate::raft::ReplicaKey;
 use crate::sys::clock::{sleep, within};
+use crate::types::BrokerId;
 use crate::types::{DirectoryId, Timestamp};
 
 const LISTENERS: &str = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";

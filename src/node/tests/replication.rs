@@ -4,9 +4,12 @@ use std::path::Path;
 
 use super::super::*;
 use super::until;
+use crate::cluster::ClusterDelta;
+use crate::cluster::ClusterImage;
 use crate::cluster::{
     ConfigResource, Endpoint as Registered, ResourceType, SecurityProtocol, features,
 };
+use crate::controller::RegisterBroker;
 use crate::controller::{
     AlterSettings, BrokerHeartbeat, CreateTopic, CreateTopics, IncrementalAlterConfigs,
     SettingChange,
@@ -14,14 +17,20 @@ use crate::controller::{
 use crate::log::ProducerContext;
 use crate::network::client::Tcp;
 use crate::partition::replication::ReplicaFetchers;
+use crate::partition::table::PartitionTable;
+use crate::partition::table::Surroundings;
 use crate::partition::{Acks, CommitError, PartitionError};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::simulation::connection::Connection;
+use crate::sys::clock::SystemClock;
 use crate::sys::clock::{sleep, within};
+use crate::sys::random::Random;
+use crate::testing::client::Client;
+use crate::types::BrokerId;
 use crate::types::{LeaderEpoch, Timestamp};
+use ottla_node::replication;
 
 const SECOND: BrokerId = BrokerId(2);
 const TOPIC: &str = "copied";
@@ -267,12 +276,13 @@ async fn a_fetch_counts_for_a_partition_that_the_leader_gets_while_it_waits() {
         max_wait_ms: 20_000,
         ..Default::default()
     };
-    let connection = Connection::new(&first.core.parts, 1);
+    let mut client = Client::connect(first.addresses()[0]);
+    let fetch = tokio::task::spawn_blocking(move || client.call::<_, FetchResponse>(12, &request));
     let meanwhile = async {
         create("later", &first, &mut second).await;
         produce(&first, Acks::Leader).await;
     };
-    tokio::join!(connection.call::<_, FetchResponse>(12, &request), meanwhile).0.unwrap();
+    tokio::join!(fetch, meanwhile).0.unwrap();
     second.beat(&first, false).await;
     until(&first, |image| image.partition("later", 0).unwrap().isr.len() == 2).await;
     first.stop().await;

@@ -1,0 +1,88 @@
+//! Failures on demand: rules that make requests fail, and actions that cause what is rare.
+//!
+//! `ottla::faults` exports some of these types, whose `pub` items are therefore public API.
+//! `handlers::faults` applies the rules; `http::faults` has the routes.
+
+pub mod actions;
+pub mod apis;
+mod handle;
+pub mod json;
+pub mod names;
+pub mod recent;
+pub mod rule;
+pub mod rule_set;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+pub use self::actions::PartitionOffsets;
+pub use self::handle::{Faults, faults_of};
+pub use self::recent::RecentRequest;
+use self::recent::RecentRequests;
+pub use self::rule::{Effect, Rule};
+use self::rule_set::RuleSet;
+pub use self::rule_set::RuleStatus;
+use crate::config::{Config, keys};
+use crate::sys::watch;
+
+/// What a node keeps while failures on demand are on.
+#[derive(Debug)]
+pub struct FaultState {
+    pub rules: Mutex<RuleSet>,
+    pub recent: Mutex<RecentRequests>,
+    /// True once the node stops. That ends actions, which must not reach closed logs.
+    pub stopping: watch::Sender<bool>,
+}
+
+impl FaultState {
+    /// `None` unless the setting is on, which is then logged.
+    pub fn of(config: &Config) -> Option<Arc<Self>> {
+        config.get(keys::OTTLA_FAULTS_ENABLE).then(|| {
+            let line = "Failures on demand are on (ottla.faults.enable): requests can be made to \
+                        fail, and all topics can be deleted. Use this broker only for tests";
+            // A test library has turned them on, and its user has nothing to change.
+            let is_of_test = config.is_temporary()
+                || config.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|it| it == "127.0.0.1:0");
+            match is_of_test {
+                true => info!("{line}"),
+                false => warn!("{line}"),
+            }
+            let stopping = watch::Sender::new(false);
+            Arc::new(Self { rules: Mutex::default(), recent: Mutex::default(), stopping })
+        })
+    }
+}
+
+/// Why a rule or an action was refused. Its text names the valid choices, if there are any.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FaultError {
+    /// The broker was started without `ottla.faults.enable`.
+    #[error(
+        "Failures on demand are off. Start the broker with ottla.faults.enable=true, or with the \
+         variable KAFKA_OTTLA_FAULTS_ENABLE=true."
+    )]
+    Disabled,
+    /// The rule, or an argument of the action, is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// There is no such rule, group, member, transaction, topic, partition or node.
+    #[error("{0}")]
+    NotFound(String),
+    /// It is not possible in the present state.
+    #[error("{0}")]
+    Conflict(String),
+    /// Another node coordinates the group or transaction.
+    #[error("{message}")]
+    OtherNode {
+        /// Its `node.id`.
+        node: i32,
+        /// The explanation.
+        message: String,
+    },
+    /// The broker stops, or the action did not end in time.
+    #[error("{0}")]
+    Unavailable(String),
+}

@@ -1,0 +1,404 @@
+//! The rules: which event, after which others, gives which hint. `[P]`
+//!
+//! A hint has two sentences: the client and the evidence, and what to change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_groups::{ChangeCause, MemberChange, Quoted};
+
+use super::event::{Client, Ends, Event, History, Limit};
+use super::findings::Finding;
+use crate::authorizer::ResourceType::{Group, Topic, TransactionalId};
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+
+/// The time in which a consumer gets from its first question to its first fetch.
+const START_WINDOW: Duration = Duration::from_secs(30);
+/// A client is stuck if it has asked for an address so often within [`START_WINDOW`], and has begun
+/// at least [`MIN_WAIT`] ago.
+const MIN_LOOKUPS: usize = 4;
+/// Shorter waits are normal.
+pub const MIN_WAIT: Duration = Duration::from_secs(2);
+/// A member is restless if it drops out so often within [`REBALANCE_WINDOW`].
+const MIN_DEPARTURES: usize = 3;
+/// Room for as many of the default `max.poll.interval.ms`.
+const REBALANCE_WINDOW: Duration = Duration::from_secs(20 * 60);
+
+/// The hint that an event gives. `history` does not have it yet.
+pub fn apply(event: &Event, history: &History, now: Duration) -> Option<Finding> {
+    let past = Past { history, now };
+    match event {
+        Event::Arrived(..)
+        | Event::ToldCommit { .. }
+        | Event::ToldEnd { .. }
+        | Event::ProducerBegan { .. } => None,
+        Event::Directed { client, listener, advertised } => {
+            past.never_arrives(client, listener, advertised)
+        }
+        Event::UnexpectedTls(ends) => Some(mismatch("tls", "uses TLS", ends)),
+        Event::MissingTls(ends) => Some(mismatch("tls", "does not use TLS", ends)),
+        Event::UnexpectedSasl(ends) => Some(mismatch("sasl", "tries to log in with SASL", ends)),
+        Event::MissingSasl(ends) => Some(mismatch("sasl", "does not log in with SASL", ends)),
+        Event::Began { is_late: false, .. } => None,
+        Event::Began { client, partition, offset, is_at_end, .. } => {
+            past.skips_records(client, partition, *offset, *is_at_end)
+        }
+        Event::MemberChanged { group, change } => past.rebalances_often(group, change),
+        Event::MemberIdle { group, client_id, topic, partitions, has_more_topics } => {
+            Some(idle_member(group, client_id, topic, *partitions, *has_more_topics))
+        }
+        Event::SubscriptionsDiffer { group, client_ids, topic } => {
+            Some(different_subscriptions(group, client_ids, topic))
+        }
+        Event::Fenced { client, id, epoch } => past.fenced_by_another(client, *id, *epoch),
+        Event::HeldBack { client, partition, offset, producer, waited } => {
+            Some(past.held_back(client, partition, *offset, *producer, *waited))
+        }
+        Event::CreatedSimilar { client, topic, other } => Some(similar_topic(client, topic, other)),
+        Event::BatchTooLarge { client, topic, size, max, limit } => {
+            Some(batch_too_large(client, topic, *size, *max, *limit))
+        }
+        Event::RequestTooLarge { address, size, max } => {
+            let text = format!(
+                "A client at {address} sent a request of {size} bytes, and the broker's \
+                 socket.request.max.bytes is {max}. Raise that, or send less at a time \
+                 (max.request.size in Java, message.max.bytes in librdkafka)."
+            );
+            Some(Finding::new("too-large", None, text))
+        }
+        Event::TooFewBrokers { client, topic, replicas, brokers, setting } => {
+            Some(too_few_brokers(client, topic, *replicas, *brokers, *setting))
+        }
+        Event::TooFewInSync { client, partition, in_sync, min } => {
+            Some(too_few_in_sync(client, partition, *in_sync, *min))
+        }
+    }
+}
+
+/// A hint whose text goes on after the name of its client.
+fn of_client(kind: &'static str, id: &Arc<str>, rest: &str) -> Finding {
+    Finding::new(kind, Some(id), format!("Client {} {rest}", Quoted(id)))
+}
+
+/// The rules that need earlier events.
+struct Past<'a> {
+    history: &'a History,
+    now: Duration,
+}
+
+impl Past<'_> {
+    fn within(&self, window: Duration) -> impl Iterator<Item = (Duration, &Event)> {
+        self.history.recent(self.now, window)
+    }
+
+    fn never_arrives(&self, client: &Client, listener: &str, advertised: &str) -> Option<Finding> {
+        if self.history.may_have_arrived(client.address, listener) {
+            return None;
+        }
+        let lookups = self.within(START_WINDOW).filter(|(_, event)| {
+            matches!(event, Event::Directed { client: to, listener: on, .. } if to == client && on == listener)
+        });
+        let (count, first) =
+            lookups.fold((1, Duration::ZERO), |(count, _), (age, _)| (count + 1, age));
+        (count >= MIN_LOOKUPS && first >= MIN_WAIT).then(|| {
+            let rest = format!(
+                "at {} was told {count} times in {} s to connect to {advertised}, and has sent no \
+                 request that would follow. If it needs more than metadata and cannot reach that \
+                 address, give listener {listener} one in advertised.listeners that it can reach.",
+                client.address,
+                first.as_secs()
+            );
+            of_client("advertised-address", &client.id, &rest)
+        })
+    }
+
+    fn skips_records(
+        &self,
+        client: &Client,
+        partition: &TopicPartition,
+        offset: Offset,
+        is_at_end: bool,
+    ) -> Option<Finding> {
+        let mut was_told_end = false;
+        let (group, committed) = self.within(START_WINDOW).find_map(|(_, event)| match event {
+            Event::ToldEnd { client: to, partition: of, offset: end } => {
+                was_told_end |= (to, of, *end) == (client, partition, offset);
+                None
+            }
+            Event::ToldCommit { client: to, group, partition: of, offset } => {
+                ((to, of) == (client, partition)).then_some((group, *offset))
+            }
+            _ => None,
+        })?;
+        if self.is_ambiguous(client, partition, group) {
+            return None;
+        }
+        let name = Quoted(group);
+        let (kind, rest) = match committed {
+            None if was_told_end => (
+                "began-at-end",
+                format!(
+                    "began to read {partition} at its end, offset {offset}, and skips all before \
+                     it. Group {name} has no committed offset there, so unless the client seeks by \
+                     itself, auto.offset.reset=earliest makes it begin with the first record."
+                ),
+            ),
+            Some(committed) if committed == offset && is_at_end && !self.takes_over(group) => (
+                "already-committed",
+                format!(
+                    "begins at the end of {partition}, because group {name} has committed offset \
+                     {offset} already; auto.offset.reset does not apply then. If it should read \
+                     the earlier records, use another group.id or reset the group's offsets."
+                ),
+            ),
+            _ => return None,
+        };
+        let hint = of_client(kind, &client.id, &rest).only_on_request(committed.is_some());
+        Some(hint.about(Topic, &partition.topic).about(Group, group))
+    }
+
+    /// True if this may be a consumer that has read the partition before and only reconnects, or one
+    /// of another group with the same client id.
+    fn is_ambiguous(&self, client: &Client, partition: &TopicPartition, group: &Arc<str>) -> bool {
+        let verdict = |(age, event): (Duration, &Event)| match event {
+            Event::Began { client: by, partition: of, .. } if (by, of) == (client, partition) => {
+                Some(true)
+            }
+            Event::ToldCommit { client: to, partition: of, group: other, .. } => {
+                ((to, of) == (client, partition) && other != group && age <= START_WINDOW)
+                    .then_some(true)
+            }
+            Event::MemberChanged { group: of, change } => {
+                (of == group && change.cause == ChangeCause::Joined).then_some(false)
+            }
+            _ => None,
+        };
+        self.within(Duration::MAX).find_map(verdict) == Some(true)
+    }
+
+    /// True if partitions have just moved between running members, who do not expect old records.
+    fn takes_over(&self, group: &Arc<str>) -> bool {
+        self.within(REBALANCE_WINDOW).find_map(|(_, event)| match event {
+            Event::MemberChanged { group: of, change } if of == group => Some(change.has_others),
+            _ => None,
+        }) == Some(true)
+    }
+
+    fn rebalances_often(&self, group: &Arc<str>, change: &MemberChange) -> Option<Finding> {
+        // Tests that use one group in turn disturb nobody.
+        let counts = |it: &MemberChange| it.cause != ChangeCause::Left || it.has_others;
+        let (what, advice) = match change.cause {
+            ChangeCause::Joined => return None,
+            _ if !counts(change) => return None,
+            ChangeCause::Left => (
+                "left",
+                "A consumer leaves when it is closed, or does not poll within max.poll.interval.ms",
+            ),
+            ChangeCause::TooSlow => {
+                ("did not poll in time", "Raise max.poll.interval.ms, or lower max.poll.records")
+            }
+            ChangeCause::SessionExpired => (
+                "stopped their heartbeats",
+                "If they were neither killed nor cut off, raise the session timeout (session.timeout.ms)",
+            ),
+        };
+        // Only departures with a join in between count: many consumers can have one client id.
+        let (mut count, mut first, mut has_returned) = (1, Duration::ZERO, false);
+        for (age, event) in self.within(REBALANCE_WINDOW) {
+            match event {
+                Event::MemberChanged { group: of, change: earlier }
+                    if of == group && !counts(earlier) =>
+                {
+                    break;
+                }
+                Event::MemberChanged { group: of, change: earlier }
+                    if of == group && earlier.client_id == change.client_id =>
+                {
+                    has_returned |= earlier.cause == ChangeCause::Joined;
+                    if has_returned && earlier.cause == change.cause {
+                        (count, first, has_returned) = (count + 1, age, false);
+                    }
+                }
+                _ => {}
+            }
+        }
+        (count >= MIN_DEPARTURES).then(|| {
+            let text = format!(
+                "Members with the client id {} {what} {count} times in {} s, and each time group {} \
+                 has rebalanced. {advice}.",
+                Quoted(&change.client_id),
+                first.as_secs().max(1),
+                Quoted(group)
+            );
+            Finding::new("rebalances", Some(&change.client_id), text).about(Group, group)
+        })
+    }
+
+    /// The latest instance of a transactional producer: its client, transactional id and first epoch.
+    fn instance(&self, producer: ProducerId) -> Option<(&Client, &Arc<str>, ProducerEpoch)> {
+        self.within(Duration::MAX).find_map(|(_, event)| match event {
+            Event::ProducerBegan { client, transactional_id, id, epoch } if *id == producer => {
+                Some((client, transactional_id, *epoch))
+            }
+            _ => None,
+        })
+    }
+
+    /// A timeout fences a producer, too, but then no instance is newer than it.
+    fn fenced_by_another(
+        &self,
+        client: &Client,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Option<Finding> {
+        let (other, name, _) = self.instance(id).filter(|(.., newest)| *newest > epoch)?;
+        let rest = format!(
+            "is fenced, because another producer (client {} at {}) has since begun with the same \
+             transactional.id {}. Producers that run at the same time need different ones.",
+            Quoted(&other.id),
+            other.address,
+            Quoted(name)
+        );
+        Some(of_client("fenced-producer", &client.id, &rest).about(TransactionalId, name))
+    }
+
+    fn held_back(
+        &self,
+        client: &Client,
+        partition: &TopicPartition,
+        offset: Offset,
+        producer: ProducerId,
+        waited: Duration,
+    ) -> Finding {
+        let name = self.instance(producer).map(|(_, name, _)| name);
+        let owner = name.map_or_else(
+            || format!("producer id {producer}"),
+            |name| format!("transactional.id {}", Quoted(name)),
+        );
+        let rest = format!(
+            "reads with isolation.level=read_committed, and has waited for {} s at offset {offset} \
+             of {partition}, where an open transaction of {owner} begins. It gets later records \
+             when that producer commits or aborts, or after its transaction.timeout.ms.",
+            waited.as_secs()
+        );
+        let hint = of_client("open-transaction", &client.id, &rest).about(Topic, &partition.topic);
+        name.into_iter().fold(hint, |hint, name| hint.about(TransactionalId, name))
+    }
+}
+
+fn mismatch(kind: &'static str, what: &str, ends: &Ends) -> Finding {
+    let Ends { address, listener, protocol } = ends;
+    let protocol = protocol.name();
+    let text = format!(
+        "A client at {address} {what}, but listener {listener} has the protocol {protocol}. Set the \
+         client's security.protocol to {protocol}, or give it the port of another listener."
+    );
+    Finding::new(kind, None, text)
+}
+
+fn idle_member(
+    group: &Arc<str>,
+    client_id: &Arc<str>,
+    topic: &Arc<str>,
+    partitions: usize,
+    has_more_topics: bool,
+) -> Finding {
+    let (name, topic_name) = (Quoted(group), Quoted(topic));
+    let spread =
+        if has_more_topics { ", use a partition.assignment.strategy other than range" } else { "" };
+    let rest = match partitions {
+        0 => format!(
+            "has no partitions in group {name}, because its topic {topic_name} does not exist. \
+             Create the topic, or correct the subscription."
+        ),
+        _ => format!(
+            "has no partitions in group {name}, because other members have all those of its \
+             topics ({topic_name} has {partitions}). Add partitions{spread}, or give it another \
+             group.id if it should get all records."
+        ),
+    };
+    // An application can have more threads than partitions.
+    let hint = of_client("idle-member", client_id, &rest).only_on_request(partitions > 0);
+    hint.about(Topic, topic).about(Group, group)
+}
+
+fn different_subscriptions(
+    group: &Arc<str>,
+    client_ids: &[Arc<str>; 2],
+    topic: &Arc<str>,
+) -> Finding {
+    let rest = format!(
+        "subscribes to {} in group {}, and another member (client {}) does not. If they are \
+         different applications, give each its own group.id, or each makes the other rebalance.",
+        Quoted(topic),
+        Quoted(group),
+        Quoted(&client_ids[1])
+    );
+    of_client("different-subscriptions", &client_ids[0], &rest)
+        .only_on_request(true)
+        .about(Topic, topic)
+        .about(Group, group)
+}
+
+fn similar_topic(client: &Client, topic: &Arc<str>, other: &Arc<str>) -> Finding {
+    let rest = format!(
+        "has created the topic {} by asking for it, and there is also {}. If it meant that one, \
+         correct the name; auto.create.topics.enable=false turns such mistakes into errors.",
+        Quoted(topic),
+        Quoted(other)
+    );
+    of_client("similar-topic", &client.id, &rest)
+        .only_on_request(true)
+        .about(Topic, topic)
+        .about(Topic, other)
+}
+
+fn batch_too_large(
+    client: &Client,
+    topic: &Arc<str>,
+    size: usize,
+    max: u64,
+    limit: Limit,
+) -> Finding {
+    let setting = match limit {
+        Limit::OfTopic => "the topic's max.message.bytes",
+        Limit::OfBroker => "the broker's message.max.bytes",
+        Limit::Segment => "the topic's segment.bytes",
+    };
+    let rest = format!(
+        "sent a batch that would take {size} bytes in {}, and {setting} is {max}. Raise that, or send smaller \
+         records or batches (batch.size).",
+        Quoted(topic)
+    );
+    of_client("too-large", &client.id, &rest).about(Topic, topic)
+}
+
+fn too_few_brokers(
+    client: &Client,
+    topic: &Arc<str>,
+    replicas: i16,
+    brokers: usize,
+    setting: Option<&str>,
+) -> Finding {
+    let rest = format!(
+        "needs the topic {}, which cannot be created with {replicas} replicas: the number of \
+         brokers is {brokers}. Lower {}, or add brokers.",
+        Quoted(topic),
+        setting
+            .map_or_else(|| "its replication factor".to_owned(), |it| format!("the broker's {it}"))
+    );
+    of_client("replication-factor", &client.id, &rest).about(Topic, topic)
+}
+
+fn too_few_in_sync(
+    client: &Client,
+    partition: &TopicPartition,
+    in_sync: usize,
+    min: usize,
+) -> Finding {
+    let rest = format!(
+        "cannot write to {partition} with acks=all: that needs {min} replicas in sync, and it has \
+         {in_sync}. Bring the other brokers back, or lower min.insync.replicas."
+    );
+    of_client("min-isr", &client.id, &rest).about(Topic, &partition.topic)
+}

@@ -1,0 +1,56 @@
+//! What the handlers of group APIs share.
+
+use std::sync::Arc;
+
+use crate::RequestContext;
+use crate::coordinator::group::GroupMachine;
+use crate::coordinator::group::command::Identity;
+use crate::protocol::{ErrorCode, Str};
+use crate::replicated::TypedCommand;
+use ottla_metadata::cluster::ClusterImage;
+
+/// The generation of a group that does not exist.
+pub const NO_GROUP: i32 = -1;
+
+impl RequestContext<'_> {
+    /// Submits a command to the coordinator of a group, if that is this broker.
+    pub async fn submit_to_group<C: TypedCommand<GroupMachine>>(
+        &self,
+        group: &Arc<str>,
+        command: C,
+    ) -> Result<C::Answer, ErrorCode> {
+        self.broker.groups.submit(&self.image(), group, command).await
+    }
+}
+
+/// The member that sent the request; copied, so that the frame can be freed.
+pub fn identity(group: &Str, member: &Str, instance: Option<&Str>, generation: i32) -> Identity {
+    Identity {
+        group: Arc::from(group),
+        member: Arc::from(member),
+        instance: instance.map(Arc::from),
+        generation,
+    }
+}
+
+/// The client's address, in the form that Kafka's tools show.
+pub fn client_host(context: &RequestContext<'_>) -> Arc<str> {
+    format!("/{}", context.connection.peer.ip().to_canonical()).into()
+}
+
+/// First version of OffsetCommit and OffsetFetch with topic ids.
+const TOPIC_IDS_FROM: i16 = 10;
+
+/// The topic in an OffsetCommit or OffsetFetch of this version; `None` for an unknown id.
+pub fn topic_name(
+    image: &ClusterImage,
+    version: i16,
+    name: &Str,
+    id: uuid::Uuid,
+) -> Option<Arc<str>> {
+    if version < TOPIC_IDS_FROM {
+        Some(Arc::from(name))
+    } else {
+        image.topic_by_id(id).map(|topic| topic.name.clone())
+    }
+}

@@ -1,0 +1,117 @@
+//! OffsetCommit (8): stores the offsets that a group has processed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::answers::{identity, topic_name};
+use crate::RequestContext;
+use crate::broker::activity::MemberRequest;
+use crate::broker::authorizer::Operation;
+use crate::coordinator::group::command::{Commit, PartitionCommit};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition,
+};
+use crate::protocol::messages::offset_commit_response::{
+    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use crate::types::{LeaderEpoch, Offset};
+
+/// Answers an OffsetCommit.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    if let Some(recorder) = context.recorder() {
+        // Not for the member: some clients commit on a connection that they close afterwards.
+        recorder.member(&request.group_id, "", MemberRequest::Other);
+    }
+    let image = context.image();
+    let mut response = OffsetCommitResponse::default();
+    let mut offsets = Vec::new();
+    // The position of each offset's result in the response.
+    let mut indexes = Vec::new();
+    for topic in &request.topics {
+        let name = topic_name(&image, context.api_version, &topic.name, topic.topic_id);
+        let known = match &name {
+            Some(name) => context
+                .authorize_topic(Operation::Read, name)
+                .and_then(|_| image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)),
+            None => Err(ErrorCode::UnknownTopicId),
+        };
+        let missing = known.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
+        let known = known.ok();
+        if known.is_some() && topic.partitions.is_empty() {
+            // As in Kafka, it is left out of the response, unlike unknown topics.
+            continue;
+        }
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let exists =
+                known.is_some_and(|topic| topic.partition(partition.partition_index).is_some());
+            let error = if exists { ErrorCode::None } else { missing };
+            if let (Some(topic), true) = (known, exists) {
+                indexes.push((response.topics.len(), partitions.len()));
+                offsets.push(translate(&topic.name, topic.id, partition));
+            }
+            partitions.push(OffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code: error.code(),
+                ..OffsetCommitResponsePartition::default()
+            });
+        }
+        response.topics.push(OffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions,
+            ..OffsetCommitResponseTopic::default()
+        });
+    }
+    if offsets.is_empty() {
+        return response;
+    }
+    for ((topic, partition), error) in
+        indexes.into_iter().zip(commit(context, &request, offsets).await)
+    {
+        let answer =
+            response.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition));
+        if let Some(answer) = answer {
+            answer.error_code = error.code();
+        }
+    }
+    response
+}
+
+fn translate(
+    topic: &Arc<str>,
+    topic_id: uuid::Uuid,
+    partition: &OffsetCommitRequestPartition,
+) -> PartitionCommit {
+    PartitionCommit {
+        topic: topic.clone(),
+        topic_id,
+        partition: partition.partition_index,
+        offset: Offset(partition.committed_offset),
+        leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
+        metadata: partition.committed_metadata.as_ref().map(Arc::from).unwrap_or_default(),
+    }
+}
+
+/// Commits the offsets and returns an error code for each, in order.
+async fn commit(
+    context: &RequestContext<'_>,
+    request: &OffsetCommitRequest,
+    offsets: Vec<PartitionCommit>,
+) -> Vec<ErrorCode> {
+    let count = offsets.len();
+    let (instance, generation) =
+        (request.group_instance_id.as_ref(), request.generation_id_or_member_epoch);
+    let identity = identity(&request.group_id, &request.member_id, instance, generation);
+    let group = identity.group.clone();
+    let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
+    let command = Commit { identity, offsets, retention, version: context.api_version };
+    match context.submit_to_group(&group, command).await {
+        Ok(errors) => errors.partitions,
+        Err(error) => vec![error; count],
+    }
+}

@@ -1,0 +1,15 @@
+//! SaslAuthenticate outside of a login. Those of a login are answered by their connection.
+
+use crate::RequestContext;
+use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use crate::protocol::{ApiError, ErrorCode};
+
+/// Returns Kafka's error.
+pub async fn handle(
+    _context: &RequestContext<'_>,
+    _request: SaslAuthenticateRequest,
+) -> SaslAuthenticateResponse {
+    let message = "SaslAuthenticate request received after successful authentication";
+    ApiError::new(ErrorCode::IllegalSaslState, message).into()
+}

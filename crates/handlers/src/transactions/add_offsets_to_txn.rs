@@ -1,0 +1,44 @@
+//! AddOffsetsToTxn (25): a transaction will commit offsets of a group. This adds the group's
+//! partition of `__consumer_offsets` to the transaction.
+
+use super::producer;
+use crate::RequestContext;
+use crate::coordinator::transaction::command::AddPartitions;
+use crate::coordinator::{GROUP_TOPIC, shard_of};
+use crate::groups::find_coordinator::image_with;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use crate::types::TopicPartition;
+
+/// First version whose clients know PRODUCER_FENCED.
+const FENCED_FROM: i16 = 2;
+
+/// Handles AddOffsetsToTxn.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
+    context.fenced_error(FENCED_FROM, add(context, &request).await).into()
+}
+
+async fn add(context: &RequestContext<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
+    // Creates the topic if necessary, because a producer looks up the group's coordinator only
+    // later.
+    let image = match image_with(context, GROUP_TOPIC).await {
+        Ok(image) => image,
+        Err(error) => return error,
+    };
+    let count = image.topic(GROUP_TOPIC).map_or(0, |topic| topic.partitions.len());
+    let Some(partition) = shard_of(&request.group_id, count) else {
+        return ErrorCode::CoordinatorNotAvailable;
+    };
+    let command = AddPartitions {
+        producer: producer(&request.transactional_id, request.producer_id, request.producer_epoch),
+        partitions: vec![TopicPartition::new(GROUP_TOPIC, partition)],
+        client_version: 0,
+    };
+    match context.submit_to_transaction(&request.transactional_id, command).await {
+        Ok(error) | Err(error) => error,
+    }
+}

@@ -1,0 +1,130 @@
+//! Who may use the registry. In a broker, logins are those of the web UI, and a subject has the ACLs of
+//! its topic. Alone, each user of the password file may do everything.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::{ORIGIN, USER_AGENT};
+use hyper::http::request::Parts;
+use ottla_registry::{Response, Right, Rights};
+
+use super::headers::text;
+use super::{Cors, PasswordFile};
+use crate::Started;
+use crate::access::{self, User};
+use crate::broker::BrokerParts;
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::login::{Credentials, Logins, Peer};
+use crate::network::Principal;
+
+pub enum Access {
+    Broker(Arc<Started>),
+    Standalone(Standalone),
+}
+
+#[derive(Default)]
+pub struct Standalone {
+    pub users: Option<PasswordFile>,
+    /// Paths that need no login; `/*` at the end stands for all below.
+    pub open_paths: Vec<String>,
+    /// Further host names by which browsers may reach it.
+    pub hosts: Vec<String>,
+    pub cors: Cors,
+}
+
+impl Access {
+    /// Keeps other sites out. Programs may use any host name: a browser adds `Origin` to each request
+    /// that could change something, and no page can prevent that.
+    pub(super) fn check_site(&self, request: &Parts) -> Result<(), Response> {
+        let headers = &request.headers;
+        if !headers.contains_key(ORIGIN) && !text(headers, USER_AGENT).starts_with("Mozilla/") {
+            return Ok(());
+        }
+        let host = match self {
+            Self::Standalone(own) if own.cors.allows(request) => return Ok(()),
+            _ if access::is_cross_origin(headers) => {
+                return Err(Response::error(403, "Other web sites cannot use this registry"));
+            }
+            Self::Standalone(own) => access::check_host_among(headers, &own.hosts, None),
+            Self::Broker(broker) => access::check_host(headers, Some(&broker.parts)),
+        };
+        host.map_err(|(status, reason)| Response::error(status.as_u16(), reason))
+    }
+
+    pub(super) async fn identify(
+        &self,
+        logins: &Logins,
+        peer: &Peer,
+        request: &Parts,
+        now: Duration,
+    ) -> Result<Sender, Response> {
+        match self {
+            Self::Broker(broker) => {
+                match access::identify(broker, logins, peer, &request.headers).await {
+                    Ok(user) => Ok(Sender::OfBroker(Arc::clone(&broker.parts), user)),
+                    Err(refusal) => Err(Response::error(refusal.status.as_u16(), &refusal.reason)),
+                }
+            }
+            Self::Standalone(own @ Standalone { users: Some(users), .. })
+                if !own.is_open(request.uri.path()) =>
+            {
+                let verify = |credentials| {
+                    std::future::ready(match credentials {
+                        Credentials::Password(user, password) => {
+                            users.admits(&user, &password).then(|| Principal::user(user))
+                        }
+                        Credentials::Token(_) => None,
+                    })
+                };
+                match logins.check(peer, &request.headers, now, verify).await {
+                    Ok(_) => Ok(Sender::Unrestricted),
+                    Err(failure) => {
+                        Err(Response::error(failure.status().as_u16(), &failure.to_string()))
+                    }
+                }
+            }
+            Self::Standalone(_) => Ok(Sender::Unrestricted),
+        }
+    }
+}
+
+impl Standalone {
+    fn is_open(&self, path: &str) -> bool {
+        self.open_paths.iter().any(|open| match open.strip_suffix("/*") {
+            Some(top) => {
+                path.strip_prefix(top).is_some_and(|it| it.is_empty() || it.starts_with('/'))
+            }
+            None => path == open,
+        })
+    }
+}
+
+/// The sender of a request.
+pub enum Sender {
+    Unrestricted,
+    OfBroker(Arc<BrokerParts>, User),
+}
+
+impl Rights for Sender {
+    fn check(&self, right: Right<'_>) -> Result<(), String> {
+        let Self::OfBroker(parts, user) = self else { return Ok(()) };
+        let of_topic = |operation, subject| (operation, ResourceType::Topic, topic_of(subject));
+        let (operation, kind, name) = match right {
+            Right::Read(subject) => of_topic(Operation::Describe, subject),
+            Right::Register(subject) => of_topic(Operation::Write, subject),
+            Right::Delete(subject) => of_topic(Operation::Delete, subject),
+            Right::Configure(subject) => of_topic(Operation::AlterConfigs, subject),
+            Right::Administer => (Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME),
+        };
+        let principal = user.principal();
+        match parts.allows(principal, user.address.ip(), operation, kind, name) {
+            true => Ok(()),
+            false => Err(format!("{principal} lacks the right {operation:?} on {kind:?} {name}")),
+        }
+    }
+}
+
+/// The topic whose ACLs apply to a subject. It need not exist.
+pub fn topic_of(subject: &str) -> &str {
+    subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
+}

@@ -1,0 +1,300 @@
+//! Subjects and their versions, from this node's registry or from the one in the settings.
+//!
+//! Nothing is kept between requests, so no user sees what was fetched with the rights of another.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::StatusCode;
+use ottla_registry::{Right, Rights as _};
+use ottla_tools::schemas::{
+    Format, Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::list::{List, ListQuery, PAGE_ROWS, too_many_to_sort};
+use super::{Refusal, Source, TIMEOUT};
+use crate::registry;
+use crate::registry::access::Sender;
+use crate::types::Sort as _;
+
+/// After this time, the other subjects of a page are listed only by name.
+const DETAILS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Of the files of one schema.
+const MAX_SCHEMA_BYTES: usize = 500_000;
+const MAX_FILES: usize = 2000;
+const MAX_NAME_BYTES: usize = 1024;
+/// Names of types that the page offers. Others can be typed.
+const MAX_SUGGESTIONS: usize = 2000;
+
+impl<'a> Source<'a> {
+    pub(super) fn has_registry(&self) -> bool {
+        self.broker.security.other_registry.is_some() || self.broker.registry.get().is_some()
+    }
+
+    /// A client with the user's rights, whose calls together take at most [`TIMEOUT`].
+    pub(super) fn registry(&self) -> Result<RegistryClient<'a>, Refusal> {
+        self.registry_within(TIMEOUT)
+    }
+
+    pub(super) fn registry_within(&self, timeout: Duration) -> Result<RegistryClient<'a>, Refusal> {
+        const NONE: &str = "There is no schema registry. Start the broker with --schema-registry, \
+                            or set ottla.http.view.schema.registry.url.";
+        if !self.has_registry() {
+            return Err(Refusal::not_found(NONE));
+        }
+        let broker = self.broker;
+        let user = self.user.clone();
+        let deadline = broker.parts.clock.monotonic() + timeout;
+        let client = RegistryClient::new(Box::new(move |method, path, body| {
+            let left = deadline.checked_sub(broker.parts.clock.monotonic());
+            let left = left.ok_or("the schema registry takes too long")?;
+            match &broker.security.other_registry {
+                Some(other) => other.send(method, path, body, left),
+                None => {
+                    registry::call(broker, &user, method, path, body).ok_or_else(|| NONE.into())
+                }
+            }
+        }));
+        if broker.security.other_registry.is_none() || !self.has_authorizer() {
+            return Ok(client);
+        }
+        // That registry sees the node's login, so the rules of the node's own are applied here.
+        let sender = Sender::OfBroker(Arc::clone(&broker.parts), self.user.clone());
+        Ok(client.restricted_to(Box::new(move |name| sender.check(Right::Read(name)).is_ok())))
+    }
+}
+
+impl From<RegistryError> for Refusal {
+    fn from(error: RegistryError) -> Self {
+        let status = match error {
+            RegistryError::Refused { status: 403, .. } | RegistryError::Denied(_) => {
+                StatusCode::FORBIDDEN
+            }
+            RegistryError::Refused { status: 404, .. } => StatusCode::NOT_FOUND,
+            RegistryError::Refused { status: 409, .. } => StatusCode::CONFLICT,
+            RegistryError::Refused { status: 422, .. } | RegistryError::Invalid(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            // Also its 401, which is about the node's login and must not end the user's.
+            _ => StatusCode::BAD_GATEWAY,
+        };
+        Self::new(status, format!("The schema registry cannot do this: {error}."))
+    }
+}
+
+fn bad_request(reason: String) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, reason + ".")
+}
+
+/// The schema files that the browser has sent as JSON. The broker opens no file.
+#[derive(Deserialize)]
+struct Upload {
+    files: Vec<UploadedFile>,
+    message: Option<String>,
+    /// Without it, the first file has the schema.
+    #[serde(default)]
+    folder: bool,
+    /// Of `.json` files, which are Avro without it.
+    format: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct UploadedFile {
+    name: String,
+    text: Option<String>,
+    base64: Option<String>,
+}
+
+fn check_size(bytes: usize) -> Result<(), String> {
+    if bytes > MAX_SCHEMA_BYTES {
+        return Err(format!("The schema's files have more than {} kB", MAX_SCHEMA_BYTES / 1000));
+    }
+    Ok(())
+}
+
+fn format_named(name: &str) -> Result<Format, String> {
+    Format::from_name(name).ok_or_else(|| "The format must be AVRO, JSON or PROTOBUF".into())
+}
+
+/// Also returns the name of the chosen type. No schema is parsed before the sizes are checked.
+fn open_upload(json: &str) -> Result<(Loader, Option<String>), String> {
+    let upload: Upload =
+        serde_json::from_str(json).map_err(|it| format!("{:.200}", it.to_string()))?;
+    let mut names = upload.files.iter().map(|it| &it.name).chain(&upload.message);
+    if upload.files.len() > MAX_FILES || names.any(|it| it.len() > MAX_NAME_BYTES) {
+        return Err(format!(
+            "The limits are {MAX_FILES} files, with names of {MAX_NAME_BYTES} bytes"
+        ));
+    }
+    let mut files = Vec::new();
+    for UploadedFile { name, text, base64 } in upload.files {
+        let bytes = match (text, base64) {
+            (Some(text), None) => text.into_bytes(),
+            (None, Some(text)) => STANDARD.decode(text).map_err(|it| format!("{name}: {it}"))?,
+            _ => return Err(format!("{name}: a file has either text or base64")),
+        };
+        files.push((name, bytes));
+    }
+    check_size(files.iter().map(|(_, bytes)| bytes.len()).sum())?;
+    let format = upload.format.as_deref().map(format_named).transpose()?;
+    Ok((Loader::in_memory(files, upload.folder, format)?, upload.message))
+}
+
+pub fn parse_files(json: Option<&str>) -> Result<Option<SchemaFile>, Refusal> {
+    let Some(json) = json else { return Ok(None) };
+    let file =
+        open_upload(json).and_then(|(loader, name)| SchemaFile::load(loader, name.as_deref()));
+    file.map(Some).map_err(bad_request)
+}
+
+#[derive(Deserialize)]
+pub struct FilesQuery {
+    schema: String,
+}
+
+pub fn types(query: &FilesQuery) -> Result<Value, Refusal> {
+    let (loader, _) = open_upload(&query.schema).map_err(bad_request)?;
+    let mut names = loader.type_names();
+    names.order();
+    names.dedup();
+    names.truncate(MAX_SUGGESTIONS);
+    Ok(json!({ "types": names }))
+}
+
+/// A subject with its latest version.
+#[derive(Default, Serialize)]
+pub struct Row {
+    name: String,
+    format: Option<String>,
+    version: Option<i32>,
+    id: Option<i32>,
+}
+
+pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
+    let registry = source.registry()?;
+    let mut names = registry.subjects()?;
+    names.retain(|name| query.matches(name));
+    names.order_by_key(|name| name.to_lowercase());
+    let clock = &source.broker.parts.clock;
+    let deadline = clock.monotonic() + DETAILS_TIMEOUT;
+    query.cut(names, PAGE_ROWS, |names| {
+        let mut rows = Vec::new();
+        for name in names {
+            let is_late = clock.monotonic() >= deadline;
+            if is_late && query.sort.is_some() {
+                return Err(too_many_to_sort(rows.len(), "subjects"));
+            }
+            rows.push(match (!is_late).then(|| registry.version(&name, None)) {
+                Some(Ok(SchemaVersion { schema_type, version, id, .. })) => {
+                    Row { name, format: Some(schema_type), version, id }
+                }
+                _ => Row { name, ..Row::default() },
+            });
+        }
+        Ok(rows)
+    })
+}
+
+#[derive(Deserialize)]
+pub struct Query {
+    name: String,
+    version: Option<i32>,
+}
+
+#[derive(Serialize)]
+pub struct Subject {
+    versions: Vec<i32>,
+    /// `None` if the registry does not tell it to this user.
+    compatibility: Option<String>,
+    shown: SchemaVersion,
+}
+
+pub fn describe(source: &Source<'_>, query: &Query) -> Result<Subject, Refusal> {
+    let registry = source.registry()?;
+    Ok(Subject {
+        shown: registry.version(&query.name, query.version)?,
+        versions: registry.versions(&query.name)?,
+        compatibility: registry.compatibility(&query.name).ok(),
+    })
+}
+
+#[derive(Deserialize)]
+pub struct Form {
+    name: String,
+    /// JSON, as the registry's own route takes it.
+    schema: Option<String>,
+    /// In place of that, an [`Upload`].
+    files: Option<String>,
+}
+
+/// Another registry sees the node's login, so the user's right is checked here: on the subject, and
+/// on the one that it may be an alias of.
+fn require(source: &Source<'_>, right: fn(&str) -> Right<'_>, name: &str) -> Result<(), Refusal> {
+    if source.broker.security.other_registry.is_none() || !source.has_authorizer() {
+        return Ok(());
+    }
+    let real = match source.registry()?.version(name, None) {
+        Err(RegistryError::Refused { status: 404, .. }) => None,
+        found => found?.subject,
+    };
+    let sender = Sender::OfBroker(Arc::clone(&source.broker.parts), source.user.clone());
+    let mut names = real.as_deref().into_iter().chain([name.trim_start_matches(":.:")]);
+    let checked = names.try_for_each(|name| sender.check(right(name)));
+    checked.map_err(|reason| Refusal::new(StatusCode::FORBIDDEN, reason + "."))
+}
+
+impl Form {
+    fn registration(&self, source: &Source<'_>) -> Result<Registration, Refusal> {
+        // Errors can quote what a schema refers to.
+        let may_read = |name: &str| require(source, |it| Right::Read(it), name);
+        let registration = match (&self.schema, &self.files) {
+            (Some(json), None) => {
+                check_size(json.len()).map_err(bad_request)?;
+                // Without an id and a version, which only an administrator may choose.
+                let SchemaVersion { schema_type, schema, references, .. } =
+                    serde_json::from_str(json)
+                        .map_err(|error| bad_request(format!("Invalid schema: {error}")))?;
+                let references = references.unwrap_or_default();
+                references.iter().try_for_each(|it| may_read(&it.subject))?;
+                let format = format_named(&schema_type).map_err(bad_request)?;
+                Registration::of_text(&self.name, format, schema, references)
+            }
+            (None, Some(json)) => {
+                let (loader, name) = open_upload(json).map_err(bad_request)?;
+                Registration::load(&self.name, loader, name.as_deref()).map_err(bad_request)?
+            }
+            _ => return Err(bad_request("A form has either a schema or files".into())),
+        };
+        registration.subjects().iter().try_for_each(|name| may_read(name))?;
+        Ok(registration)
+    }
+}
+
+pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    let registration = form.registration(source)?;
+    for name in registration.subjects() {
+        require(source, |it| Right::Register(it), &name)?;
+    }
+    Ok(json!({ "id": registration.register(&source.registry()?)? }))
+}
+
+/// `problems` is null if the subjects would take the schema and its references.
+pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    let registration = form.registration(source)?;
+    let problems = registration.incompatibilities(&source.registry()?)?;
+    let mut response = json!({ "problems": problems });
+    if form.files.is_some() {
+        response["subjects"] = registration.subjects().into();
+        response["warnings"] = registration.warnings.into();
+    }
+    Ok(response)
+}
+
+pub fn delete(source: &Source<'_>, query: &Query) -> Result<(), Refusal> {
+    require(source, |it| Right::Delete(it), &query.name)?;
+    Ok(source.registry()?.delete(&query.name, query.version)?)
+}

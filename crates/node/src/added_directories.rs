@@ -1,0 +1,98 @@
+//! Empty log directories beside formatted ones, on a broker that formats itself.
+//!
+//! Such a directory was added to `log.dirs`, or its disk is not mounted, and only the metadata can
+//! tell which. So it has no `meta.properties` until they were read: a start that fails before leaves
+//! nothing that the next one would take for an operator's decision.
+
+use std::path::PathBuf;
+
+use super::StartError;
+use crate::cluster::{ClusterImage, directory};
+use crate::config::NodeConfig;
+use crate::log::file_names::META_PROPERTIES;
+use crate::log_manager::LogStore;
+use crate::log_manager::meta_properties::MetaProperties;
+use crate::sys::disk::Disk;
+use crate::sys::removal::Order;
+use crate::types::{BrokerId, TopicPartition};
+
+/// The unformatted log directories of a broker whose metadata directory is formatted.
+pub fn find(node: &NodeConfig, disk: &dyn Disk) -> Vec<PathBuf> {
+    let is_formatted = |dir: &PathBuf| disk.exists(&dir.join(META_PROPERTIES));
+    if !node.is_broker || !is_formatted(&node.metadata_log_dir) {
+        return Vec::new();
+    }
+    let is_new = |dir: &&PathBuf| matches!(MetaProperties::read(disk, dir), Ok(None));
+    node.log_dirs.iter().filter(is_new).cloned().collect()
+}
+
+/// Takes back the formatting of added directories, until [`confirm`].
+pub fn make_provisional(added: Vec<PathBuf>, disk: &dyn Disk) -> Result<(), StartError> {
+    added.into_iter().filter(|dir| disk.exists(&dir.join(META_PROPERTIES))).try_for_each(|dir| {
+        let removed = disk.delete_file(&dir.join(META_PROPERTIES), Order::Derived);
+        removed
+            .and_then(|()| disk.sync_dir(&dir))
+            .map_err(|source| StartError::Format { dir, source })
+    })
+}
+
+/// Formats the provisional directories for good, unless one may stand for a disk with records that
+/// exist nowhere else.
+pub fn confirm(
+    store: &LogStore,
+    node_id: BrokerId,
+    image: &ClusterImage,
+    disk: &dyn Disk,
+) -> Result<(), StartError> {
+    for added in store.online().filter(|it| !disk.exists(&it.path().join(META_PROPERTIES))) {
+        let dir = added.path().to_owned();
+        if let Some(name) = missing_sole_replica(store, node_id, image) {
+            return Err(StartError::Storage(format!(
+                "{} is not formatted, and the log directory with the only replica of {name} is \
+                 missing. Mount its disk. To give up its records, run `ottla storage format \
+                 --ignore-formatted` or remove the directory from log.dirs",
+                dir.display()
+            )));
+        }
+        let cluster_id = store.cluster_id().to_owned();
+        let identity = MetaProperties { cluster_id, node_id, directory_id: Some(added.id()) };
+        identity.write(disk, &dir).map_err(|source| StartError::Format { dir, source })?;
+    }
+    Ok(())
+}
+
+fn missing_sole_replica(
+    store: &LogStore,
+    node: BrokerId,
+    image: &ClusterImage,
+) -> Option<TopicPartition> {
+    let is_missing = |id| !directory::is_reserved(id) && store.online().all(|it| it.id() != id);
+    image.topics.values().find_map(|topic| {
+        let (number, _) = (0..).zip(&topic.partitions).find(|(_, partition)| {
+            partition.replicas == [node] && partition.directory_of(node).is_some_and(is_missing)
+        })?;
+        Some(TopicPartition::new(topic.name.clone(), number))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::open_storage;
+    use crate::storage::Platform;
+    use crate::sys::memory_disk::{Fault, MemoryDisk};
+
+    #[test]
+    fn a_start_that_fails_while_formatting_leaves_no_directory_formatted() {
+        let disk = MemoryDisk::new();
+        let platform = Platform { disk: disk.shared(), ..crate::system_platform() };
+        let open = |dirs| {
+            open_storage(&Config::from_overrides(&[("log.dirs", dirs)]).unwrap(), &platform).is_ok()
+        };
+        assert!(open("/a"));
+        disk.break_with(Fault::read_only().under("/c"));
+        assert!(!open("/a,/b,/c"));
+        assert!(disk.exists("/b".as_ref()) && !disk.exists("/b/meta.properties".as_ref()));
+    }
+}

@@ -1,0 +1,100 @@
+//! The core of a node: its storage, its place in the cluster, and its work in the background.
+//!
+//! It knows neither the handlers nor the HTTP server. The crate `ottla` puts all three together; the
+//! simulation and the tests of handlers run a core with less around it.
+//!
+//! Read first: `core.rs`.
+
+mod added_directories;
+pub mod authorizer;
+mod background;
+mod cleaner;
+pub mod core;
+mod directories;
+mod failure;
+mod follower;
+mod ignored_metadata;
+pub mod lifecycle;
+pub mod listeners;
+mod lost_replicas;
+mod metadata_changes;
+mod parts;
+pub mod quorum;
+mod quorum_servers;
+mod repair;
+pub mod replication;
+pub mod sasl;
+mod start_error;
+pub mod storage;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod tiering;
+mod topics_at_start;
+pub mod transports;
+pub mod unsupported;
+
+use std::sync::Arc;
+
+use ottla_broker as broker;
+use ottla_broker::metrics;
+use ottla_config as config;
+use ottla_coordinator as coordinator;
+use ottla_metadata::{cluster, controller, raft};
+use ottla_network as network;
+use ottla_partition as partition;
+use ottla_protocol as protocol;
+use ottla_records as records;
+use ottla_security as security;
+use ottla_storage::{log, log_manager};
+use ottla_system::sys;
+use ottla_types as types;
+use tracing::info;
+
+pub use self::start_error::StartError;
+use self::storage::Platform;
+use self::transports::SecureTransports;
+use crate::config::Config;
+use crate::log_manager::LogStore;
+use crate::network::client::Tcp;
+use crate::network::{Listener, Serving, Shared};
+use crate::sys::clock::SystemClock;
+use crate::sys::descriptors;
+use crate::sys::random::Random;
+use crate::sys::real_disk::RealDisk;
+
+/// The real disk, clock and network.
+pub fn system_platform() -> Platform {
+    Platform {
+        disk: RealDisk::shared(),
+        clock: SystemClock::shared(),
+        random: Random::from_system(),
+        descriptors: descriptors::raise_limit_if_low(),
+        transport: Arc::new(Tcp),
+        secure: SecureTransports::default(),
+        remote_store: None,
+    }
+}
+
+/// Formats new directories if the node may, and opens all of them, unless that would damage them.
+pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+    unsupported::check_stored(config, &*platform.disk)?;
+    let (mut added, mut formatted) = (Vec::new(), Ok(()));
+    if config.formats_itself() {
+        added = added_directories::find(config.node(), &*platform.disk);
+        formatted = quorum::format_if_new(config, platform);
+    }
+    let store = formatted.and_then(|()| Ok(storage::open(config, platform)?));
+    added_directories::make_provisional(added, &*platform.disk)?;
+    store
+}
+
+pub fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>, StartError> {
+    let serve = |listener: Listener| {
+        let name = listener.info().name.clone();
+        info!("Awaiting socket connections on {name} at {}", listener.local_address());
+        // Two processes can bind one port. The second to listen fails.
+        listener.listen()?;
+        listener.serve(shared.clone()).map_err(StartError::Thread)
+    };
+    listeners.into_iter().map(serve).collect()
+}

@@ -1,0 +1,198 @@
+//! Builds the parts of a broker from its settings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::sys::watch;
+use tokio::runtime::Handle;
+use uuid::Uuid;
+
+use crate::broker::faults::FaultState;
+use crate::broker::hints::Hints;
+use crate::broker::history::History;
+use crate::broker::share::persister::Persister;
+use crate::broker::tiering::Tiering;
+use crate::broker::{
+    BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
+    ProducerIds, Quotas, RefusedFirstBatches,
+};
+use crate::cluster::ClusterImage;
+use crate::config::{Config, RuntimeConfig, keys};
+use crate::controller::Controller;
+use crate::coordinator::group::GroupConfig;
+use crate::coordinator::group::command::GroupEvent;
+use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
+use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
+use crate::log_manager::LogStore;
+use crate::metrics::RequestMetrics;
+use crate::partition::moves::{MoveLimits, Moves};
+use crate::partition::replication::isr_requests::IsrRequests;
+use crate::partition::table::{PartitionTable, Surroundings};
+use crate::types::BrokerId;
+
+use super::storage::{self, Platform};
+use super::{directories, replication};
+
+pub fn parts(
+    settings: &RuntimeConfig,
+    store: &Arc<LogStore>,
+    controller: &Controller,
+    moves: Arc<Moves>,
+    incarnation_id: Uuid,
+    platform: &Platform,
+) -> BrokerParts {
+    let config = settings.current();
+    let node_id = BrokerId(config.node().id);
+    let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
+    let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
+    let partitions = partitions(node_id, settings, store, platform);
+    let hints = Hints::of(settings, &platform.clock);
+    let history = History::of(&config);
+    let groups = groups(node_id, settings, controller.watch(), (&hints, &history), platform);
+    let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
+    let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
+    let listener = config.node().inter_broker_listener.clone();
+    let other_brokers =
+        Arc::new(OtherBrokers::new(node_id, listener, platform.to_brokers(), timeout));
+    let markers = Arc::new(MarkerWriter {
+        other_brokers: other_brokers.clone(),
+        partitions: partitions.clone(),
+        groups: groups.clone(),
+        image: applied.subscribe(),
+        timeout,
+        clock: platform.clock.clone(),
+    });
+    let share_state = Arc::new(Persister::new(
+        settings.clone(),
+        controller.clone(),
+        applied.subscribe(),
+        other_brokers.clone(),
+        platform.clock.clone(),
+    ));
+    BrokerParts {
+        node_id,
+        cluster_id: store.cluster_id().into(),
+        config: settings.clone(),
+        image: applied,
+        controller: controller.clone(),
+        authorizer: Default::default(),
+        tls: Default::default(),
+        partitions,
+        replica_fetchers: replication::fetchers(&config, platform),
+        incarnation_id,
+        isr_requests: IsrRequests::default(),
+        log_store: store.clone(),
+        moves,
+        tiering: platform
+            .remote_store
+            .clone()
+            .map(|it| Tiering::new(it, settings, &platform.clock)),
+        fetch_sessions: FetchSessions::new(sessions.max(0) as usize, platform.random.clone()),
+        groups,
+        transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
+        share_state,
+        markers,
+        other_brokers,
+        last_heartbeats: Arc::default(),
+        successors: Arc::default(),
+        producer_ids,
+        refused_first_batches: RefusedFirstBatches::default(),
+        large_requests: LargeRequests::default(),
+        shares: Arc::default(),
+        down_conversions: Default::default(),
+        quotas: Quotas::new(&config),
+        telemetry: Default::default(),
+        faults: FaultState::of(&config),
+        hints,
+        history,
+        refusal_log: Default::default(),
+        requests: RequestMetrics::default(),
+        metadata_answers: MetadataAnswers::default(),
+        clock: platform.clock.clone(),
+        random: platform.random.clone(),
+    }
+}
+
+fn partitions(
+    node_id: BrokerId,
+    settings: &RuntimeConfig,
+    store: &Arc<LogStore>,
+    platform: &Platform,
+) -> Arc<PartitionTable> {
+    let of_topics = settings.clone();
+    Arc::new(PartitionTable::new(Surroundings {
+        local: node_id,
+        store: store.clone(),
+        log_configs: Box::new(move |image, topic| {
+            storage::log_config(&of_topics.current(), image, topic)
+        }),
+        max_lag: settings.current().millis(keys::REPLICA_LAG_TIME_MAX_MS),
+        clock: platform.clock.clone(),
+    }))
+}
+
+fn groups(
+    node_id: BrokerId,
+    settings: &RuntimeConfig,
+    images: watch::Receiver<Arc<ClusterImage>>,
+    (hints, history): (&Option<Arc<Hints>>, &Option<Arc<History>>),
+    platform: &Platform,
+) -> GroupCoordinator {
+    let (hints, history, clock) = (hints.clone(), history.clone(), Arc::clone(&platform.clock));
+    let observer = Box::new(move |group: Arc<str>, event| match (event, &hints, &history) {
+        (GroupEvent::Member(change), Some(hints), _) => hints.member_changed(&group, change),
+        (GroupEvent::Notice(text), _, Some(all)) => all.add_notice(clock.wall(), &group, text),
+        _ => {}
+    });
+    let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
+    let environment =
+        GroupEnvironment::new(move || newest.borrow().clone(), settings.clone(), observer);
+    let topic_id = move |name: &str| images.borrow().topic(name).map(|topic| topic.id);
+    GroupCoordinator::of_groups(node_id, config, environment, topic_id, platform.clock.clone())
+}
+
+fn transactions(
+    node: BrokerId,
+    config: &Config,
+    producer_ids: &Arc<ProducerIds>,
+    markers: &Arc<MarkerWriter>,
+    platform: &Platform,
+) -> TransactionCoordinator {
+    let (config, cluster) = (TransactionConfig::of(config), producer_ids.clone());
+    let new_machine = move || TransactionMachine::new(config.clone(), cluster.clone());
+    let markers = markers.clone();
+    TransactionCoordinator::new(
+        node,
+        Box::new(new_machine),
+        Box::new(move |due, epoch, shard| {
+            let markers = markers.clone();
+            Box::pin(async move { markers.finish(due, epoch, shard).await })
+        }),
+        platform.clock.clone(),
+    )
+}
+
+pub fn moves(
+    settings: &RuntimeConfig,
+    platform: &Platform,
+    store: &Arc<LogStore>,
+    controller: &Controller,
+    control: &Handle,
+) -> Arc<Moves> {
+    let config = settings.current();
+    let threads = config.get(keys::NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
+    let threads = threads.and_then(|threads| usize::try_from(threads).ok());
+    let limits = MoveLimits {
+        threads: threads.unwrap_or_else(|| store.directories().len()),
+        piece: usize::try_from(config.get(keys::REPLICA_FETCH_MAX_BYTES)).unwrap_or(1).max(1),
+        // Without a pause, a move that waits for a repair would spin.
+        backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS).max(Duration::from_millis(1)),
+    };
+    let node = BrokerId(config.node().id);
+    let tell = directories::reporter(controller.clone(), node, control.clone());
+    let settings = settings.clone();
+    let per_second = Box::new(move || {
+        settings.current().get(keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
+    });
+    Moves::new(store.clone(), limits, per_second, platform.clock.clone(), tell)
+}

@@ -1,0 +1,206 @@
+//! The log directories of the broker: opens them on start and defines their periodic jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use super::background::Job;
+use super::transports::SecureTransports;
+use crate::broker::tiering::RemoteStore;
+use crate::cluster::records::level;
+use crate::cluster::{ClusterImage, ConfigResource, is_internal_topic};
+use crate::config::{Config, RuntimeConfig, keys, topic};
+use crate::coordinator::transaction::TRANSACTION_TOPIC;
+use crate::log::LogConfig;
+use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
+use crate::network::client::Transport;
+use crate::sys::clock::Clock;
+use crate::sys::disk::Disk;
+use crate::sys::file_rules::FileRules;
+use crate::sys::hash::HashMap;
+use crate::sys::random::Random;
+use crate::types::{BrokerId, TopicId, TopicPartition};
+use ottla_tiering::record::METADATA_TOPIC;
+
+/// Maximum number of files that stay open without being in use.
+const OPEN_FILES: usize = 32_768;
+
+/// Number of files that stay open without being in use, given the limit of descriptors.
+pub fn open_files(descriptors: usize) -> usize {
+    (descriptors / 2).min(OPEN_FILES)
+}
+
+/// Interval between checks for rolled segments to sync and deleted files to remove.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3);
+
+/// On Windows, the folder of a deleted topic is often busy for a moment, and tests create it again at once.
+const RENAME_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What the node uses of the computer that it runs on. Tests replace each part.
+#[derive(Clone)]
+pub struct Platform {
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// Random numbers.
+    pub random: Random,
+    /// Maximum number of open files and connections.
+    pub descriptors: usize,
+    /// Connections to other nodes, without TLS and SASL.
+    pub transport: Arc<dyn Transport>,
+    /// What requests use instead where the listener is secured.
+    pub secure: SecureTransports,
+    /// `None` unless tiered storage is on.
+    pub remote_store: Option<RemoteStore>,
+}
+
+/// Locks the directories and checks which node and cluster they belong to.
+pub fn open(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StoreError> {
+    let node = config.node();
+    let options = StoreOptions {
+        disk: platform.disk.clone(),
+        clock: platform.clock.clone(),
+        random: platform.random.clone(),
+        log_dirs: node.log_dirs.clone(),
+        metadata_log_dir: node.metadata_log_dir.clone(),
+        node_id: BrokerId(node.id),
+        recovery_threads_per_dir: usize::try_from(
+            config.get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),
+        )
+        .unwrap_or(1),
+        producer_expiration_ms: config.get(keys::PRODUCER_ID_EXPIRATION_MS).into(),
+        open_files: open_files(platform.descriptors),
+    };
+    LogStore::open(options).map(Arc::new)
+}
+
+/// The current settings for the logs of a topic.
+pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfig {
+    let overrides = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
+    let mut log = topic::log_config(&overrides, config);
+    log.tiering.take_if(|_| is_internal_topic(name) || name == METADATA_TOPIC);
+    // No controller knows a broker's static defaults. The store would return a key that compaction has
+    // deleted, and the list of objects has no keys.
+    log.cleanup_policy.compact &= log.tiering.is_none() && name != METADATA_TOPIC;
+    if name == TRANSACTION_TOPIC {
+        // A step could store that a transaction is complete long before its markers: `log/write_back.rs`.
+        log.flush_bytes = u64::MAX;
+    }
+    if name == METADATA_TOPIC {
+        // Synced segments are deleted on the word of these records, so a power failure must not take them.
+        log.flush_messages = 1;
+        // Nor must the broker's defaults, if someone has created the topic by hand.
+        let unlimited = |key, value| if overrides.contains_key(key) { value } else { -1 };
+        log.retention_ms = unlimited("retention.ms", log.retention_ms);
+        log.retention_bytes = unlimited("retention.bytes", log.retention_bytes);
+    }
+    log
+}
+
+/// Loads all logs that the metadata contains; renames the others, which are stray.
+pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(), StoreError> {
+    // Deriving the settings is a large part of opening a small log, so a topic's logs share them.
+    let configs = Mutex::new(HashMap::<String, Arc<LogConfig>>::default());
+    let config_of = |topic: &str| {
+        let derive = || Arc::new(log_config(config, image, topic));
+        Arc::clone(configs.lock().entry(topic.to_owned()).or_insert_with(derive))
+    };
+    let node = BrokerId(config.node().id);
+    let topic_of = |name: &TopicPartition, found| topic_of(image, node, name, found);
+    let directory_of = |name: &TopicPartition| {
+        image.partition(&name.topic, name.partition).and_then(|told| told.directory_of(node))
+    };
+    // Without the mark `LOST`, a log with holes could be elected.
+    let has_marks = image.metadata_version() >= level::DIRECTORY_ASSIGNMENT;
+    let has_replicas = |name: &TopicPartition| {
+        let known = image.partition(&name.topic, name.partition);
+        has_marks && known.is_some_and(|known| known.replicas.len() > 1)
+    };
+    let epoch_of = |name: &TopicPartition| {
+        let topic = image.topic(&name.topic)?;
+        Some((topic.id, topic.partition(name.partition)?.leader_epoch))
+    };
+    let report = store.load_replicas(&Known {
+        config_of: &config_of,
+        topic_of: &topic_of,
+        directory_of: &directory_of,
+        has_replicas: &has_replicas,
+        epoch_of: &epoch_of,
+    })?;
+    for (name, reason) in &report.unusable {
+        warn!("Cannot use the log of {name}: {reason}");
+    }
+    info!(
+        "Loaded {} logs in {} ms ({} recovered, {} bytes truncated, {} stray)",
+        report.logs,
+        report.took.as_millis(),
+        report.recovered,
+        report.bytes_truncated,
+        report.strays
+    );
+    Ok(())
+}
+
+/// The topic that a log on this node belongs to, given the topic id found beside it.
+///
+/// A log without a topic id is identified by its name, unless other nodes have replicas: its topic
+/// may have been deleted and created again, and the other replicas have all committed records.
+fn topic_of(
+    image: &ClusterImage,
+    node: BrokerId,
+    name: &TopicPartition,
+    found: Option<TopicId>,
+) -> Option<TopicId> {
+    let topic = image.topic(&name.topic)?;
+    let replicas = &topic.partition(name.partition)?.replicas;
+    let is_here = match found {
+        Some(found) => found == topic.id && replicas.contains(&node),
+        None => **replicas == [node],
+    };
+    is_here.then_some(topic.id)
+}
+
+/// The periodic jobs of the log directories.
+pub fn jobs(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Vec<Job> {
+    let config = settings.current();
+    let job = |every: Duration, work: fn(&LogStore)| {
+        let store = store.clone();
+        Job::new(every.max(Duration::from_millis(1)), move || work(&store))
+    };
+    let wanted = Arc::default();
+    store.directories().iter().for_each(|it| it.health().report_flushes(&wanted));
+    let mut jobs = vec![
+        Job { wanted: Some(wanted), ..job(CLEANUP_INTERVAL, LogStore::run_flush) },
+        job(CLEANUP_INTERVAL, LogStore::run_removals),
+        job(config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS), LogStore::run_retention),
+        job(
+            config.millis(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
+            LogStore::run_recovery_point_checkpoint,
+        ),
+        job(
+            config.millis(keys::LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS),
+            LogStore::run_log_start_checkpoint,
+        ),
+        job(
+            config.millis(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
+            LogStore::run_high_watermark_checkpoint,
+        ),
+        producer_expiration(settings, store),
+    ];
+    if store.disk().rules() == FileRules::Windows {
+        jobs.push(job(RENAME_INTERVAL, LogStore::run_folder_renames));
+    }
+    jobs
+}
+
+fn producer_expiration(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Job {
+    let every = settings.current().millis(keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS);
+    let (settings, store) = (settings.clone(), store.clone());
+    Job::new(every, move || {
+        let expiration = settings.current().get(keys::PRODUCER_ID_EXPIRATION_MS);
+        store.run_producer_expiration(expiration.into());
+    })
+}

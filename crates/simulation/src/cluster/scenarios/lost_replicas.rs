@@ -1,0 +1,93 @@
+//! Nodes that return without the log of a partition.
+
+use super::replicas::TOPIC;
+use super::*;
+use crate::controller::{AssignReplicas, DirectoryAssignment};
+use crate::types::Offset;
+use ottla_metadata::cluster::directory::LOST;
+
+/// Nodes 1 and 3 have ten committed records, and node 2, which is down, has five.
+fn with_one_behind(minimum: usize) -> World {
+    let mut world = World::idle();
+    world.create_copied(1, &[1, 2, 3], minimum);
+    world.fill_copied(0, 5, 10);
+    world.end(2);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
+    world.fill_copied(0, 5, 10);
+    world
+}
+
+fn remove_log(world: &mut World, id: i32) {
+    world.history.may_have_lost_records(id);
+    world.host(id).disk.shared().remove_dir_all("/data/copied-0".as_ref()).unwrap();
+}
+
+#[track_caller]
+fn expect_all_records(world: &mut World) {
+    let replicas = world.copied(0).replicas;
+    world.expect_within(30_000, |world| world.copied(0).isr.len() == replicas.len());
+    for BrokerId(id) in replicas {
+        assert_eq!(world.parts(id).partitions.get(TOPIC, 0).unwrap().offsets().log_end, Offset(10));
+    }
+}
+
+#[test]
+fn the_most_complete_replica_leads_in_any_order_of_return() {
+    for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+        for (emptied, minimum) in [(1, 1), (3, 2)] {
+            let mut world = with_one_behind(minimum);
+            world.end(1);
+            world.end(3);
+            remove_log(&mut world, emptied);
+            for id in order {
+                world.start(id);
+                world.run(Duration::from_secs(3));
+            }
+            expect_all_records(&mut world);
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_a_late_request_marks_again_is_restored_again() {
+    let mut world = World::idle();
+    world.create_copied(1, &[1, 3], 1);
+    world.fill_copied(0, 10, 10);
+    world.end(3);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 1);
+    remove_log(&mut world, 3);
+    world.start(3);
+    expect_all_records(&mut world);
+    world.run(Duration::from_secs(1));
+
+    let (active, image) = (world.controller(), world.brokers.image());
+    let controller = world.parts(active).controller.clone();
+    let (topic_id, epoch) =
+        (image.topic(TOPIC).unwrap().id, image.broker(BrokerId(3)).unwrap().epoch);
+    let late = vec![DirectoryAssignment { topic_id, partition: 0, directory: LOST }];
+    let marked = async move {
+        controller.submit(AssignReplicas { broker: BrokerId(3), epoch, assignments: late }).await
+    };
+    assert!(world.on(active, marked).unwrap()[0].is_ok());
+    world.expect_within(100, |world| world.copied(0).isr.len() == 1);
+    expect_all_records(&mut world);
+}
+
+#[test]
+fn a_lost_replica_waits_for_all_others_even_after_a_restart() {
+    let mut world = World::idle();
+    world.create_copied(1, &[1, 3], 1);
+    world.fill_copied(0, 10, 10);
+    world.end(3);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 1);
+    world.end(1);
+    remove_log(&mut world, 1);
+    for _ in 0..2 {
+        world.end(1);
+        world.start(1);
+        world.run(Duration::from_secs(15));
+        assert!(!world.is_fenced(1) && world.copied(0).waits_for_lost(BrokerId(1)));
+    }
+    world.start(3);
+    expect_all_records(&mut world);
+}

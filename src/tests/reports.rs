@@ -1,0 +1,36 @@
+//! Waits and reports on whole nodes.
+
+use std::time::Duration;
+
+use crate::{TestBroker, Wait};
+
+#[tokio::test]
+async fn waits_and_reports_cover_all_nodes() {
+    let mut kafka = TestBroker::builder().topic("orders", 3).start_cluster(3).unwrap();
+    let servers = kafka.bootstrap_servers().to_owned();
+    let tool = |words: &str| {
+        let words =
+            format!("ottla {words} --bootstrap-server {servers} --topic orders --max-messages 9");
+        crate::sys::tasks::blocking(move || {
+            crate::command_line::run(
+                words.split(' ').map(Into::into),
+                &mut Vec::new(),
+                &mut Vec::new(),
+            );
+        })
+    };
+    let consumer = tool("console-consumer --group billing");
+    kafka.wait(Wait::for_assignment("billing", 1)).await.unwrap();
+    tool("verifiable-producer --repeating-keys 9").await.unwrap();
+    kafka.wait(Wait::for_commit("billing").topic("orders")).await.unwrap();
+    consumer.await.unwrap();
+
+    let error = kafka.wait_blocking(Wait::for_records("orders", 10).timeout(Duration::ZERO));
+    let text = error.unwrap_err().to_string();
+    assert!(text.starts_with("Timed out after 0 s waiting until topic \"orders\" has 10 records"));
+    assert!(text.contains("\nTopic \"orders\": 9 records written by"), "{text}");
+
+    kafka.stop_node(1);
+    kafka.wait(Wait::for_records("orders", 9)).await.unwrap();
+    assert!(kafka.report().contains("Node 1 does not respond"));
+}
