@@ -2,6 +2,7 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
+#[path = "../../diagnostics/src/recorder/mod.rs"]
 pub mod activity;
 pub mod advertised;
 pub mod authorizer;
@@ -14,7 +15,9 @@ pub mod failure_detection;
 pub mod faults;
 pub mod fetch_sessions;
 mod first_batches;
+#[path = "../../diagnostics/src/hints/mod.rs"]
 pub mod hints;
+#[path = "../../diagnostics/src/charts/mod.rs"]
 pub mod history;
 mod large_requests;
 mod log_limit;
@@ -26,6 +29,7 @@ pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;
+#[path = "../../diagnostics/src/report/mod.rs"]
 pub mod report;
 pub mod share;
 pub mod telemetry;

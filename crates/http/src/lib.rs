@@ -24,6 +24,7 @@ pub mod faults;
 mod figures;
 mod groups;
 mod hints;
+#[path = "../../diagnostics/src/lag.rs"]
 mod lag;
 mod local;
 mod login;
@@ -33,9 +34,11 @@ mod readiness;
 pub mod registry;
 pub mod report;
 mod responses;
+#[path = "../../diagnostics/src/charts/sampler.rs"]
 mod sampler;
 mod slots;
 mod tiering;
+#[path = "../../diagnostics/src/charts/uncommitted.rs"]
 mod uncommitted;
 #[cfg_attr(not(feature = "view"), path = "no_view.rs")]
 mod view;

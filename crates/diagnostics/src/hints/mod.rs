@@ -11,7 +11,9 @@
 //! is none: a test may have injected it. A node knows only its own events, and only the latest.
 
 mod dead_member;
+#[path = "../recorder/observations.rs"]
 mod event;
+#[path = "../recorder/findings.rs"]
 mod findings;
 mod members;
 mod names;
