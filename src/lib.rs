@@ -43,8 +43,7 @@ pub use node::{Broker, StartError};
 
 use ottla_broker as broker;
 use ottla_client as client;
-#[cfg(test)]
-use ottla_coordinator as coordinator;
+use ottla_diagnostics as diagnostics;
 use ottla_handlers as handlers;
 use ottla_http as http;
 #[cfg(test)]

@@ -42,6 +42,8 @@ LIMITS = {
     "instructions, fetch in a long log": 155_000,
     "instructions, fetch at the end": 80_000,
     "instructions, metadata": 99_000,
+    # With failures on demand but no rule, and with hints, as in the test libraries.
+    "instructions, produce in tests, % more": 10,
     # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch takes two or
     # three more to receive, and goes out with sendfile, between header and trailer of the response, in a corked socket.
     "system calls, leader, 16 KB": 9.6,
@@ -73,6 +75,7 @@ WARM, COUNTED = 50, 300
 # Periodic work would count towards the requests, and the more, the slower the machine is.
 NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000",
              "ottla.log.verify.bytes.per.second=0"]
+AS_IN_TESTS = ["ottla.faults.enable=true", "ottla.hints.enable=true", f"ottla.create.topics={TOPIC}:3"]
 # A follower's fetch ends only with records, so each produce with acks=all takes exactly one of each follower.
 NO_EMPTY_FETCHES = ["replica.fetch.wait.max.ms=600000", "replica.lag.time.max.ms=3600000", "replica.socket.timeout.ms=600000"]
 REPLICATED_WARM, REPLICATED_COUNTED = 10, 50
@@ -163,8 +166,8 @@ class Guards:
         self.binary = binary
         self.directory = Path(tempfile.mkdtemp(prefix="ottla-guards-"))
 
-    def broker(self, name, *prefix):
-        return Broker(self.directory / name, binary=self.binary, prefix=prefix, settings=NO_TIMERS if prefix else []).format()
+    def broker(self, name, *prefix, settings=()):
+        return Broker(self.directory / name, binary=self.binary, prefix=prefix, settings=[*NO_TIMERS, *settings] if prefix else settings).format()
 
     def start(self):
         """The time from the start of the process to the first response and to the first acknowledged record, with an empty directory."""
@@ -252,16 +255,23 @@ class Guards:
                 yield f"system calls, {name}", len(calls) / COUNTED
 
     def instructions(self):
+        plain = self.count_instructions("instructions", requests(), prepared)
+        for name, count in plain.items():
+            yield f"instructions, {name}", count
+        observed = self.count_instructions("observed", {"produce": requests()["produce"]}, lambda it: wire.Connection(it.address), *AS_IN_TESTS)
+        yield "instructions, produce in tests, % more", 100 * (observed["produce"] / plain["produce"] - 1)
+
+    def count_instructions(self, folder, named_requests, connect, *settings):
         """The instructions of the broker's code in all threads, counted by valgrind."""
-        counts = self.directory / "counts"
-        with self.broker("instructions", "valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={counts}") as broker:
-            broker.start()
-            connection = prepared(broker)
-            for name, request in requests().items():
+        counts, found = self.directory / f"{folder}-counts", {}
+        with self.broker(folder, "valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={counts}", settings=settings) as broker:
+            connection = connect(broker.start())
+            for name, request in named_requests.items():
                 repeat(connection, request, WARM)
                 dump_instructions(broker, counts)
                 repeat(connection, request, COUNTED)
-                yield f"instructions, {name}", dump_instructions(broker, counts) / COUNTED
+                found[name] = dump_instructions(broker, counts) / COUNTED
+        return found
 
     def tls(self) -> Iterator[tuple[str, float]]:
         trace, admin, times = self.directory / "tls-trace", Security().admin, 10

@@ -2,8 +2,6 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
-#[path = "../../diagnostics/src/recorder/mod.rs"]
-pub mod activity;
 pub mod advertised;
 pub mod authorizer;
 pub mod batcher;
@@ -11,16 +9,13 @@ mod broadcast;
 pub mod down_conversions;
 pub mod entries;
 pub mod error_code;
+pub mod events;
 pub mod failure_detection;
 pub mod faults;
 pub mod fetch_sessions;
 mod first_batches;
-#[path = "../../diagnostics/src/hints/mod.rs"]
-pub mod hints;
-#[path = "../../diagnostics/src/charts/mod.rs"]
-pub mod history;
 mod large_requests;
-mod log_limit;
+pub mod log_limit;
 pub mod markers;
 pub mod metadata_answers;
 pub mod metrics;
@@ -29,8 +24,6 @@ pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;
-#[path = "../../diagnostics/src/report/mod.rs"]
-pub mod report;
 pub mod share;
 pub mod telemetry;
 pub mod tiering;
@@ -41,7 +34,6 @@ use std::sync::{Arc, OnceLock};
 use ottla_client as client;
 use ottla_config as config;
 use ottla_coordinator as coordinator;
-use ottla_logging as logging;
 use ottla_metadata::{cluster, controller, replicated};
 use ottla_network as network;
 use ottla_partition as partition;
@@ -59,11 +51,11 @@ use uuid::Uuid;
 use self::authorizer::Authorizer;
 pub use self::broadcast::Broadcast;
 pub use self::down_conversions::DownConversions;
+use self::events::Observer;
 use self::failure_detection::{LastHeartbeats, Successors};
 use self::faults::FaultState;
 pub use self::fetch_sessions::FetchSessions;
 pub use self::first_batches::RefusedFirstBatches;
-use self::hints::Hints;
 pub use self::large_requests::LargeRequests;
 use self::log_limit::LogLimit;
 pub use self::markers::MarkerWriter;
@@ -152,10 +144,9 @@ pub struct BrokerParts {
     pub telemetry: Telemetry,
     /// Rules and recent requests; `None` unless failures on demand are on.
     pub faults: Option<Arc<FaultState>>,
-    /// `None` unless hints are on.
-    pub hints: Option<Arc<Hints>>,
-    /// `None` without a web UI.
-    pub history: Option<Arc<history::History>>,
+    /// Is told what happens, if `is_observed`.
+    pub observer: Arc<dyn Observer>,
+    pub is_observed: bool,
     /// Limits the lines about refused requests.
     pub refusal_log: Mutex<LogLimit>,
     /// Counts and durations of requests.

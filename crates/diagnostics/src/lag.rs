@@ -9,17 +9,17 @@ use std::time::Duration;
 use ottla_groups::Kind;
 use ottla_groups::share::state::StateSummary;
 
-use crate::broker::report::groups::is_valid_commit;
 use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::broker::{Broadcast, BrokerParts};
 use crate::client::offsets::LATEST;
 use crate::cluster::ClusterImage;
-use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{FetchOffsets, List, Listing};
+use crate::coordinator::group::command::{FetchOffsets, List, ListOne, Listing};
+use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
+use crate::report::groups::is_valid_commit;
 use crate::sys::clock::within;
 use crate::types::{BrokerId, Offset, SortedMap, SortedSet, TopicPartition};
 
@@ -73,13 +73,67 @@ pub struct Groups {
     pub are_shares_complete: bool,
 }
 
+/// Groups whose offsets are to be read.
+#[derive(Debug, Default)]
+pub struct Listed {
+    /// Each with its shard.
+    groups: Vec<(i32, Listing)>,
+    is_complete: bool,
+    deadline: Duration,
+}
+
+impl Listed {
+    pub async fn all(parts: &BrokerParts, image: &ClusterImage) -> Self {
+        let (mut groups, deadline) = (Vec::new(), parts.clock.monotonic() + GROUPS_TIMEOUT);
+        let is_complete =
+            within(GROUPS_TIMEOUT, list(parts, image, &mut groups)).await == Some(true);
+        Self { groups, is_complete, deadline }
+    }
+
+    /// Those of them that this broker coordinates. The number of other groups costs nothing.
+    pub async fn named(
+        parts: &BrokerParts,
+        image: &ClusterImage,
+        names: &SortedSet<Arc<str>>,
+    ) -> Self {
+        let (mut groups, deadline) = (Vec::new(), parts.clock.monotonic() + GROUPS_TIMEOUT);
+        let shards = image.topic(GROUP_TOPIC).map_or(0, |it| it.partitions.len());
+        let leads = |shard: &i32| {
+            image.partition(GROUP_TOPIC, *shard).is_some_and(|it| it.leader == Some(parts.node_id))
+        };
+        let list = async {
+            let mut has_all = true;
+            for name in names {
+                let Some(shard) = shard_of(name, shards).filter(leads) else { continue };
+                let listed = parts.groups.submit_to(image, shard, ListOne(Arc::clone(name))).await;
+                has_all &= listed.is_ok();
+                groups.extend(listed.into_iter().flatten().map(|it| (shard, it)));
+            }
+            has_all
+        };
+        let is_complete = within(GROUPS_TIMEOUT, list).await == Some(true);
+        Self { groups, is_complete, deadline }
+    }
+
+    pub fn len(&self) -> usize {
+        self.groups.len()
+    }
+}
+
 impl Groups {
-    /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
     pub async fn collect(parts: &BrokerParts, image: &ClusterImage, leaders: &Broadcast) -> Self {
-        let (mut listed, mut offsets, mut shares) = (Vec::new(), Vec::new(), Vec::new());
-        let deadline = parts.clock.monotonic() + GROUPS_TIMEOUT;
-        let has_groups =
-            within(GROUPS_TIMEOUT, list(parts, image, &mut listed)).await == Some(true);
+        Self::of(parts, image, leaders, Listed::all(parts, image).await).await
+    }
+
+    /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
+    pub async fn of(
+        parts: &BrokerParts,
+        image: &ClusterImage,
+        leaders: &Broadcast,
+        listed: Listed,
+    ) -> Self {
+        let Listed { groups: listed, is_complete: has_groups, deadline } = listed;
+        let (mut offsets, mut shares) = (Vec::new(), Vec::new());
         let left = deadline.saturating_sub(parts.clock.monotonic());
         // A share coordinator on another broker can be slow, which must not hide other groups.
         let (has_offsets, has_shares) = tokio::join!(
@@ -195,7 +249,7 @@ async fn read_shares(
 
 /// The ends of those partitions whose leaders tell them in time: `LATEST` for the upper ones,
 /// or else `EARLIEST`.
-pub(super) async fn ends(
+pub(crate) async fn ends(
     leaders: &Broadcast,
     parts: &BrokerParts,
     image: &ClusterImage,

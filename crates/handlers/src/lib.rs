@@ -7,7 +7,7 @@
 //! To add an API, add a file here and a row to `table.rs`; ApiVersions then advertises it. A
 //! handler is dropped when its client disconnects, so its state must be valid at each `await`. A
 //! handler that waits for other clients or brokers drops its request first, and calls
-//! [`RequestContext::begin_wait`].
+//! [`RequestContext::begin_wait`]. It tells what has happened with [`RequestContext::emit`].
 
 mod access;
 mod answer_limit;
@@ -15,12 +15,12 @@ mod cluster;
 mod configs;
 mod controller_call;
 mod duplicates;
+mod emit;
 mod failover;
 mod faults;
 mod fetch;
 mod forwarding;
 mod groups;
-mod hints;
 mod leader_hint;
 mod produce;
 mod quorum;
@@ -67,13 +67,14 @@ use self::quotas::Meter;
 use self::refusals::Notes;
 use self::table::{Forwarding, Row};
 use crate::broker::BrokerParts;
+use crate::broker::events::Event;
 use crate::config::keys;
 use crate::metrics::Fetcher;
 use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::{RequestError, RequestHeader};
 use crate::protocol::response::AnyResponse;
-use crate::protocol::{DecodeError, Reader, Request, Response, response};
+use crate::protocol::{DecodeError, ErrorCode, Reader, Request, Response, response};
 use ottla_metadata::cluster::ClusterImage;
 
 /// One request with its connection and the broker that processes it.
@@ -195,27 +196,26 @@ pub fn handle(
         }
     };
     let mut call = Call::new(Arc::clone(parts), connection, header, received);
-    if call.parts.hints.is_some() {
-        call.context().note_request();
+    if parts.is_observed {
+        call.context().emit(|| Event::Received);
     }
+    let is_intercepted = parts.faults.is_some() && faults::prepare(&mut call);
     if call.parts.quotas.has_any()
         && quotas::is_metered(&call.parts, &call.connection, call.header.api)
     {
         let meter = Meter::start(&call.parts, &call.connection, &call.header, size);
         call.meter = Some(Arc::clone(&meter));
-        return meter.enforce(dispatch(call, body, is_large));
+        return meter.enforce(dispatch(call, body, is_large, is_intercepted));
     }
-    if call.parts.faults.is_none()
-        && let Some(attempt) = produce::single::attempt(&call.context(), &mut body)
-    {
+    if !is_intercepted && let Some(attempt) = produce::single::attempt(&call.context(), &mut body) {
         return attempt.reply(call);
     }
-    dispatch(call, body, is_large)
+    dispatch(call, body, is_large, is_intercepted)
 }
 
 #[inline]
-fn dispatch(call: Call, body: Reader, is_large: bool) -> PendingReply {
-    if call.parts.faults.is_some() {
+fn dispatch(call: Call, body: Reader, is_large: bool, is_intercepted: bool) -> PendingReply {
+    if is_intercepted {
         return faults::intercept(call, body, is_large);
     }
     serve(call, body, is_large)
@@ -275,6 +275,9 @@ impl Drop for Call {
         self.parts.requests.finished(self.header.api, took);
         if let Some(fetcher) = self.fetcher.get() {
             self.parts.requests.finished(*fetcher, took);
+        }
+        if let Some(summary) = self.notes.summary.take() {
+            self.context().emit(|| Event::Ended { summary: summary.into_inner(), took });
         }
     }
 }
@@ -399,6 +402,10 @@ impl Call {
         if let Some(error) = response.error(refusals::is_refusal) {
             self.context().report_refusal(&error);
         }
+        self.notes.summarize(|summary| {
+            summary.error = response.error(|_| true).and_then(|it| ErrorCode::from_code(it.code));
+            summary.responded = true;
+        });
         self.reply_in(self.header.api_version, response)
     }
 

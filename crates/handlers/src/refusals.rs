@@ -1,4 +1,4 @@
-//! Logs refused requests with their reasons, and keeps them beside the hints.
+//! Logs refused requests with their reasons, and emits them.
 //!
 //! The error and its message are taken from the response, so handlers need to do nothing. One that
 //! knows more than its response tells calls [`RequestContext::explain`].
@@ -7,13 +7,13 @@ use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use ottla_groups::Quoted;
+use parking_lot::Mutex;
 use tracing::info;
 
 use super::RequestContext;
-use super::topics::kafka3_hints;
 use crate::broker::authorizer::ResourceType;
-use crate::broker::faults::recent::cut;
-use crate::broker::hints::{Event, Finding};
+use crate::broker::events::{Event, Refusal};
+use crate::broker::faults::recent::{Summary, cut};
 use crate::protocol::apis::Api;
 use crate::protocol::{ErrorCode, ItemError, Str, Subject};
 use crate::types::{ProducerEpoch, ProducerId};
@@ -27,9 +27,18 @@ pub(super) struct Notes {
     subject: OnceLock<Box<Subject>>,
     /// An error with its reason; none for an error that is part of the normal course.
     reason: OnceLock<Box<(ErrorCode, Option<String>)>>,
+    /// Set if the request is listed without the step of `faults/`.
+    pub summary: Option<Box<Mutex<Summary>>>,
 }
 
 impl Notes {
+    #[inline]
+    pub fn summarize(&self, note: impl FnOnce(&mut Summary)) {
+        if let Some(summary) = &self.summary {
+            note(&mut summary.lock());
+        }
+    }
+
     pub fn set_subject(&self, subject: Subject) {
         let _ = self.subject.set(Box::new(subject));
     }
@@ -137,48 +146,30 @@ impl RequestContext<'_> {
         let Some(code) = ErrorCode::from_code(error.code) else { return };
         let is_expected = self.notes.reason.get().is_some_and(|it| **it == (code, None))
             || is_inquiry(self.api, code, error.topic.map_or("", Str::as_str), self.client_id);
-        if is_expected || !self.is_of_client() {
+        if is_expected || !self.origin().is_of_client() {
             return;
         }
         let subject = self.notes.subject.get().map(|it| (**it).clone()).unwrap_or_default();
         if let (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch, Some((id, epoch))) =
             (code, subject.producer)
         {
-            self.hint(|client| Event::Fenced {
-                client,
-                id: ProducerId(id),
-                epoch: ProducerEpoch(epoch),
-            });
+            self.emit(|| Event::ProducerFenced { id: ProducerId(id), epoch: ProducerEpoch(epoch) });
         }
         let names =
             [error.topic, error.group, subject.group.as_ref()].map(|it| it.map(Str::as_str));
         let key = (self.api.key(), error.code, self.client_id, names, error.topic_id);
         let admitted = self.broker.refusal_log.lock().admit(&key, self.received);
-        if admitted.is_none() && self.broker.hints.is_none() {
-            return;
-        }
-        let refusal = self.describe(code, error, &subject);
+        let describe = || self.describe(code, error, &subject);
         if let Some(omitted) = admitted {
             let from = self.connection;
-            info!(target: "ottla::refusals", "Refused: {}; from {from}{omitted}", refusal.text);
+            info!(target: "ottla::refusals", "Refused: {}; from {from}{omitted}", describe().text);
         }
-        // An injected error has no reason, and a wrong type of timestamp another one.
-        if code == ErrorCode::InvalidTimestamp
-            && self.reason_for(code).is_some_and(|reason| reason.contains("out of range"))
-            && let Some((_, topic)) =
-                refusal.resources.iter().find(|it| it.0 == ResourceType::Topic)
-        {
-            kafka3_hints::refused_timestamp(self, topic);
-        }
-        if let Some(hints) = &self.broker.hints {
-            hints.add_refusal(refusal);
-        }
+        self.emit(|| Event::Refused(&describe));
     }
 
-    fn describe(&self, code: ErrorCode, error: &ItemError<'_>, subject: &Subject) -> Finding {
-        let client_id = Arc::from(cut(self.client_id));
-        let text = format!("{} of client {}", self.api, Quoted(&client_id));
-        let mut refusal = Finding::new(code.name(), Some(&client_id), text);
+    fn describe(&self, code: ErrorCode, error: &ItemError<'_>, subject: &Subject) -> Refusal {
+        let text = format!("{} of client {}", self.api, Quoted(cut(self.client_id)));
+        let mut refusal = Refusal { code, text, resources: Vec::new() };
         let named =
             |name: Option<&Str>| name.filter(|it| !it.is_empty()).map(|it| Arc::from(cut(it)));
         let by_id = || self.image().topic_names.get(error.topic_id?).cloned();
@@ -190,7 +181,7 @@ impl RequestContext<'_> {
         ] {
             let Some(name) = name else { continue };
             let _ = write!(refusal.text, ", {label} {}", Quoted(&name));
-            refusal = refusal.about(kind, &name);
+            refusal.resources.push((kind, name));
         }
         if let Some(partition) = error.partition {
             let _ = write!(refusal.text, ", partition {partition}");

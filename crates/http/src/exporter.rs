@@ -10,8 +10,8 @@ use ottla_groups::Kind;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use super::lag::GroupOffset;
 use crate::cluster::PartitionRegistration;
+use crate::diagnostics::lag::GroupOffset;
 use crate::types::BrokerId;
 
 /// Writes this node's part of the metrics.

@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 
 use super::Started;
 use super::clients::Clients;
-use super::lag::Groups;
 use super::rates::{Rates, Samples};
 use crate::broker::Broadcast;
 use crate::broker::share::ShareFigures;
 use crate::broker::tiering::Tiering;
 use crate::cluster::ClusterImage;
+use crate::diagnostics::lag::Groups;
 use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
 use crate::network::LoginCounts;
 use crate::partition::PartitionFigures;

@@ -7,7 +7,7 @@ use ottla_groups::Kind;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use super::lag::ShareOffset;
+use crate::diagnostics::lag::ShareOffset;
 
 const PREFIX: &str = "kafka_server_group_coordinator_metrics";
 

@@ -12,8 +12,9 @@ use super::login::Peer;
 use super::responses::Refusal;
 use super::{HttpState, Started, faults};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::hints::Finding;
 use crate::config::keys;
+use crate::diagnostics::Diagnostics;
+use crate::diagnostics::recorder::Finding;
 use crate::types::Timestamp;
 
 /// The broker and the user, if the request may reach this route or those of reports.
@@ -51,13 +52,14 @@ pub(super) async fn respond(
     let is_visible =
         |it: &Finding| it.resources.iter().all(|(kind, name)| may_describe(*kind, name));
     let sees_cluster = may_describe(ResourceType::Cluster, CLUSTER_NAME);
-    let (hints, refusals) = parts.hints.as_ref().map(|it| it.since(since)).unwrap_or_default();
+    let diagnostics @ Diagnostics { recorder, .. } = Diagnostics::of(parts);
+    let (hints, refusals) = (recorder.hints(since), recorder.refusals(since));
     let hints =
         hints.iter().filter(|it| is_visible(it) && (sees_cluster || !it.resources.is_empty()));
     // The reason of a refusal is any text, which can name more.
     let refusals = refusals.iter().filter(|it| is_visible(it) && sees_cluster);
     Ok(json!({
-        "enabled": parts.hints.is_some(),
+        "enabled": diagnostics.hints.is_some(),
         "hints": hints.map(Finding::to_json).collect::<Value>(),
         "refusals": refusals.map(Finding::to_json).collect::<Value>(),
     }))

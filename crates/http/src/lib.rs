@@ -24,8 +24,6 @@ pub mod faults;
 mod figures;
 mod groups;
 mod hints;
-#[path = "../../diagnostics/src/lag.rs"]
-mod lag;
 mod local;
 mod login;
 mod rates;
@@ -34,12 +32,8 @@ mod readiness;
 pub mod registry;
 pub mod report;
 mod responses;
-#[path = "../../diagnostics/src/charts/sampler.rs"]
-mod sampler;
 mod slots;
 mod tiering;
-#[path = "../../diagnostics/src/charts/uncommitted.rs"]
-mod uncommitted;
 #[cfg_attr(not(feature = "view"), path = "no_view.rs")]
 mod view;
 
@@ -61,7 +55,7 @@ use ottla_broker as broker;
 use ottla_broker::metrics;
 use ottla_client as client;
 use ottla_config as config;
-use ottla_coordinator as coordinator;
+use ottla_diagnostics as diagnostics;
 use ottla_handlers as handlers;
 use ottla_metadata::{cluster, raft};
 use ottla_network as network;
@@ -289,7 +283,7 @@ impl Http {
         let _ = node.started.set(Arc::clone(&broker));
         self.thread.first().spawn(async move {
             let samples = node.collector.samples.keep_taking(&broker);
-            let history = sampler::run(&broker.parts, &node.view.others);
+            let history = diagnostics::charts::run(&broker.parts, &node.view.others);
             tokio::join!(biased; samples, history, node.broker_login.keep_trying(&broker));
         });
     }

@@ -12,7 +12,7 @@ use super::responses::Refusal;
 use super::slots::Slot;
 use super::{HttpState, access, hints};
 use crate::broker::authorizer::Operation;
-use crate::broker::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
+use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
 use crate::types::BrokerId;
 
 /// True for the paths of these routes.

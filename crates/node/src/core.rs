@@ -26,11 +26,12 @@ use super::{
     StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
     unsupported,
 };
-use crate::broker::{BrokerParts, advertised, failure_detection, hints};
+use crate::broker::{BrokerParts, advertised, failure_detection};
 use crate::cluster::{ClusterImage, features};
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::{ControllerCloser, RegisterBroker};
+use crate::diagnostics::hints;
 use crate::log_manager::LogStore;
 use crate::network::{Admissions, Dispatcher, Listener};
 use crate::sys::clock::within;
@@ -205,8 +206,8 @@ impl Core {
         let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
-        if let Some(hints) = parts.hints.clone() {
-            control.spawn(hints::run(parts.clone(), hints));
+        if parts.is_observed {
+            control.spawn(hints::run(parts.clone()));
         }
         let (heartbeats, lifecycle) =
             registered.lifecycle(parts, applied.clone(), failure.directories());

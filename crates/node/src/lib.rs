@@ -39,6 +39,7 @@ use ottla_broker as broker;
 use ottla_broker::metrics;
 use ottla_config as config;
 use ottla_coordinator as coordinator;
+use ottla_diagnostics as diagnostics;
 use ottla_metadata::{cluster, controller, raft};
 use ottla_network as network;
 use ottla_partition as partition;

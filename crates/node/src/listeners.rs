@@ -157,7 +157,7 @@ pub fn shared(
     runtimes: Vec<Handle>,
 ) -> Arc<Shared> {
     let config = &*parts.config.current();
-    let observer = parts.hints.clone().map(|hints| hints as _);
+    let observer = parts.is_observed.then(|| Arc::clone(&parts.observer) as _);
     let max_idle = match config.get(keys::CONNECTIONS_MAX_IDLE_MS) {
         millis @ 0.. => Duration::from_millis(millis.unsigned_abs()).min(NEVER),
         _ => NEVER,

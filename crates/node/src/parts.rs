@@ -7,9 +7,8 @@ use crate::sys::watch;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
+use crate::broker::events::Observer;
 use crate::broker::faults::FaultState;
-use crate::broker::hints::Hints;
-use crate::broker::history::History;
 use crate::broker::share::persister::Persister;
 use crate::broker::tiering::Tiering;
 use crate::broker::{
@@ -20,9 +19,9 @@ use crate::cluster::ClusterImage;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::Controller;
 use crate::coordinator::group::GroupConfig;
-use crate::coordinator::group::command::GroupEvent;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
+use crate::diagnostics::Diagnostics;
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
 use crate::partition::moves::{MoveLimits, Moves};
@@ -46,9 +45,8 @@ pub fn parts(
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = partitions(node_id, settings, store, platform);
-    let hints = Hints::of(settings, &platform.clock);
-    let history = History::of(&config);
-    let groups = groups(node_id, settings, controller.watch(), (&hints, &history), platform);
+    let diagnostics = Diagnostics::new(settings, &platform.clock);
+    let groups = groups(node_id, settings, controller.watch(), diagnostics.clone(), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let listener = config.node().inter_broker_listener.clone();
@@ -102,9 +100,9 @@ pub fn parts(
         down_conversions: Default::default(),
         quotas: Quotas::new(&config),
         telemetry: Default::default(),
-        faults: FaultState::of(&config),
-        hints,
-        history,
+        faults: FaultState::of(&config, diagnostics.recorder.clone()),
+        is_observed: diagnostics.is_on(),
+        observer: diagnostics,
         refusal_log: Default::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
@@ -135,15 +133,10 @@ fn groups(
     node_id: BrokerId,
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
-    (hints, history): (&Option<Arc<Hints>>, &Option<Arc<History>>),
+    observer: Arc<dyn Observer>,
     platform: &Platform,
 ) -> GroupCoordinator {
-    let (hints, history, clock) = (hints.clone(), history.clone(), Arc::clone(&platform.clock));
-    let observer = Box::new(move |group: Arc<str>, event| match (event, &hints, &history) {
-        (GroupEvent::Member(change), Some(hints), _) => hints.member_changed(&group, change),
-        (GroupEvent::Notice(text), _, Some(all)) => all.add_notice(clock.wall(), &group, text),
-        _ => {}
-    });
+    let observer = Box::new(move |group, event| observer.group(&group, event));
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
     let environment =
         GroupEnvironment::new(move || newest.borrow().clone(), settings.clone(), observer);

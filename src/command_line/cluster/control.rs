@@ -25,7 +25,7 @@ use super::ledger::{Ledger, node_id};
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
 use super::{pages, report};
-use crate::broker::report::MAX_TIMEOUT;
+use crate::diagnostics::report::MAX_TIMEOUT;
 use crate::http;
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
 use crate::sys::clock::{sleep, within};

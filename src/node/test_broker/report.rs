@@ -10,9 +10,10 @@ use tracing::subscriber::NoSubscriber;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::{Wait, WaitError};
-use crate::broker::hints::Hints;
-use crate::broker::report::Inspector;
 use crate::broker::{Broadcast, BrokerParts};
+use crate::diagnostics::Diagnostics;
+use crate::diagnostics::recorder::Recorder;
+use crate::diagnostics::report::Inspector;
 use crate::logging::RecentWarnings;
 use crate::types::Timestamp;
 
@@ -24,7 +25,7 @@ type Callback = Box<dyn FnOnce(Option<String>) + Send>;
 #[derive(Debug, Default)]
 pub struct Report {
     node: OnceLock<(Weak<BrokerParts>, Handle)>,
-    hints: OnceLock<Arc<Hints>>,
+    recorder: OnceLock<Arc<Recorder>>,
     warnings: RecentWarnings,
 }
 
@@ -43,13 +44,11 @@ impl Report {
     pub fn begin(&self, parts: &Arc<BrokerParts>) {
         self.warnings.clear();
         self.node.get_or_init(|| (Arc::downgrade(parts), Handle::current()));
-        if let Some(hints) = &parts.hints {
-            self.hints.get_or_init(|| Arc::clone(hints));
-        }
+        self.recorder.get_or_init(|| Arc::clone(&Diagnostics::of(parts).recorder));
     }
 
     pub fn hints(&self) -> Vec<String> {
-        let found = self.hints.get().map(|hints| hints.since(Timestamp(0)).0);
+        let found = self.recorder.get().map(|it| it.hints(Timestamp(0)));
         found.into_iter().flatten().map(|hint| hint.text).collect()
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::broker::report::{Condition, DEFAULT_TIMEOUT};
+use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT};
 
 /// A condition for [`TestBroker::wait`](super::TestBroker::wait), with a timeout of 30 s.
 #[derive(Clone, Debug)]

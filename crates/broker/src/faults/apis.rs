@@ -44,6 +44,7 @@ pub fn filters(api: Api) -> Option<&'static [&'static str]> {
 
 /// True for the client ids with which a node calls brokers: as a follower or coordinator, for its
 /// web UI, metrics and actions, and for its health check. Nodes can share the clients' listener.
+#[inline]
 pub fn is_client_id_of_nodes(id: &str) -> bool {
     let Some(rest) = id.strip_prefix("broker-") else {
         return matches!(

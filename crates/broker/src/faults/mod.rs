@@ -13,6 +13,7 @@ pub mod rule;
 pub mod rule_set;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -20,7 +21,7 @@ use tracing::{info, warn};
 pub use self::actions::PartitionOffsets;
 pub use self::handle::{Faults, faults_of};
 pub use self::recent::RecentRequest;
-use self::recent::RecentRequests;
+use self::recent::RequestList;
 pub use self::rule::{Effect, Rule};
 use self::rule_set::RuleSet;
 pub use self::rule_set::RuleStatus;
@@ -30,15 +31,16 @@ use crate::sys::watch;
 /// What a node keeps while failures on demand are on.
 #[derive(Debug)]
 pub struct FaultState {
-    pub rules: Mutex<RuleSet>,
-    pub recent: Mutex<RecentRequests>,
+    rules: Mutex<RuleSet>,
+    is_armed: AtomicBool,
+    pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
 }
 
 impl FaultState {
     /// `None` unless the setting is on, which is then logged.
-    pub fn of(config: &Config) -> Option<Arc<Self>> {
+    pub fn of(config: &Config, recent: Arc<dyn RequestList>) -> Option<Arc<Self>> {
         config.get(keys::OTTLA_FAULTS_ENABLE).then(|| {
             let line = "Failures on demand are on (ottla.faults.enable): requests can be made to \
                         fail, and all topics can be deleted. Use this broker only for tests";
@@ -50,8 +52,21 @@ impl FaultState {
                 false => warn!("{line}"),
             }
             let stopping = watch::Sender::new(false);
-            Arc::new(Self { rules: Mutex::default(), recent: Mutex::default(), stopping })
+            Arc::new(Self { rules: Mutex::default(), is_armed: false.into(), recent, stopping })
         })
+    }
+
+    /// True if a rule can still fire. Otherwise requests need not take the lock of the rules.
+    #[inline]
+    pub fn is_armed(&self) -> bool {
+        self.is_armed.load(Ordering::Acquire)
+    }
+
+    pub fn with_rules<R>(&self, work: impl FnOnce(&mut RuleSet) -> R) -> R {
+        let mut rules = self.rules.lock();
+        let result = work(&mut rules);
+        self.is_armed.store(rules.can_fire(), Ordering::Release);
+        result
     }
 }
 

@@ -1,15 +1,15 @@
 //! The latest requests of clients, without their payloads. `[P]`
 
 use core::net::SocketAddr;
-use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::rule::Part;
+use crate::protocol::ErrorCode;
+use crate::protocol::apis::Api;
+use crate::types::Timestamp;
 
-/// Maximum number of requests in the list.
-const MAX_REQUESTS: usize = 10_000;
-/// Maximum size of the names in all of them.
-const MAX_TOTAL_BYTES: usize = 4 << 20;
 /// Maximum number of topics of one request.
 const MAX_TOPICS: usize = 10;
 /// Names are cut to the length of the longest topic name.
@@ -45,88 +45,106 @@ pub struct RecentRequest {
     pub responded: bool,
 }
 
-/// A request that has just arrived.
-pub fn begin(
-    time_ms: i64,
-    client_id: &str,
-    address: SocketAddr,
-    api: &'static str,
-    version: i16,
-) -> RecentRequest {
-    RecentRequest {
-        id: 0,
-        time_ms,
-        client_id: cut(client_id).to_owned(),
-        address,
-        api,
-        version,
-        topics: Vec::new(),
-        group: None,
-        error: None,
-        duration: Duration::ZERO,
-        rule: None,
-        responded: false,
-    }
+/// Where the requests are kept.
+pub trait RequestList: fmt::Debug + Send + Sync {
+    /// Those with a greater id, the oldest first.
+    fn after(&self, id: u64) -> Vec<RecentRequest>;
+    fn clear(&self);
 }
 
-impl RecentRequest {
-    /// Notes the topic and group of a part, as far as there is room.
-    pub(crate) fn note(&mut self, part: Part<'_>) {
-        if let Some(topic) = part.topic.map(cut)
-            && self.topics.len() < MAX_TOPICS
-            && !self.topics.iter().any(|known| known == topic)
-        {
-            self.topics.push(topic.to_owned());
-        }
-        if self.group.is_none() {
-            self.group = part.group.map(|group| cut(group).to_owned());
-        }
-    }
-
-    fn name_bytes(&self) -> usize {
-        self.topics.iter().chain(&self.group).chain([&self.client_id]).map(String::len).sum()
-    }
-}
-
-impl Part<'_> {
-    pub fn note_in(self, request: &mut RecentRequest) {
-        request.note(self);
-    }
-}
-
-/// The part of a name that the list keeps.
-pub fn cut(name: &str) -> &str {
-    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
-}
-
+/// What a request concerns, and what has become of it. That of a usual Produce needs no allocation.
 #[derive(Debug, Default)]
-pub struct RecentRequests {
-    /// The oldest first.
-    requests: VecDeque<RecentRequest>,
+pub struct Summary {
+    first_topic: Option<Arc<str>>,
+    other_topics: Vec<Arc<str>>,
+    group: Option<Arc<str>>,
     name_bytes: usize,
-    last_id: u64,
+    pub error: Option<ErrorCode>,
+    pub rule: Option<u64>,
+    pub responded: bool,
 }
 
-impl RecentRequests {
-    /// Gives the request its id, and forgets the oldest ones to make room.
-    pub fn push(&mut self, request: RecentRequest) {
-        self.name_bytes += request.name_bytes();
-        while (self.requests.len() >= MAX_REQUESTS || self.name_bytes > MAX_TOTAL_BYTES)
-            && let Some(oldest) = self.requests.pop_front()
-        {
-            self.name_bytes -= oldest.name_bytes();
+/// A [`RecentRequest`] as it is kept.
+#[derive(Debug)]
+pub struct EndedRequest {
+    pub id: u64,
+    pub time: Timestamp,
+    pub client_id: Arc<str>,
+    pub address: SocketAddr,
+    pub api: Api,
+    pub version: i16,
+    pub duration: Duration,
+    pub summary: Summary,
+}
+
+impl Summary {
+    /// What a name costs besides its text, if it is not shared.
+    const NAME_OVERHEAD: usize = 32;
+
+    /// Notes the topic and group of a part, as far as there is room.
+    pub fn note(&mut self, part: Part<'_>) {
+        if let Some(topic) = part.topic.map(cut).filter(|it| self.takes(it)) {
+            self.note_topic(&topic.into());
         }
-        self.last_id += 1;
-        self.requests.push_back(RecentRequest { id: self.last_id, ..request });
+        if let Some(group) = part.group.map(cut).filter(|_| self.group.is_none()) {
+            self.name_bytes += Self::NAME_OVERHEAD + group.len();
+            self.group = Some(group.into());
+        }
     }
 
-    /// The oldest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &RecentRequest> {
-        self.requests.iter()
+    #[inline]
+    pub fn note_topic(&mut self, topic: &Arc<str>) {
+        let name =
+            if topic.len() <= MAX_NAME_BYTES { Arc::clone(topic) } else { cut(topic).into() };
+        let bytes = Self::NAME_OVERHEAD + name.len();
+        match self.first_topic {
+            None => self.first_topic = Some(name),
+            Some(_) if self.takes(&name) => self.other_topics.push(name),
+            Some(_) => return,
+        }
+        self.name_bytes += bytes;
     }
 
-    pub fn clear(&mut self) {
-        *self = Self { last_id: self.last_id, ..Self::default() };
+    fn takes(&self, topic: &str) -> bool {
+        self.other_topics.len() + 1 < MAX_TOPICS && self.topics().all(|it| it != topic)
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &str> {
+        self.first_topic.iter().chain(&self.other_topics).map(|it| &**it)
+    }
+
+    #[inline]
+    pub fn name_bytes(&self) -> usize {
+        self.name_bytes
+    }
+}
+
+impl EndedRequest {
+    pub fn to_recent(&self) -> RecentRequest {
+        RecentRequest {
+            id: self.id,
+            time_ms: self.time.0,
+            client_id: self.client_id.to_string(),
+            address: self.address,
+            api: self.api.name(),
+            version: self.version,
+            topics: self.summary.topics().map(str::to_owned).collect(),
+            group: self.summary.group.as_deref().map(str::to_owned),
+            error: self.summary.error.map(ErrorCode::name),
+            duration: self.duration,
+            rule: self.summary.rule,
+            responded: self.summary.responded,
+        }
+    }
+}
+
+/// The part of a name that is kept.
+#[inline]
+pub fn cut(name: &str) -> &str {
+    if name.len() <= MAX_NAME_BYTES {
+        name
+    } else {
+        &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
     }
 }
 
@@ -135,33 +153,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_bounded_in_requests_and_bytes() {
-        let mut request = RecentRequest {
-            id: 0,
-            time_ms: 0,
-            client_id: String::new(),
-            address: ([127, 0, 0, 1], 1).into(),
-            api: "Produce",
-            version: 0,
-            topics: Vec::new(),
-            group: None,
-            error: None,
-            duration: Duration::ZERO,
-            rule: None,
-            responded: true,
-        };
-        let mut recent = RecentRequests::default();
-        (0..MAX_REQUESTS + 5).for_each(|_| recent.push(request.clone()));
-        assert_eq!((recent.iter().count(), recent.iter().next().unwrap().id), (MAX_REQUESTS, 6));
+    fn a_summary_has_few_names_and_short_ones() {
+        let mut summary = Summary::default();
         for number in 0..40 {
             let name = format!("{:02}{}", number / 2, "é".repeat(200));
-            request.note(Part { topic: Some(&name), group: Some(&name), ..Part::default() });
+            summary.note_topic(&name.as_str().into());
+            summary.note(Part { topic: Some(&name), group: Some(&name), ..Part::default() });
         }
-        assert_eq!(request.name_bytes(), (MAX_TOPICS + 1) * 248);
-        (0..2000).for_each(|_| recent.push(request.clone()));
-        assert_eq!(recent.iter().count(), MAX_TOTAL_BYTES / request.name_bytes());
-        recent.clear();
-        recent.push(request);
-        assert_eq!(recent.iter().map(|it| it.id).collect::<Vec<_>>(), [12_006]);
+        assert!(summary.topics().last().unwrap().starts_with("09"));
+        assert_eq!(summary.name_bytes(), (MAX_TOPICS + 1) * (248 + Summary::NAME_OVERHEAD));
     }
 }

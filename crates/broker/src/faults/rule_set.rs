@@ -105,6 +105,10 @@ impl RuleSet {
         self.entries.clear();
     }
 
+    pub fn can_fire(&self) -> bool {
+        self.entries.iter().any(Entry::can_fire)
+    }
+
     /// Counts a hit for the oldest rule that fires. `has_part` tells if a rule matches any part of the
     /// request.
     pub fn fire(
@@ -134,11 +138,15 @@ impl Entry {
         RuleStatus { id: self.id, rule: Rule::clone(&self.rule), hits: self.hits }
     }
 
+    fn can_fire(&self) -> bool {
+        self.rule.times.is_none_or(|times| self.hits < times)
+    }
+
     fn applies_to(&self, request: Candidate<'_>) -> bool {
         let needs_response = matches!(self.rule.effect, Effect::Delay(_) | Effect::LoseResponse);
         self.api.is_none_or(|api| api == request.api)
             && self.rule.node.is_none_or(|node| node == request.node)
-            && self.rule.times.is_none_or(|times| self.hits < times)
+            && self.can_fire()
             && self.rule.client_id.as_ref().is_none_or(|id| id == request.client_id)
             && (request.has_response || !needs_response)
     }

@@ -14,6 +14,7 @@ commands! {
     for GroupMachine;
 
     List => Listed(Vec<Listing>),
+    ListOne => Listed(Vec<Listing>),
     KindOf => Kind(Option<Kind>),
     Delete => Done(ErrorCode),
 
@@ -135,6 +136,7 @@ impl Command {
             | Self::ValidateFetch(ValidateFetch { group, .. })
             | Self::JobDone(JobDone { group, .. })
             | Self::AwaitJobs(AwaitJobs(group))
+            | Self::ListOne(ListOne(group))
             | Self::KindOf(KindOf(group))
             | Self::ListMembers(ListMembers(group))
             | Self::Rebalance(Rebalance(group))
@@ -155,6 +157,10 @@ impl Command {
 /// ListGroups.
 #[derive(Clone, Debug)]
 pub struct List;
+
+/// The same for one group, if it exists.
+#[derive(Clone, Debug)]
+pub struct ListOne(pub Arc<str>);
 
 /// The kind of a group at the high watermark.
 #[derive(Clone, Debug)]

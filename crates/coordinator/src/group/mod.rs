@@ -332,6 +332,10 @@ impl GroupMachine {
                 Answer::Kind(self.committed_listing(&group).map(|it| it.kind)),
             ),
             Command::List(List) => Decision::read(ticket, Answer::Listed(self.list())),
+            Command::ListOne(it) => Decision::read(
+                ticket,
+                Answer::Listed(Vec::from_iter(self.committed_listing(&it.0))),
+            ),
             Command::ListMembers(it) => {
                 Decision::answer(ticket, Answer::Members(self.members(&it.0)))
             }

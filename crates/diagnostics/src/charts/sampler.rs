@@ -1,12 +1,13 @@
-//! Takes the samples of a node's [`History`](crate::broker::history::History).
+//! Takes the samples for the charts.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lag::Groups;
 use super::uncommitted;
-use crate::broker::history::{Key, Measure, STEP, Sample};
+use crate::Diagnostics;
 use crate::broker::{Broadcast, BrokerParts};
+use crate::lag::{Groups, Listed};
+use crate::recorder::samples::{Key, Measure, STEP, Sample};
 use crate::sys::clock::sleep;
 use crate::sys::hash::HashMap;
 use crate::types::{SortedMap, SortedSet};
@@ -16,12 +17,18 @@ use crate::types::{SortedMap, SortedSet};
 const PAUSE_FACTOR: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
+/// So many groups cost nothing. Of more, only those in use are sampled, unless someone has asked for all
+/// within [`LOOK_LASTS`].
+const FEW_GROUPS: usize = 100;
+const LOOK_LASTS: Duration = Duration::from_secs(30);
+
 /// Counts that only grow, with the partition if they are a group's offsets.
 type Totals = HashMap<(Key, i32), u64>;
 
 /// Runs until it is dropped.
 pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
-    let Some(history) = &parts.history else { return };
+    let Diagnostics { recorder, has_charts: true, .. } = Diagnostics::of(parts) else { return };
+    let mut has_many_groups = false;
     let (mut before, mut start, mut pause) = (Totals::default(), parts.clock.monotonic(), STEP);
     loop {
         sleep(pause).await;
@@ -29,9 +36,21 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         let mut values = SortedMap::<Key, f64>::new();
         let seconds = end.saturating_sub(start).as_secs_f64();
         let mut add = |key, value| *values.entry(key).or_insert(0.0) += value;
-        history.take_writes().for_each(|(key, records)| add(key, records / seconds));
+        for (key, records) in recorder.take_writes(start) {
+            add(key, records as f64 / seconds);
+        }
         let image = Arc::clone(&parts.image.borrow());
-        let groups = Groups::collect(parts, &image, leaders).await;
+        let active = recorder.active_groups();
+        let wants_all = recorder.last_look_at_all_groups().is_some_and(|it| end < it + LOOK_LASTS);
+        let mut listed = Listed::default();
+        if wants_all || !has_many_groups {
+            listed = Listed::all(parts, &image).await;
+            has_many_groups = listed.len() > FEW_GROUPS;
+        }
+        if has_many_groups && !wants_all {
+            listed = Listed::named(parts, &image, &active).await;
+        }
+        let groups = Groups::of(parts, &image, leaders, listed).await;
         let mut bounds = SortedSet::default();
         for (key, lag) in uncommitted::lags(parts, &image, leaders, &groups).await {
             if lag > 0.0 {
@@ -58,7 +77,13 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
                 add(key.clone(), growth as f64 / seconds);
             }
         }
-        history.add_sample(Sample { start, end, values: values.into_iter().collect(), bounds });
+        let (mut values, of_dormant): (Vec<_>, Vec<_>) =
+            values.into_iter().partition(|(key, _)| {
+                !has_many_groups || key.0 != Measure::Lag || active.contains(&key.2)
+            });
+        let dormant = of_dormant.len();
+        values.extend(of_dormant);
+        recorder.add_sample(Sample { start, end, values, dormant, bounds });
         let took = parts.clock.monotonic().saturating_sub(end);
         pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
         (before, start) = (totals, end);

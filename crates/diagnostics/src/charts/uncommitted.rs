@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lag::{Groups, ends};
-use crate::broker::history::{Key, Measure};
-use crate::broker::report::groups::describe;
 use crate::broker::{Broadcast, BrokerParts};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::cluster::ClusterImage;
+use crate::lag::{Groups, ends};
+use crate::recorder::samples::{Key, Measure};
+use crate::report::groups::describe;
 use crate::sys::clock::within;
 use crate::types::{SortedMap, SortedSet, TopicPartition};
 

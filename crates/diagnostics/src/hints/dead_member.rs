@@ -12,8 +12,8 @@ use std::sync::Arc;
 use ottla_groups::Quoted;
 
 use super::Finding;
-use crate::authorizer::ResourceType;
-use crate::faults::recent::cut;
+use crate::broker::authorizer::ResourceType;
+use crate::broker::faults::recent::cut;
 use crate::report::state::{Group, Member};
 
 /// A client that has lost its connection is usually back after this time.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::event::Event;
-use crate::faults::recent::cut;
+use crate::broker::faults::recent::cut;
+use crate::recorder::observations::Observation;
 use crate::types::{SortedMap, SortedSet};
 
 pub struct Member {
@@ -14,12 +14,12 @@ pub struct Member {
     pub assigned: Vec<(String, usize)>,
 }
 
-/// At most one event of each kind. `partitions_of` is 0 for a topic that does not exist.
-pub fn events(
+/// At most one of each kind. `partitions_of` is 0 for a topic that does not exist.
+pub fn observations(
     group: &str,
     members: &[Member],
     partitions_of: &dyn Fn(&str) -> usize,
-) -> Vec<Event> {
+) -> Vec<Observation> {
     let subscribers = members.iter().filter_map(|it| Some((it, it.topics.as_ref()?)));
     let mut assigned = SortedMap::<&str, usize>::new();
     for (topic, count) in members.iter().flat_map(|it| &it.assigned) {
@@ -31,7 +31,7 @@ pub fn events(
     let idle = subscribers.clone().find_map(|(member, topics)| {
         let is_idle = member.assigned.iter().all(|it| it.1 == 0) && topics.iter().all(is_taken);
         let topic = topics.iter().max_by_key(|it| partitions_of(it)).filter(|_| is_idle)?;
-        Some(Event::MemberIdle {
+        Some(Observation::MemberIdle {
             group: cut(group).into(),
             client_id: cut(&member.client_id).into(),
             topic: cut(topic).into(),
@@ -43,7 +43,7 @@ pub fn events(
     let different =
         subscribers.clone().zip(subscribers.skip(1)).find_map(|((a, of_a), (b, of_b))| {
             let topic = of_a.iter().find(|it| !of_b.contains(*it))?;
-            of_b.iter().any(|it| !of_a.contains(it)).then(|| Event::SubscriptionsDiffer {
+            of_b.iter().any(|it| !of_a.contains(it)).then(|| Observation::SubscriptionsDiffer {
                 group: cut(group).into(),
                 client_ids: [a, b].map(|it| cut(&it.client_id).into()),
                 topic: cut(topic).into(),

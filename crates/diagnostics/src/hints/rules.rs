@@ -1,4 +1,4 @@
-//! The rules: which event, after which others, gives which hint. `[P]`
+//! The rules: which observation, after which others, gives which hint. `[P]`
 //!
 //! A hint has two sentences: the client and the evidence, and what to change.
 
@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
 
-use super::event::{Client, Ends, Event, History, Limit};
-use super::findings::Finding;
-use crate::authorizer::ResourceType::{Group, Topic, TransactionalId};
+use crate::broker::authorizer::ResourceType::{Group, Topic, TransactionalId};
+use crate::config::kafka3::ADVICE;
+use crate::recorder::Finding;
+use crate::recorder::observations::{
+    Client, Ends, Kafka3, Limit, Observation, Observations, REBALANCE_WINDOW, Route, START_WINDOW,
+    Subject,
+};
 use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-/// The time in which a consumer gets from its first question to its first fetch.
-const START_WINDOW: Duration = Duration::from_secs(30);
 /// A client is stuck if it has asked for an address so often within [`START_WINDOW`], and has begun
 /// at least [`MIN_WAIT`] ago.
 const MIN_LOOKUPS: usize = 4;
@@ -21,44 +23,44 @@ const MIN_LOOKUPS: usize = 4;
 pub const MIN_WAIT: Duration = Duration::from_secs(2);
 /// A member is restless if it drops out so often within [`REBALANCE_WINDOW`].
 const MIN_DEPARTURES: usize = 3;
-/// Room for as many of the default `max.poll.interval.ms`.
-const REBALANCE_WINDOW: Duration = Duration::from_secs(20 * 60);
 
-/// The hint that an event gives. `history` does not have it yet.
-pub fn apply(event: &Event, history: &History, now: Duration) -> Option<Finding> {
+/// The hint that an observation gives. `history` does not have it yet.
+pub fn apply(observation: &Observation, history: &Observations, now: Duration) -> Option<Finding> {
     let past = Past { history, now };
-    match event {
-        Event::Arrived(..)
-        | Event::ToldCommit { .. }
-        | Event::ToldEnd { .. }
-        | Event::ProducerBegan { .. } => None,
-        Event::Directed { client, listener, advertised } => {
-            past.never_arrives(client, listener, advertised)
+    match observation {
+        Observation::Arrived(..)
+        | Observation::ToldCommit { .. }
+        | Observation::ToldEnd { .. }
+        | Observation::ProducerBegan { .. } => None,
+        Observation::Directed { client, route } => past.never_arrives(client, route),
+        Observation::UnexpectedTls(ends) => Some(mismatch("tls", "uses TLS", ends)),
+        Observation::MissingTls(ends) => Some(mismatch("tls", "does not use TLS", ends)),
+        Observation::UnexpectedSasl(ends) => {
+            Some(mismatch("sasl", "tries to log in with SASL", ends))
         }
-        Event::UnexpectedTls(ends) => Some(mismatch("tls", "uses TLS", ends)),
-        Event::MissingTls(ends) => Some(mismatch("tls", "does not use TLS", ends)),
-        Event::UnexpectedSasl(ends) => Some(mismatch("sasl", "tries to log in with SASL", ends)),
-        Event::MissingSasl(ends) => Some(mismatch("sasl", "does not log in with SASL", ends)),
-        Event::Began { is_late: false, .. } => None,
-        Event::Began { client, partition, offset, is_at_end, .. } => {
+        Observation::MissingSasl(ends) => Some(mismatch("sasl", "does not log in with SASL", ends)),
+        Observation::Began { is_late: false, .. } => None,
+        Observation::Began { client, partition, offset, is_at_end, .. } => {
             past.skips_records(client, partition, *offset, *is_at_end)
         }
-        Event::MemberChanged { group, change } => past.rebalances_often(group, change),
-        Event::MemberIdle { group, client_id, topic, partitions, has_more_topics } => {
+        Observation::MemberChanged { group, change } => past.rebalances_often(group, change),
+        Observation::MemberIdle { group, client_id, topic, partitions, has_more_topics } => {
             Some(idle_member(group, client_id, topic, *partitions, *has_more_topics))
         }
-        Event::SubscriptionsDiffer { group, client_ids, topic } => {
+        Observation::SubscriptionsDiffer { group, client_ids, topic } => {
             Some(different_subscriptions(group, client_ids, topic))
         }
-        Event::Fenced { client, id, epoch } => past.fenced_by_another(client, *id, *epoch),
-        Event::HeldBack { client, partition, offset, producer, waited } => {
+        Observation::Fenced { client, id, epoch } => past.fenced_by_another(client, *id, *epoch),
+        Observation::HeldBack { client, partition, offset, producer, waited } => {
             Some(past.held_back(client, partition, *offset, *producer, *waited))
         }
-        Event::CreatedSimilar { client, topic, other } => Some(similar_topic(client, topic, other)),
-        Event::BatchTooLarge { client, topic, size, max, limit } => {
+        Observation::CreatedSimilar { client, topic, other } => {
+            Some(similar_topic(client, topic, other))
+        }
+        Observation::BatchTooLarge { client, topic, size, max, limit } => {
             Some(batch_too_large(client, topic, *size, *max, *limit))
         }
-        Event::RequestTooLarge { address, size, max } => {
+        Observation::RequestTooLarge { address, size, max } => {
             let text = format!(
                 "A client at {address} sent a request of {size} bytes, and the broker's \
                  socket.request.max.bytes is {max}. Raise that, or send less at a time \
@@ -66,11 +68,14 @@ pub fn apply(event: &Event, history: &History, now: Duration) -> Option<Finding>
             );
             Some(Finding::new("too-large", None, text))
         }
-        Event::TooFewBrokers { client, topic, replicas, brokers, setting } => {
+        Observation::TooFewBrokers { client, topic, replicas, brokers, setting } => {
             Some(too_few_brokers(client, topic, *replicas, *brokers, *setting))
         }
-        Event::TooFewInSync { client, partition, in_sync, min } => {
+        Observation::TooFewInSync { client, partition, in_sync, min } => {
             Some(too_few_in_sync(client, partition, *in_sync, *min))
+        }
+        Observation::ExpectsKafka3 { client_id, topic, cause } => {
+            Some(expects_kafka3(client_id, topic.as_ref(), cause))
         }
     }
 }
@@ -80,36 +85,72 @@ fn of_client(kind: &'static str, id: &Arc<str>, rest: &str) -> Finding {
     Finding::new(kind, Some(id), format!("Client {} {rest}", Quoted(id)))
 }
 
-/// The rules that need earlier events.
+/// The rules that need earlier observations.
 struct Past<'a> {
-    history: &'a History,
+    history: &'a Observations,
     now: Duration,
 }
 
 impl Past<'_> {
-    fn within(&self, window: Duration) -> impl Iterator<Item = (Duration, &Event)> {
-        self.history.recent(self.now, window)
+    /// Those of the last `window` with their ages, the newest first.
+    fn within(
+        &self,
+        subject: Subject,
+        window: Duration,
+    ) -> impl Iterator<Item = (Duration, &Observation)> {
+        let all = self.history.of(&subject).iter().rev();
+        all.map(|(time, it)| (self.now.saturating_sub(*time), it))
+            .take_while(move |it| it.0 <= window)
     }
 
-    fn never_arrives(&self, client: &Client, listener: &str, advertised: &str) -> Option<Finding> {
-        if self.history.may_have_arrived(client.address, listener) {
+    fn changes(
+        &self,
+        group: &Arc<str>,
+        window: Duration,
+    ) -> impl Iterator<Item = (Duration, &MemberChange)> {
+        self.within(Subject::Group(Arc::clone(group)), window).filter_map(|(age, it)| match it {
+            Observation::MemberChanged { change, .. } => Some((age, change)),
+            _ => None,
+        })
+    }
+
+    fn never_arrives(&self, client: &Client, route: &Route) -> Option<Finding> {
+        let Route { listener, advertised, alternative } = route;
+        if !self.history.of(&Subject::Arrival(client.address, Arc::clone(listener))).is_empty() {
             return None;
         }
-        let lookups = self.within(START_WINDOW).filter(|(_, event)| {
-            matches!(event, Event::Directed { client: to, listener: on, .. } if to == client && on == listener)
-        });
+        let lookups =
+            self.within(Subject::Route(client.clone(), Arc::clone(listener)), START_WINDOW);
         let (count, first) =
             lookups.fold((1, Duration::ZERO), |(count, _), (age, _)| (count + 1, age));
-        (count >= MIN_LOOKUPS && first >= MIN_WAIT).then(|| {
-            let rest = format!(
-                "at {} was told {count} times in {} s to connect to {advertised}, and has sent no \
-                 request that would follow. If it needs more than metadata and cannot reach that \
-                 address, give listener {listener} one in advertised.listeners that it can reach.",
-                client.address,
-                first.as_secs()
-            );
-            of_client("advertised-address", &client.id, &rest)
-        })
+        if count < MIN_LOOKUPS || first < MIN_WAIT {
+            return None;
+        }
+        let advice = match alternative {
+            // The broker cannot tell where the client runs: a published port hides that.
+            Some(other) => format!(
+                "runs {}, let it connect to {} instead (listener {}{}); elsewhere, {advertised} must \
+                 lead to listener {listener}",
+                if other.is_for_host { "on the host" } else { "in a container" },
+                other.address,
+                other.listener,
+                other
+                    .protocol
+                    .map(|it| format!(", security.protocol={}", it.name()))
+                    .unwrap_or_default()
+            ),
+            None => format!(
+                "cannot reach that address, give listener {listener} one in advertised.listeners \
+                 that it can reach"
+            ),
+        };
+        let rest = format!(
+            "at {} was told {count} times in {} s to connect to {advertised}, and has sent no request \
+             that would follow. If it needs more than metadata and {advice}.",
+            client.address,
+            first.as_secs()
+        );
+        Some(of_client("advertised-address", &client.id, &rest))
     }
 
     fn skips_records(
@@ -120,17 +161,17 @@ impl Past<'_> {
         is_at_end: bool,
     ) -> Option<Finding> {
         let mut was_told_end = false;
-        let (group, committed) = self.within(START_WINDOW).find_map(|(_, event)| match event {
-            Event::ToldEnd { client: to, partition: of, offset: end } => {
-                was_told_end |= (to, of, *end) == (client, partition, offset);
-                None
-            }
-            Event::ToldCommit { client: to, group, partition: of, offset } => {
-                ((to, of) == (client, partition)).then_some((group, *offset))
-            }
-            _ => None,
-        })?;
-        if self.is_ambiguous(client, partition, group) {
+        let reader = Subject::Reader(client.clone(), partition.clone());
+        let (group, committed) =
+            self.within(reader.clone(), START_WINDOW).find_map(|(_, it)| match it {
+                Observation::ToldEnd { offset: end, .. } => {
+                    was_told_end |= *end == offset;
+                    None
+                }
+                Observation::ToldCommit { group, offset, .. } => Some((group, *offset)),
+                _ => None,
+            })?;
+        if self.is_ambiguous(reader, group) {
             return None;
         }
         let name = Quoted(group);
@@ -159,29 +200,18 @@ impl Past<'_> {
 
     /// True if this may be a consumer that has read the partition before and only reconnects, or one
     /// of another group with the same client id.
-    fn is_ambiguous(&self, client: &Client, partition: &TopicPartition, group: &Arc<str>) -> bool {
-        let verdict = |(age, event): (Duration, &Event)| match event {
-            Event::Began { client: by, partition: of, .. } if (by, of) == (client, partition) => {
-                Some(true)
-            }
-            Event::ToldCommit { client: to, partition: of, group: other, .. } => {
-                ((to, of) == (client, partition) && other != group && age <= START_WINDOW)
-                    .then_some(true)
-            }
-            Event::MemberChanged { group: of, change } => {
-                (of == group && change.cause == ChangeCause::Joined).then_some(false)
-            }
-            _ => None,
-        };
-        self.within(Duration::MAX).find_map(verdict) == Some(true)
+    fn is_ambiguous(&self, reader: Subject, group: &Arc<str>) -> bool {
+        let join = self.changes(group, Duration::MAX).find(|it| it.1.cause == ChangeCause::Joined);
+        self.within(reader, join.map_or(Duration::MAX, |it| it.0)).any(|(age, it)| match it {
+            Observation::Began { .. } => true,
+            Observation::ToldCommit { group: other, .. } => other != group && age <= START_WINDOW,
+            _ => false,
+        })
     }
 
     /// True if partitions have just moved between running members, who do not expect old records.
     fn takes_over(&self, group: &Arc<str>) -> bool {
-        self.within(REBALANCE_WINDOW).find_map(|(_, event)| match event {
-            Event::MemberChanged { group: of, change } if of == group => Some(change.has_others),
-            _ => None,
-        }) == Some(true)
+        self.changes(group, REBALANCE_WINDOW).next().is_some_and(|it| it.1.has_others)
     }
 
     fn rebalances_often(&self, group: &Arc<str>, change: &MemberChange) -> Option<Finding> {
@@ -204,22 +234,11 @@ impl Past<'_> {
         };
         // Only departures with a join in between count: many consumers can have one client id.
         let (mut count, mut first, mut has_returned) = (1, Duration::ZERO, false);
-        for (age, event) in self.within(REBALANCE_WINDOW) {
-            match event {
-                Event::MemberChanged { group: of, change: earlier }
-                    if of == group && !counts(earlier) =>
-                {
-                    break;
-                }
-                Event::MemberChanged { group: of, change: earlier }
-                    if of == group && earlier.client_id == change.client_id =>
-                {
-                    has_returned |= earlier.cause == ChangeCause::Joined;
-                    if has_returned && earlier.cause == change.cause {
-                        (count, first, has_returned) = (count + 1, age, false);
-                    }
-                }
-                _ => {}
+        let changes = self.changes(group, REBALANCE_WINDOW).take_while(|it| counts(it.1));
+        for (age, earlier) in changes.filter(|it| it.1.client_id == change.client_id) {
+            has_returned |= earlier.cause == ChangeCause::Joined;
+            if has_returned && earlier.cause == change.cause {
+                (count, first, has_returned) = (count + 1, age, false);
             }
         }
         (count >= MIN_DEPARTURES).then(|| {
@@ -236,11 +255,13 @@ impl Past<'_> {
 
     /// The latest instance of a transactional producer: its client, transactional id and first epoch.
     fn instance(&self, producer: ProducerId) -> Option<(&Client, &Arc<str>, ProducerEpoch)> {
-        self.within(Duration::MAX).find_map(|(_, event)| match event {
-            Event::ProducerBegan { client, transactional_id, id, epoch } if *id == producer => {
-                Some((client, transactional_id, *epoch))
+        self.within(Subject::Producer(producer), Duration::MAX).find_map(|(_, observation)| {
+            match observation {
+                Observation::ProducerBegan { client, transactional_id, epoch, .. } => {
+                    Some((client, transactional_id, *epoch))
+                }
+                _ => None,
             }
-            _ => None,
         })
     }
 
@@ -401,4 +422,33 @@ fn too_few_in_sync(
          {in_sync}. Bring the other brokers back, or lower min.insync.replicas."
     );
     of_client("min-isr", &client.id, &rest).about(Topic, &partition.topic)
+}
+
+fn expects_kafka3(client_id: &Arc<str>, topic: Option<&Arc<str>>, cause: &Kafka3) -> Finding {
+    let target = topic.map_or_else(|| "a broker".to_owned(), |it| format!("topic {}", Quoted(it)));
+    let what = match cause {
+        Kafka3::UnknownWhileCreated => format!(
+            "got UNKNOWN_TOPIC_OR_PARTITION while {target} was being created automatically, and has \
+             not asked again. KafkaJS, NestJS and pykafka expect LEADER_NOT_AVAILABLE"
+        ),
+        Kafka3::ZeroTimeout(api) => {
+            format!("sent {api} with a timeout of 0 or less, so nothing was changed")
+        }
+        Kafka3::FutureTimestamp => format!(
+            "sent {target} a record whose timestamp is over an hour ahead, which Kafka 4 refuses \
+             by default (message.timestamp.after.max.ms)"
+        ),
+        Kafka3::NoMinIsr => {
+            "removed or left out the cluster's min.insync.replicas, which Kafka 4 refuses"
+                .to_owned()
+        }
+        Kafka3::Setting(key) => {
+            format!("gave {target} a {key} that Kafka 3 accepts, and Kafka 4 does not")
+        }
+    };
+    let hint = of_client("kafka-3", client_id, &format!("{what}. {ADVICE}"));
+    match topic {
+        Some(topic) => hint.about(Topic, topic),
+        None => hint,
+    }
 }

@@ -1,29 +1,34 @@
 //! The rules on lists of events. `compat-tests/run hints` tests them with real clients.
 
+use std::time::Duration;
+
 use ottla_groups::{ChangeCause, MemberChange};
 
 use super::members::{self, Member};
 use super::*;
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+use crate::recorder::BUDGET;
+use crate::recorder::observations::{Client, Route};
+use crate::sys::clock::ManualClock;
+use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 fn client(id: &str) -> Client {
     Client::new(id, [10, 0, 0, 1].into())
 }
 
 /// The kinds of the hints for events that are a second apart.
-fn kinds(events: impl IntoIterator<Item = Event>) -> Vec<&'static str> {
-    let mut history = History::default();
-    let apply = |(second, event): (u64, Event)| {
-        let hint = rules::apply(&event, &history, Duration::from_secs(second));
-        history.push(event, Duration::from_secs(second));
-        hint.map(|it| it.kind)
+fn kinds(events: impl IntoIterator<Item = Observation>) -> Vec<&'static str> {
+    let clock = ManualClock::starting_at(Timestamp(0));
+    let recorder = Recorder::new(BUDGET, clock.clone());
+    let apply = |event| {
+        clock.advance(Duration::from_secs(1));
+        recorder.observe(event, rules::apply).map(|it| it.kind)
     };
-    (0..).zip(events).filter_map(apply).collect()
+    events.into_iter().filter_map(apply).collect()
 }
 
-fn changed(cause: ChangeCause, has_others: bool) -> Event {
+fn changed(cause: ChangeCause, has_others: bool) -> Observation {
     let change = MemberChange { client_id: "a".into(), cause, has_others };
-    Event::MemberChanged { group: "g".into(), change }
+    Observation::MemberChanged { group: "g".into(), change }
 }
 
 #[test]
@@ -31,13 +36,16 @@ fn a_late_begin_needs_its_own_evidence() {
     let partition = || TopicPartition::new("t", 0);
     let commit = |id, offset: Option<i64>| {
         let (group, offset) = ("g".into(), offset.map(Offset));
-        Event::ToldCommit { client: client(id), group, partition: partition(), offset }
+        Observation::ToldCommit { client: client(id), group, partition: partition(), offset }
     };
-    let end =
-        |id, at| Event::ToldEnd { client: client(id), partition: partition(), offset: Offset(at) };
+    let end = |id, at| Observation::ToldEnd {
+        client: client(id),
+        partition: partition(),
+        offset: Offset(at),
+    };
     let began_at = |at| {
         let (offset, is_late) = (Offset(at), at > 0);
-        Event::Began {
+        Observation::Began {
             client: client("a"),
             partition: partition(),
             offset,
@@ -65,13 +73,16 @@ fn a_late_begin_needs_its_own_evidence() {
 }
 
 #[test]
-fn an_address_that_was_reached_is_remembered_when_the_list_overflows() {
-    let directed = |listener: &str| Event::Directed {
+fn an_address_that_was_reached_is_remembered_after_many_other_events() {
+    let directed = |listener: &str| Observation::Directed {
         client: client("a"),
-        listener: listener.into(),
-        advertised: "kafka:9092".into(),
+        route: Box::new(Route {
+            listener: listener.into(),
+            advertised: "kafka:9092".into(),
+            alternative: None,
+        }),
     };
-    let arrived = Event::Arrived(client("b").address, "INSIDE".into());
+    let arrived = Observation::Arrived(client("b").address, "INSIDE".into());
     let others = (0..5000).map(|_| changed(ChangeCause::Joined, false));
     let lookups = ["INSIDE", "OUTSIDE"].into_iter().flat_map(|it| [it; 4]).map(directed);
     let events = [arrived].into_iter().chain(others).chain(lookups);
@@ -98,13 +109,13 @@ fn only_a_member_that_returns_is_restless() {
 #[test]
 fn only_a_newer_instance_fences() {
     let (id, epoch) = (ProducerId(7), ProducerEpoch);
-    let began = |at| Event::ProducerBegan {
+    let began = |at| Observation::ProducerBegan {
         client: client("b"),
         transactional_id: "x".into(),
         id,
         epoch: epoch(at),
     };
-    let fenced = |at| Event::Fenced { client: client("a"), id, epoch: epoch(at) };
+    let fenced = |at| Observation::Fenced { client: client("a"), id, epoch: epoch(at) };
     assert_eq!(kinds([began(0), began(3), fenced(2)]), ["fenced-producer"]);
     assert_eq!(kinds([began(0), began(3), fenced(3), fenced(4)]), [""; 0]);
 }
@@ -118,24 +129,11 @@ fn members_in_transition_are_not_remarkable() {
             assigned: vec![(topics[0].to_owned(), *count)],
         };
         let all: Vec<_> = all.iter().map(member).collect();
-        kinds(members::events("g", &all, &|name| if name == "missing" { 0 } else { 2 }))
+        kinds(members::observations("g", &all, &|name| if name == "missing" { 0 } else { 2 }))
     };
     assert_eq!(of(&[(&["a"], 2), (&["a"], 0)]), ["idle-member"]);
     assert_eq!(of(&[(&["missing"], 0)]), ["idle-member"]);
     assert_eq!(of(&[(&["a"], 2), (&["b"], 2)]), ["different-subscriptions"]);
     assert_eq!(of(&[(&["a"], 1), (&["a"], 0)]), [""; 0]);
     assert_eq!(of(&[(&["a", "b"], 1), (&["a"], 1)]), [""; 0]);
-}
-
-#[test]
-fn the_list_of_findings_counts_repetitions_and_is_bounded() {
-    let mut list = Findings::default();
-    let mut add = |number: i64, time| {
-        let finding = Finding::new("kind", None, number.to_string());
-        list.add(finding, Timestamp(time), RETRY_WITHIN, Finding::has_same_subject)
-    };
-    assert!((0..300).all(|number| add(number, 0)));
-    assert!(!add(299, 2000) && add(299, 4001));
-    assert_eq!(list.since(Timestamp(0)).len(), 200);
-    assert_eq!(Vec::from_iter(list.since(Timestamp(1)).iter().map(|it| it.count)), [2, 1]);
 }

@@ -1,55 +1,48 @@
-//! Looks at the members of groups after a change, when they have settled.
+//! Looks for what takes time to show: the members of groups after a change, and retries that do not come.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::members::{self, Member};
-use super::{Event, Hints, dead_member};
-use crate::BrokerParts;
+use super::{Hints, Observation, dead_member, kafka3};
+use crate::Diagnostics;
+use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::keys;
 use crate::report::groups::describe;
 use crate::report::state::Group;
 use crate::sys::clock::{sleep, within};
+use crate::types::SortedSet;
 
 /// Time between two looks, and for the response of a coordinator.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Time for a group to become stable after a change.
 const GROUP_SETTLES: Duration = Duration::from_secs(10);
-/// Maximum number of groups that are watched.
+/// So many groups are looked at, those with the latest changes.
 const MAX_WATCHED: usize = 256;
 /// Larger groups are not looked at.
 const MAX_MEMBERS: usize = 100;
 /// So are those whose subscriptions and assignments are larger, in bytes.
 const MAX_GROUP_BYTES: usize = 64 << 10;
 
-impl Hints {
-    /// Call it when the group's assignment may have changed.
-    pub fn watch_group(&self, group: &Arc<str>) {
-        let watched = &mut self.state.lock().watched;
-        if watched.len() < MAX_WATCHED || watched.contains_key(group) {
-            watched.insert(Arc::clone(group), self.clock.monotonic());
-            self.has_watches.notify_one();
-        }
-    }
-}
-
-/// Runs as long as the node, and sleeps while nothing is watched. A group is watched as long as it
-/// gives events, so that a later test sees their hints, too.
-pub async fn run(parts: Arc<BrokerParts>, hints: Arc<Hints>) {
+/// Runs as long as the node, and sleeps while nothing is watched. A group is watched as long as it gives
+/// hints, so that a later test sees them, too.
+pub async fn run(parts: Arc<BrokerParts>) {
+    let Some(hints @ Hints { recorder, .. }) = &Diagnostics::of(&parts).hints else { return };
     loop {
-        if hints.state.lock().watched.is_empty() {
+        if recorder.changed_groups().is_empty() && !recorder.awaits_retries() {
             hints.has_watches.notified().await;
         }
         sleep(INTERVAL).await;
-        let watched = hints.state.lock().watched.clone();
-        for (group, since) in watched {
-            let has_findings = look_at(&parts, &hints, &group).await;
-            if !has_findings && hints.clock.monotonic() >= since + GROUP_SETTLES {
-                // It may have been renewed meanwhile.
-                hints.state.lock().watched.retain(|it, changed| (it, *changed) != (&group, since));
+        kafka3::report_missing_retries(hints, &parts);
+        let settled = parts.clock.monotonic().saturating_sub(GROUP_SETTLES);
+        let mut remarkable = SortedSet::new();
+        for (group, _) in recorder.changed_groups().into_iter().take(MAX_WATCHED) {
+            if look_at(&parts, hints, &group).await {
+                remarkable.insert(group);
             }
         }
+        recorder.settle_groups(settled, &remarkable);
     }
 }
 
@@ -63,14 +56,14 @@ async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
         hints.add(hint);
         return true;
     }
-    let events = of_members(&image, &group);
-    let has_events = !events.is_empty();
-    events.into_iter().for_each(|event| hints.report(event));
-    has_events
+    let observations = of_members(&image, &group);
+    let has_observations = !observations.is_empty();
+    observations.into_iter().for_each(|observation| hints.report(observation));
+    has_observations
 }
 
 /// Nothing unless it is a stable group of consumers that all run.
-fn of_members(image: &ClusterImage, group: &Group) -> Vec<Event> {
+fn of_members(image: &ClusterImage, group: &Group) -> Vec<Observation> {
     // Kafka Streams keeps members without tasks on purpose.
     let has_consumers =
         matches!(&*group.kind, "classic" | "consumer") && group.assignor != "stream";
@@ -84,7 +77,7 @@ fn of_members(image: &ClusterImage, group: &Group) -> Vec<Event> {
         assigned: it.assigned.iter().map(|partition| (partition.0.clone(), 1)).collect(),
     });
     let partitions_of = |name: &str| image.topic(name).map_or(0, |topic| topic.partitions.len());
-    members::events(&group.name, &Vec::from_iter(members), &partitions_of)
+    members::observations(&group.name, &Vec::from_iter(members), &partitions_of)
 }
 
 /// `None` for a classic group, whose members name their own.

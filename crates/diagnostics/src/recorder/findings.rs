@@ -1,14 +1,20 @@
-//! Hints and refusals as users get them, and the list of the latest. `[P]`
+//! Hints and refusals as users get them, and the list of the latest.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::authorizer::ResourceType;
+use super::Recorder;
+use super::budget::{Keep, Weigh};
+use crate::broker::authorizer::ResourceType;
 use crate::types::Timestamp;
 
-/// Maximum number of findings in a list.
-const MAX_FINDINGS: usize = 200;
+/// Readers get so many hints, and as many refusals.
+const LISTED: usize = 200;
+/// A hint that recurs within this time is not logged again.
+const HINT_LASTS: Duration = Duration::from_secs(60);
+/// A refusal that recurs within this time is a retry, and only counted.
+const RETRY_WITHIN: Duration = Duration::from_secs(2);
 
 pub type Resource = (ResourceType, Arc<str>);
 
@@ -70,38 +76,82 @@ impl Finding {
     }
 
     /// True if they differ at most in their evidence, such as a partition or a size.
-    pub fn has_same_subject(&self, other: &Self) -> bool {
+    fn has_same_subject(&self, other: &Self) -> bool {
         (self.kind, &self.client_id, &self.member, &self.resources)
             == (other.kind, &other.client_id, &other.member, &other.resources)
             && (self.client_id.is_some() || self.text == other.text)
     }
 }
 
-/// The oldest first.
+impl Weigh for Finding {
+    fn weigh(&self) -> usize {
+        let names =
+            self.resources.iter().map(|it| &it.1).chain(&self.client_id).chain(&self.member);
+        size_of::<Self>() + self.text.weigh() + names.map(Weigh::weigh).sum::<usize>()
+    }
+}
+
+/// With monotonic times, the oldest first.
+type List = VecDeque<(Duration, Finding)>;
+
 #[derive(Debug, Default)]
-pub struct Findings(VecDeque<Finding>);
+pub(super) struct Findings {
+    hints: List,
+    refusals: List,
+}
 
 impl Findings {
+    pub fn retain(&mut self, keep: Keep<'_>) {
+        for list in [&mut self.hints, &mut self.refusals] {
+            list.retain(|(used, finding)| keep(*used, finding.weigh()));
+        }
+    }
+}
+
+fn since(list: &List, time: Timestamp) -> Vec<Finding> {
+    list.iter().map(|it| &it.1).filter(|it| it.time >= time).cloned().collect()
+}
+
+impl Recorder {
+    /// True if it is new.
+    pub fn add_hint(&self, hint: Finding) -> bool {
+        self.add_finding(
+            &mut self.findings.lock().hints,
+            hint,
+            HINT_LASTS,
+            Finding::has_same_subject,
+        )
+    }
+
+    pub fn add_refusal(&self, refusal: Finding) {
+        let is_same = |a: &Finding, b: &Finding| a.text == b.text;
+        self.add_finding(&mut self.findings.lock().refusals, refusal, RETRY_WITHIN, is_same);
+    }
+
+    /// Those that have occurred at that time or later, the oldest first.
+    pub fn hints(&self, time: Timestamp) -> Vec<Finding> {
+        since(&self.findings.lock().hints, time)
+    }
+
+    pub fn refusals(&self, time: Timestamp) -> Vec<Finding> {
+        since(&self.findings.lock().refusals, time)
+    }
+
     /// Replaces the same one of the last `window`, and counts it. True if there was none.
-    pub fn add(
-        &mut self,
+    fn add_finding(
+        &self,
+        list: &mut List,
         new: Finding,
-        time: Timestamp,
         window: Duration,
         is_same: fn(&Finding, &Finding) -> bool,
     ) -> bool {
-        let is_recent =
-            |old: &Finding| u128::from(time.0.abs_diff(old.time.0)) <= window.as_millis();
-        let at = self.0.iter().rposition(|old| is_recent(old) && is_same(old, &new));
-        let earlier = at.and_then(|at| self.0.remove(at)).map_or(0, |old| old.count);
-        if self.0.len() == MAX_FINDINGS {
-            self.0.pop_front();
-        }
-        self.0.push_back(Finding { time, count: earlier + 1, ..new });
-        earlier == 0
-    }
-
-    pub fn since(&self, time: Timestamp) -> Vec<Finding> {
-        self.0.iter().filter(|it| it.time >= time).cloned().collect()
+        let now = self.clock.monotonic();
+        let same = list.iter().rposition(|(time, old)| now <= *time + window && is_same(old, &new));
+        let count = same.map_or(0, |at| list[at].1.count) + 1;
+        let oldest = (list.len() == LISTED).then_some(0);
+        let removed = same.or(oldest).and_then(|at| list.remove(at));
+        self.budget.charge(removed.map_or(0, |it| it.1.weigh()), new.weigh());
+        list.push_back((now, Finding { time: self.clock.wall(), count, ..new }));
+        same.is_none()
     }
 }

@@ -1,23 +1,28 @@
-//! What a broker sees, and the list of what it has seen lately. `[P]`
+//! What the rules of hints are told, and the part of it for which they look back.
 
 use core::net::IpAddr;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::MemberChange;
 
+use super::budget::{Keep, OVERHEAD, Weigh};
+use super::table::Table;
+use super::{Finding, Recorder};
+use crate::broker::faults::recent::cut;
 use crate::config::listeners::SecurityProtocol;
-use crate::faults::recent::cut;
-use crate::types::{Offset, ProducerEpoch, ProducerId, SortedSet, TopicPartition};
+use crate::protocol::apis::Api;
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-/// Maximum number of events in the list.
-const MAX_EVENTS: usize = 4096;
-/// Maximum number of addresses that are known to reach this node.
-const MAX_ADDRESSES: usize = 4096;
+/// The time in which a consumer gets from its first question to its first fetch.
+pub const START_WINDOW: Duration = Duration::from_secs(30);
+/// Room for three of the default `max.poll.interval.ms`.
+pub const REBALANCE_WINDOW: Duration = Duration::from_secs(20 * 60);
+/// Rules read at most so many observations of a subject, which limits their time.
+const LOOK_BACK: usize = 256;
 
 /// The sender of a request. Several programs can have the same.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
     pub id: Arc<str>,
     pub address: IpAddr,
@@ -31,6 +36,34 @@ pub struct Ends {
     pub protocol: SecurityProtocol,
 }
 
+/// The listener that a client has asked, and the address that it was told.
+#[derive(Debug)]
+pub struct Route {
+    pub listener: Arc<str>,
+    pub advertised: String,
+    pub alternative: Option<Alternative>,
+}
+
+/// A listener for the host if the client has asked one for containers, or the other way round.
+#[derive(Debug)]
+pub struct Alternative {
+    pub listener: String,
+    pub address: String,
+    pub is_for_host: bool,
+    /// Set if it is not the client's.
+    pub protocol: Option<SecurityProtocol>,
+}
+
+/// What has failed, and works with Kafka 3.
+#[derive(Debug)]
+pub enum Kafka3 {
+    UnknownWhileCreated,
+    ZeroTimeout(Api),
+    FutureTimestamp,
+    NoMinIsr,
+    Setting(Arc<str>),
+}
+
 /// A setting that limits the size of a batch.
 #[derive(Clone, Copy, Debug)]
 pub enum Limit {
@@ -40,15 +73,14 @@ pub enum Limit {
 }
 
 #[derive(Debug)]
-pub enum Event {
+pub enum Observation {
     /// A client was told this node's address, for a topic or a coordinator.
     Directed {
         client: Client,
-        listener: String,
-        advertised: String,
+        route: Box<Route>,
     },
     /// A request on this listener was of a kind that clients send only to an advertised address.
-    Arrived(IpAddr, String),
+    Arrived(IpAddr, Arc<str>),
     UnexpectedTls(Ends),
     MissingTls(Ends),
     UnexpectedSasl(Ends),
@@ -149,6 +181,11 @@ pub enum Event {
         in_sync: usize,
         min: usize,
     },
+    ExpectsKafka3 {
+        client_id: Arc<str>,
+        topic: Option<Arc<str>>,
+        cause: Kafka3,
+    },
 }
 
 impl Client {
@@ -157,51 +194,164 @@ impl Client {
     }
 }
 
-#[derive(Debug, Default)]
-pub struct History {
-    /// With their monotonic times, the oldest first.
-    events: VecDeque<(Duration, Event)>,
-    /// Apart from the list, because a rule depends on what is missing here.
-    arrived: SortedSet<(IpAddr, String)>,
+/// What earlier observations are looked up by, so that a busy client does not bury another.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Subject {
+    /// With a listener.
+    Arrival(IpAddr, Arc<str>),
+    Route(Client, Arc<str>),
+    Reader(Client, TopicPartition),
+    Group(Arc<str>),
+    Producer(ProducerId),
 }
 
-impl History {
-    /// Keeps an event if a rule looks back for its kind.
-    pub fn push(&mut self, event: Event, now: Duration) {
-        match event {
-            Event::Arrived(address, listener) if self.arrived.len() < MAX_ADDRESSES => {
-                self.arrived.insert((address, listener));
+impl Observation {
+    /// `None` unless a rule looks back for its kind.
+    fn subject(&self) -> Option<Subject> {
+        Some(match self {
+            Self::Arrived(address, listener) => Subject::Arrival(*address, Arc::clone(listener)),
+            Self::Directed { client, route } => {
+                Subject::Route(client.clone(), Arc::clone(&route.listener))
             }
-            Event::Directed { client, listener, .. }
-                if self.may_have_arrived(client.address, &listener) => {}
-            Event::Directed { .. }
-            | Event::ToldCommit { .. }
-            | Event::ToldEnd { .. }
-            | Event::Began { .. }
-            | Event::MemberChanged { .. }
-            | Event::ProducerBegan { .. } => {
-                if self.events.len() == MAX_EVENTS {
-                    self.events.pop_front();
-                }
-                self.events.push_back((now, event));
+            Self::ToldCommit { client, partition, .. }
+            | Self::ToldEnd { client, partition, .. }
+            | Self::Began { client, partition, .. } => {
+                Subject::Reader(client.clone(), partition.clone())
             }
-            _ => {}
+            Self::MemberChanged { group, .. } => Subject::Group(Arc::clone(group)),
+            Self::ProducerBegan { id, .. } => Subject::Producer(*id),
+            _ => return None,
+        })
+    }
+
+    /// Whether a rule can still read it, now that its subject has a `newer` one.
+    fn matters(&self, age: Duration, newer: &Self) -> bool {
+        match (self, newer) {
+            (Self::Arrived(..) | Self::ProducerBegan { .. }, _) => false,
+            (Self::Began { .. }, _) => !matches!(newer, Self::Began { .. }),
+            (Self::ToldEnd { offset: a, .. }, Self::ToldEnd { offset: b, .. }) if a == b => false,
+            (Self::MemberChanged { .. }, _) => age <= REBALANCE_WINDOW,
+            _ => age <= START_WINDOW,
         }
     }
+}
 
-    pub fn may_have_arrived(&self, address: IpAddr, listener: &str) -> bool {
-        self.arrived.len() == MAX_ADDRESSES
-            || self.arrived.contains(&(address, listener.to_owned()))
+impl Weigh for Subject {
+    fn weigh(&self) -> usize {
+        match self {
+            Self::Arrival(_, name) | Self::Group(name) => name.weigh(),
+            Self::Route(client, listener) => client.id.weigh() + listener.weigh(),
+            Self::Reader(client, partition) => client.id.weigh() + partition.weigh(),
+            Self::Producer(_) => 0,
+        }
+    }
+}
+
+impl Weigh for Observation {
+    fn weigh(&self) -> usize {
+        match self {
+            Self::Directed { client, route } => {
+                client.id.weigh() + size_of::<Route>() + 4 * route.advertised.weigh()
+            }
+            Self::ToldCommit { client, group, partition, .. } => {
+                client.id.weigh() + group.weigh() + partition.weigh()
+            }
+            Self::ToldEnd { client, .. } | Self::Began { client, .. } => client.id.weigh(),
+            Self::MemberChanged { group, change } => group.weigh() + change.client_id.weigh(),
+            Self::ProducerBegan { client, transactional_id, .. } => {
+                client.id.weigh() + transactional_id.weigh()
+            }
+            _ => OVERHEAD,
+        }
+    }
+}
+
+/// With monotonic times, the oldest first.
+type List = Vec<(Duration, Observation)>;
+
+impl Weigh for List {
+    fn weigh(&self) -> usize {
+        let names: usize = self.iter().map(|it| it.1.weigh()).sum();
+        self.capacity() * size_of::<(Duration, Observation)>() + names
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Observations {
+    subjects: Table<Subject, List>,
+    /// The client id and the topic of each request that its client should repeat.
+    retries: Table<(Arc<str>, Arc<str>), ()>,
+}
+
+impl Observations {
+    pub(super) fn retain(&mut self, keep: Keep<'_>) {
+        self.subjects.retain(keep);
+        self.retries.retain(keep);
     }
 
-    /// The events of the last `window` with their ages, the newest first.
-    pub fn recent(
+    /// With monotonic times, the oldest first.
+    pub fn of(&self, subject: &Subject) -> &[(Duration, Observation)] {
+        self.subjects.get(subject).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// The hint that an observation gives at a time, after the earlier ones.
+pub type Rules = fn(&Observation, &Observations, Duration) -> Option<Finding>;
+
+impl Recorder {
+    /// Applies the rules, and then keeps the observation.
+    pub fn observe(&self, new: Observation, rules: Rules) -> Option<Finding> {
+        let mut all = self.observations.lock();
+        let now = self.clock.monotonic();
+        let hint = rules(&new, &all, now);
+        let is_directed = matches!(new, Observation::Directed { .. });
+        // A rule depends on the absence of an arrival, so that stays while its clients ask.
+        if let Observation::Directed { client, route } = &new
+            && all
+                .subjects
+                .touch(&Subject::Arrival(client.address, Arc::clone(&route.listener)), now)
+        {
+            return hint;
+        }
+        let Some(subject) = new.subject() else { return hint };
+        let empty = || (subject.clone(), List::with_capacity(1));
+        let index = all.subjects.find_or_add(&subject, &self.budget, empty);
+        all.subjects.update(index, now, &self.budget, |list| {
+            list.retain(|(time, old)| old.matters(now.saturating_sub(*time), &new));
+            if list.len() == LOOK_BACK {
+                // The first lookup of an address tells how long its client has tried.
+                list.remove(usize::from(is_directed));
+            }
+            list.push((now, new));
+        });
+        drop(all);
+        // One request can name more than the budget holds.
+        self.make_room();
+        hint
+    }
+
+    pub fn await_retry(&self, client_id: &str, topic: &str) {
+        let key = (Arc::from(client_id), Arc::from(topic));
+        let retries = &mut self.observations.lock().retries;
+        retries.find_or_add(&key, &self.budget, || (key.clone(), ()));
+        retries.touch(&key, self.clock.monotonic());
+    }
+
+    pub fn awaits_retries(&self) -> bool {
+        !self.observations.lock().retries.is_empty()
+    }
+
+    /// `is_taken` gets the client id, the topic and the age.
+    pub fn take_retries(
         &self,
-        now: Duration,
-        window: Duration,
-    ) -> impl Iterator<Item = (Duration, &Event)> {
-        let aged =
-            self.events.iter().rev().map(move |(at, event)| (now.saturating_sub(*at), event));
-        aged.take_while(move |(age, _)| *age <= window)
+        is_taken: &dyn Fn(&str, &str, Duration) -> bool,
+    ) -> Vec<(Arc<str>, Arc<str>)> {
+        let (now, mut taken) = (self.clock.monotonic(), Vec::new());
+        self.observations.lock().retries.remove_where(|key, since, ()| {
+            let goes = is_taken(&key.0, &key.1, now.saturating_sub(since));
+            taken.extend(goes.then(|| key.clone()));
+            goes
+        });
+        taken
     }
 }

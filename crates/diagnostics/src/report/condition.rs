@@ -10,8 +10,10 @@ use super::counts::Counts;
 use super::readers::Readers;
 use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::plural;
-use crate::activity::MAX_READ_PARTITIONS;
 use crate::types::{Sort as _, SortedMap, SortedSet};
+
+/// Of a member with more partitions, a node may know only some reads.
+const MANY_PARTITIONS: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -103,8 +105,7 @@ pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> 
     };
     for member in &group.members {
         let mut wanted = member.assigned.iter().filter(|it| topics.contains(&*it.0));
-        // Of so many partitions, the broker notes only some.
-        if member.assigned.len() > MAX_READ_PARTITIONS
+        if member.assigned.len() > MANY_PARTITIONS
             && wanted.clone().any(|it| has_position(member, it))
         {
             continue;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Inspector;
 use super::state::{Count, PartitionName, Query};
-use crate::BrokerParts;
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, Position, Reader};

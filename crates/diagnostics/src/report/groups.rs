@@ -3,20 +3,21 @@
 use std::sync::Arc;
 
 use super::state::{Commit, Contact, Group, Member, PartitionName};
-use crate::BrokerParts;
+use crate::Diagnostics;
+use crate::broker::BrokerParts;
+use crate::broker::faults::recent::cut;
+use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::client::consumer::{Subscription, decode_assignment};
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command::{Describe, Description, FetchOffsets, FetchedOffset};
 use crate::coordinator::group::consumer::DescribeConsumerGroup;
 use crate::coordinator::group::share::DescribeShareGroup;
 use crate::coordinator::group::streams::DescribeStreamsGroup;
-use crate::faults::recent::cut;
 use crate::protocol::messages::{
     consumer_group_describe_response as consumer, share_group_describe_response as share,
     streams_group_describe_response as streams,
 };
 use crate::protocol::{ErrorCode, Str};
-use crate::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::types::{Offset, Sort as _};
 
 /// The group without its commits; `None` if it does not exist. The members of a classic group have no
@@ -42,10 +43,12 @@ pub async fn describe(
     } else {
         return Ok(None);
     };
+    let recorder = &Diagnostics::of(parts).recorder;
     group.name = name.to_string();
+    group.last_request = recorder.last_request_of(name).map_or(0, |it| it.0);
     for member in &mut group.members {
         member.assigned.retain(|it| image.partition(&it.0, it.1).is_some());
-        let membership = parts.hints.as_ref().and_then(|it| it.activity.member(name, &member.id));
+        let membership = recorder.member(name, &member.id);
         member.contact = membership.map(|it| Contact {
             first_request: it.first_request.0,
             last_request: it.last_request.0,

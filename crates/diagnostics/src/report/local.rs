@@ -1,5 +1,6 @@
 //! Responds to a [`Query`] with what this node knows. The caller checks the rights.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,36 +9,46 @@ use super::state::{
     Transaction, Write,
 };
 use super::{coordinator_of, counts, groups};
-use crate::BrokerParts;
-use crate::activity::Activity;
+use crate::Diagnostics;
+use crate::broker::BrokerParts;
+use crate::broker::faults::recent::cut;
 use crate::cluster::ClusterImage;
 use crate::coordinator::transaction::state::TransactionState;
 use crate::coordinator::{group, transaction};
-use crate::faults::recent::cut;
-use crate::hints::Hints;
 use crate::logging::RecentWarnings;
 use crate::protocol::ErrorCode;
+use crate::recorder::Recorder;
 use crate::sys::clock::within;
-use crate::types::{SortedMap, SortedSet, Timestamp};
+use crate::types::{Sort as _, SortedMap, SortedSet, Timestamp};
 
 /// A coordinator responds only when its records are replicated, which a frozen follower prevents. This
 /// is less than the time that another node waits for the response.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_millis(600);
-/// Maximum number of groups in a response, and of transactions.
+/// Maximum number of groups with members in a response.
+const MAX_LIVE_GROUPS: usize = 1000;
+/// The same for other groups, and for transactions.
 const MAX_DESCRIBED: usize = 100;
 /// Maximum size of the subscriptions and assignments of a classic group.
 const MAX_GROUP_BYTES: usize = 1 << 20;
-/// No further connection is added to a response with so many reads and writes.
+/// Maximum number of reads in a response, of writes, and of lookups of commits. The newest are sent.
 const MAX_ENTRIES: usize = 20_000;
 
 pub async fn respond(parts: &BrokerParts, query: Query) -> State {
     let image = Arc::clone(&parts.image.borrow());
     let node = parts.node_id;
-    let mut state = State { lacks_activity: parts.hints.is_none(), ..State::default() };
+    let Diagnostics { recorder, hints, .. } = Diagnostics::of(parts);
+    let mut state = State { lacks_activity: hints.is_none(), ..State::default() };
     match query {
         Query::Everything { since, group } => {
             let since = Timestamp(since);
-            let groups = add_groups(parts, &image, since, group, &mut state.groups);
+            let groups = add_groups(
+                parts,
+                &image,
+                since,
+                group,
+                &mut state.groups,
+                &mut state.omitted_groups,
+            );
             let transactions = add_transactions(parts, &image, &mut state.transactions);
             let results = tokio::join!(
                 within(COORDINATOR_TIMEOUT, groups),
@@ -48,17 +59,19 @@ pub async fn respond(parts: &BrokerParts, query: Query) -> State {
                     state.gaps.push(format!("Node {node} may have {name} that are missing here."));
                 }
             }
-            if let Some(hints) = &parts.hints {
-                if !add_connections(&hints.activity, since, &|_| true, &mut state) {
+            if hints.is_some() {
+                add_writers(recorder, since, &mut state);
+                add_readers(recorder, since, &|_| true, &mut state);
+                if !keep_newest(&mut state) || recorder.has_forgotten(since) {
                     let gap = format!("Node {node} has had more reads and writes than it keeps.");
                     state.gaps.push(gap);
                 }
-                if since.0 > 0 && hints.activity.started > since {
+                if since.0 > 0 && recorder.started > since {
                     state.gaps.push(format!(
                         "Node {node} knows only what happened since its last start."
                     ));
                 }
-                add_messages(parts, &image, hints, since, &mut state.messages);
+                add_messages(parts, &image, recorder, since, &mut state.messages);
             }
         }
         Query::Group(name) => {
@@ -69,11 +82,9 @@ pub async fn respond(parts: &BrokerParts, query: Query) -> State {
         }
         Query::Reads { topics, with_closed } => {
             let topics: SortedSet<&str> = topics.iter().map(String::as_str).collect();
-            if let Some(hints) = &parts.hints {
-                let is_wanted = |topic: &str| topics.contains(topic);
-                let since = Timestamp(if with_closed { 0 } else { i64::MAX });
-                add_connections(&hints.activity, since, &is_wanted, &mut state);
-            }
+            let since = Timestamp(if with_closed { 0 } else { i64::MAX });
+            add_readers(recorder, since, &|topic| topics.contains(topic), &mut state);
+            keep_newest(&mut state);
         }
         Query::Counts(ranges) => state.counts = counts::count_here(parts, ranges).await,
     }
@@ -92,17 +103,20 @@ async fn whole_group(
     Ok(group)
 }
 
-/// Adds the groups that have members, or were used since that time. False if some did not fit.
+/// Adds the groups that have members, and the latest others that were used since that time. False if
+/// some with members did not fit.
 async fn add_groups(
     parts: &BrokerParts,
     image: &ClusterImage,
     since: Timestamp,
     wanted: Option<String>,
     into: &mut Vec<Group>,
+    omitted: &mut usize,
 ) -> Result<bool, ErrorCode> {
-    let mut client_ids = SortedMap::<String, SortedSet<String>>::new();
-    for (name, id) in parts.hints.iter().flat_map(|it| it.activity.members_since(since)) {
-        client_ids.entry(name).or_default().insert(id);
+    let recorder = &Diagnostics::of(parts).recorder;
+    let mut client_ids = SortedMap::<Arc<str>, SortedSet<String>>::new();
+    for (name, id) in recorder.members_since(since) {
+        client_ids.entry(name).or_default().insert(id.to_string());
     }
     let with_clients = |mut group: Group| {
         group.client_ids.extend(client_ids.get(cut(&group.name)).into_iter().flatten().cloned());
@@ -115,16 +129,24 @@ async fn add_groups(
         into.extend(whole_group(parts, image, name).await?.map(with_clients));
     }
     let listed = parts.groups.submit_to_all(image, || group::command::List).await?;
+    let (mut live, mut finished) = (Vec::new(), Vec::new());
     for listing in listed.iter().flatten().filter(|it| Some(&*it.group) != wanted.as_deref()) {
-        // A report of all time has the groups of earlier runs, too.
-        if listing.members > 0 || since.0 <= 0 || client_ids.contains_key(cut(&listing.group)) {
-            if into.len() == MAX_DESCRIBED {
-                return Ok(false);
-            }
-            into.extend(whole_group(parts, image, &listing.group).await?.map(with_clients));
+        let newest_first = || (Reverse(recorder.last_request_of(&listing.group)), &listing.group);
+        if listing.members > 0 {
+            live.push(newest_first());
+        } else if since.0 <= 0 || client_ids.contains_key(cut(&listing.group)) {
+            // A report of all time has the groups of earlier runs, too.
+            finished.push(newest_first());
         }
     }
-    Ok(true)
+    *omitted = finished.len().saturating_sub(MAX_DESCRIBED);
+    for (groups, limit) in [(&mut live, MAX_LIVE_GROUPS), (&mut finished, MAX_DESCRIBED)] {
+        groups.order();
+        for (_, name) in groups.iter().take(limit) {
+            into.extend(whole_group(parts, image, name).await?.map(with_clients));
+        }
+    }
+    Ok(live.len() <= MAX_LIVE_GROUPS)
 }
 
 /// Adds the open transactions. False if some did not fit.
@@ -158,54 +180,51 @@ async fn add_transactions(
     Ok(true)
 }
 
-/// Adds clients, their writes, and their reads of wanted topics. False if some are missing.
-fn add_connections(
-    activity: &Activity,
+/// Adds the clients and their writes.
+fn add_writers(recorder: &Recorder, since: Timestamp, state: &mut State) {
+    let mut clients = SortedSet::new();
+    for connection in recorder.connections(since) {
+        let traffic = connection.traffic.lock();
+        let presence = match connection.closed.get() {
+            Some(_) => Presence::Closed,
+            None if traffic.last_request >= since => Presence::Active,
+            None => Presence::Idle,
+        };
+        clients.insert((connection.client_id.to_string(), presence));
+        for ((topic, client_id), _, writes) in traffic.writes.iter() {
+            let (least, most) = writes.since(since);
+            if most > 0 {
+                let (client_id, topic) = (client_id.to_string(), topic.to_string());
+                state.writes.push(Write { client_id, topic, least, most, last: writes.last() });
+            }
+        }
+    }
+    state.clients.extend(clients);
+}
+
+/// Adds what connections have asked of the wanted topics.
+fn add_readers(
+    recorder: &Recorder,
     since: Timestamp,
     is_wanted: &dyn Fn(&str) -> bool,
     state: &mut State,
-) -> bool {
-    let mut is_complete = !activity.has_forgotten(since);
-    for connection in activity.connections(since) {
-        if state.reads.len() + state.writes.len() + state.offset_fetches.len() >= MAX_ENTRIES {
-            return false;
-        }
-        let client_id = || connection.client_id.clone();
-        let is_open = connection.closed.get().is_none();
+) {
+    for connection in recorder.connections(since) {
+        let client_id = || connection.client_id.to_string();
         let traffic = connection.traffic.lock();
-        is_complete &= !traffic.is_incomplete;
-        let presence = match is_open {
-            false => Presence::Closed,
-            true if traffic.last_request >= since => Presence::Active,
-            true => Presence::Idle,
-        };
-        state.clients.push((client_id(), presence));
-        for (topic, writes) in &traffic.writes {
-            let (least, most) = writes.since(since);
-            if most > 0 {
-                state.writes.push(Write {
-                    client_id: client_id(),
-                    topic: topic.to_string(),
-                    least,
-                    most,
-                });
-            }
-        }
-        for (name, (group, time)) in
-            traffic.offset_fetches.iter().filter(|it| is_wanted(&it.0.topic))
-        {
+        for (name, _, asked) in traffic.offset_fetches.iter().filter(|it| is_wanted(&it.0.topic)) {
             state.offset_fetches.push(OffsetFetch {
                 client_id: client_id(),
                 partition: PartitionName(name.topic.to_string(), name.partition),
-                group: group.to_string(),
-                time: time.0,
+                group: asked.group.to_string(),
+                time: asked.time.0,
             });
         }
-        for (name, reads) in traffic.reads.iter().filter(|(name, _)| is_wanted(&name.topic)) {
+        for (name, _, reads) in traffic.reads.iter().filter(|it| is_wanted(&it.0.topic)) {
             state.reads.push(Read {
                 client_id: client_id(),
                 partition: PartitionName(name.topic.to_string(), name.partition),
-                is_open,
+                is_open: connection.closed.get().is_none(),
                 is_recent: reads.last_fetch >= since,
                 began_with_lookup: reads.began_with_lookup,
                 positioned: reads.positioned.0,
@@ -213,17 +232,31 @@ fn add_connections(
             });
         }
     }
-    is_complete
+}
+
+/// Cuts a response to its limits. True if it was within them.
+fn keep_newest(state: &mut State) -> bool {
+    fn cut_list<T, K: Ord>(list: &mut Vec<T>, rank: fn(&T) -> K) -> bool {
+        let fits = list.len() <= MAX_ENTRIES;
+        if !fits {
+            list.order_by_key(|it| Reverse(rank(it)));
+            list.truncate(MAX_ENTRIES);
+        }
+        fits
+    }
+    cut_list(&mut state.writes, |it| it.last)
+        & cut_list(&mut state.reads, |it| (it.is_open, it.fetched.is_some(), it.positioned))
+        & cut_list(&mut state.offset_fetches, |it| it.time)
 }
 
 fn add_messages(
     parts: &BrokerParts,
     image: &ClusterImage,
-    hints: &Hints,
+    recorder: &Recorder,
     since: Timestamp,
     into: &mut Vec<Message>,
 ) {
-    let (hints, refusals) = hints.since(since);
+    let (hints, refusals) = (recorder.hints(since), recorder.refusals(since));
     for (kind, findings) in [(MessageKind::Hint, hints), (MessageKind::Refusal, refusals)] {
         for finding in findings {
             let resources = finding.resources.iter().map(|it| (it.0 as i8, it.1.to_string()));

@@ -13,6 +13,7 @@ mod condition;
 mod counts;
 pub mod groups;
 pub mod local;
+mod order;
 mod readers;
 pub mod state;
 #[cfg(test)]
@@ -26,8 +27,8 @@ pub use self::condition::Condition;
 use self::counts::Counter;
 use self::state::{MessageKind, PartitionName, Query, State};
 pub use self::wait::{DEFAULT_TIMEOUT, MAX_TIMEOUT, WaitFailure};
-use super::authorizer::{CLUSTER_NAME, ResourceType};
-use super::{Broadcast, BrokerParts};
+use crate::broker::authorizer::{CLUSTER_NAME, ResourceType};
+use crate::broker::{Broadcast, BrokerParts};
 use crate::cluster::ClusterImage;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::protocol::RawTaggedField;

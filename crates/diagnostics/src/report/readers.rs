@@ -11,7 +11,7 @@
 //! | more connections fetch than other groups have asked, one began after its join, and a second has passed | it seeks by itself, and keeps the partition |
 
 use super::state::{Contact, Group, OffsetFetch, PartitionName, Read, State};
-use crate::faults::recent::cut;
+use crate::broker::faults::recent::cut;
 use crate::types::{SortedMap, SortedSet};
 
 /// Time for a consumer that polls to look up its offsets.

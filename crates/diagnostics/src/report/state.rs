@@ -49,6 +49,8 @@ pub struct State {
     pub reads: Vec<Read>,
     pub offset_fetches: Vec<OffsetFetch>,
     pub groups: Vec<Group>,
+    /// Older groups without members, which are only counted.
+    pub omitted_groups: usize,
     pub transactions: Vec<Transaction>,
     pub messages: Vec<Message>,
     pub counts: Vec<Count>,
@@ -63,6 +65,7 @@ impl State {
         self.reads.extend(other.reads);
         self.offset_fetches.extend(other.offset_fetches);
         self.groups.extend(other.groups);
+        self.omitted_groups += other.omitted_groups;
         self.transactions.extend(other.transactions);
         self.messages.extend(other.messages);
         self.counts.extend(other.counts);
@@ -86,9 +89,11 @@ pub struct Write {
     pub topic: String,
     pub least: u64,
     pub most: u64,
+    /// The time of its last write.
+    pub last: i64,
 }
 
-/// See [`Reads`](crate::activity::Reads).
+/// See [`Reads`](crate::recorder::Reads).
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Read {
@@ -123,6 +128,8 @@ pub struct Group {
     pub assignor: String,
     /// The coordinator's clock.
     pub now: i64,
+    /// 0 if the coordinator remembers none.
+    pub last_request: i64,
     pub members: Vec<Member>,
     /// The client ids of all that were members, or committed, in the time of the report.
     pub client_ids: Vec<String>,
@@ -144,7 +151,7 @@ pub struct Member {
     pub contact: Option<Contact>,
 }
 
-/// See [`Membership`](crate::activity::Membership).
+/// See [`Membership`](crate::recorder::Membership).
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Contact {

@@ -162,7 +162,7 @@ fn a_report_stays_short_and_names_stay_in_their_lines() {
     for number in 0..300 {
         let name = || format!("{number}\n\u{1b}[2J");
         state.clients.push((name(), Presence::Active));
-        state.writes.push(Write { client_id: name(), topic: name(), least: 1, most: 1 });
+        state.writes.push(Write { client_id: name(), topic: name(), least: 1, most: 1, last: 0 });
         state.groups.push(Group { name: name(), ..group() });
         let text = number.to_string();
         state.messages.push(Message {

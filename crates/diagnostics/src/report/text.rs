@@ -10,13 +10,13 @@ use ottla_groups::Quoted;
 
 use super::Condition;
 use super::counts::Counts;
+use super::order::{self, Topics};
 use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Maximum number of hints, of refusals and of warnings.
 const MAX_MESSAGES: usize = 10;
-const MAX_TOPICS: usize = 10;
 const MAX_GROUPS: usize = 5;
 /// Maximum number of partitions of a group, and of transactions.
 const MAX_DETAILS: usize = 3;
@@ -41,29 +41,19 @@ pub fn ranges<'a>(
     focus: Option<&'a Condition>,
     partitions_of: PartitionsOf<'a>,
 ) -> impl Iterator<Item = (PartitionName, i64)> {
-    let shown = topics(state, focus).0.into_iter().take(MAX_TOPICS);
+    let shown = topics(state, focus, partitions_of).shown.into_iter();
     let of_groups = state.groups.iter().flat_map(move |group| {
         group.topics().into_iter().flat_map(partitions_of).map(|it| (it.clone(), group.offset(&it)))
     });
     shown.flat_map(partitions_of).map(|it| (it, 0)).chain(of_groups)
 }
 
-/// The topics that get a line each: that of the wait, those that were written, and a few that were only
-/// read. If many were only read, they are the second value, and share a line.
 fn topics<'a>(
     state: &'a State,
     focus: Option<&'a Condition>,
-) -> (Vec<&'a str>, SortedSet<&'a str>) {
-    let awaited = focus.and_then(Condition::topic);
-    let written: SortedSet<_> = state.writes.iter().map(|it| &*it.topic).chain(awaited).collect();
-    let read = state.reads.iter().filter(|it| it.fetched.is_some()).map(|it| &*it.partition.0);
-    let mut only_read: SortedSet<_> = read.filter(|it| !written.contains(it)).collect();
-    let mut topics = Vec::from_iter(written);
-    topics.order_by_key(|it| Some(*it) != awaited);
-    if only_read.len() < MAX_DETAILS {
-        topics.extend(std::mem::take(&mut only_read));
-    }
-    (topics, only_read)
+    partitions_of: PartitionsOf<'_>,
+) -> Topics<'a> {
+    order::topics(state, focus.and_then(Condition::topic), &|it| !partitions_of(it).is_empty())
 }
 
 impl Facts<'_> {
@@ -73,21 +63,20 @@ impl Facts<'_> {
         lines.extend(self.messages(MessageKind::Refusal, "Refused: ", "refusal"));
         lines.push(self.clients());
 
-        let (topics, only_read) = topics(&self.state, self.focus);
-        lines.extend(topics.iter().take(MAX_TOPICS).map(|it| self.topic(it)));
-        lines.extend(more(topics.len(), MAX_TOPICS, "topic"));
+        let Topics { shown: topics, omitted, only_read } =
+            topics(&self.state, self.focus, self.partitions_of);
+        lines.extend(topics.iter().map(|it| self.topic(it)));
+        lines.extend(more(omitted, 0, "topic"));
         if !only_read.is_empty() {
-            lines.push(format!("Topics that were only read: {}", quoted(only_read)));
+            let names = list(only_read.iter().map(|it| Quoted(it).to_string()).collect());
+            lines.push(format!("Topics that were only read: {names}"));
         } else if topics.is_empty() && !self.state.clients.is_empty() && self.is_whole() {
             lines.push("No records were written or read.".to_owned());
         }
 
         let awaited = self.focus.and_then(Condition::group);
         let mut groups = Vec::from_iter(self.state.groups.iter().map(|it| (it, self.lags(it))));
-        groups.order_by_key(|(group, lags)| {
-            let is_done = !lags.is_empty() && lags.iter().all(|it| it.1 == Some(0));
-            (Some(&*group.name) != awaited, group.client_ids.is_empty(), is_done, &group.name)
-        });
+        order::sort_groups(&mut groups, awaited);
         let readers = Readers::all(&self.state);
         for (group, lags) in groups.iter().take(MAX_GROUPS) {
             lines.push(self.group(group, lags));
@@ -96,7 +85,11 @@ impl Facts<'_> {
             lines.extend(shown.map(|(partition, _)| self.position(group, partition, &readers)));
             lines.extend(more(behind.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
         }
-        lines.extend(more(groups.len(), MAX_GROUPS, "group"));
+        lines.extend(more(
+            groups.len() + self.state.omitted_groups,
+            MAX_GROUPS.min(groups.len()),
+            "group",
+        ));
 
         let mut transactions = Vec::from_iter(&self.state.transactions);
         transactions.order_by_key(|it| -it.age_ms);

@@ -9,7 +9,8 @@ use super::condition::{self, Condition};
 use super::counts::Counter;
 use super::state::{Group, Query, State};
 use super::{Inspector, coordinator_of, partitions};
-use crate::authorizer::ResourceType;
+use crate::Diagnostics;
+use crate::broker::authorizer::ResourceType;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::sys::clock::sleep;
@@ -86,7 +87,7 @@ impl Inspector<'_> {
             image.topic(topic).ok_or_else(|| format!("there is no topic {}", Quoted(topic)))?;
         }
         let (name, members) = match condition {
-            Condition::Assigned { .. } if self.parts.hints.is_none() => {
+            Condition::Assigned { .. } if Diagnostics::of(self.parts).hints.is_none() => {
                 return Err(Unmet::Never(WaitFailure::NeedsHints));
             }
             Condition::Assigned { group, members, .. } => (group, Some(*members)),

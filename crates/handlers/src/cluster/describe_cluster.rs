@@ -2,7 +2,6 @@
 
 use crate::RequestContext;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::{history, report};
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
@@ -16,6 +15,8 @@ use ottla_metadata::cluster::ClusterImage;
 const BROKERS: i8 = 1;
 /// Endpoint type of controllers.
 const CONTROLLERS: i8 = 2;
+/// Lower tags are Kafka's.
+const FIRST_OWN_TAG: u32 = 10_000;
 /// Maximum size of what another node asks in a tagged field.
 const MAX_QUERY_BYTES: usize = 1 << 20;
 
@@ -55,28 +56,18 @@ pub async fn handle(
     response
 }
 
-/// What another node asks for its web UI, a report or a wait.
+/// What another node asks of this node's observer.
 async fn for_other_node(
     context: &RequestContext<'_>,
     request: &DescribeClusterRequest,
 ) -> Option<RawTaggedField> {
-    let is_query = |it: &&RawTaggedField| {
-        [history::TAG, report::TAG].contains(&it.tag) && it.data.len() <= MAX_QUERY_BYTES
-    };
-    let RawTaggedField { tag, data } = request.unknown_tagged_fields.iter().find(is_query)?;
+    let is_query =
+        |it: &&RawTaggedField| it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES;
+    let query = request.unknown_tagged_fields.iter().find(is_query)?;
     context
         .is_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
         .then_some(())?;
-    let json = if *tag == history::TAG {
-        serde_json::to_vec(&history::Report::of(
-            context.broker,
-            &serde_json::from_slice(data).ok()?,
-        ))
-    } else {
-        let query = serde_json::from_slice(data).ok()?;
-        serde_json::to_vec(&Box::pin(report::local::respond(context.broker, query)).await)
-    };
-    Some(RawTaggedField { tag: *tag, data: json.ok()?.into() })
+    context.broker.observer.respond(context.broker, query).await
 }
 
 fn brokers(image: &ClusterImage, listener: &str, fenced_too: bool) -> Vec<DescribeClusterBroker> {

@@ -8,6 +8,7 @@ use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
+use crate::broker::events::{Event, RefusedSettings};
 use crate::controller::{AlterConfigs, ReplaceSettings, Results};
 use crate::controller_call::code_and_text;
 use crate::protocol::ApiError;
@@ -15,7 +16,6 @@ use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, Alte
 use crate::protocol::messages::alter_configs_response::{
     AlterConfigsResourceResponse, AlterConfigsResponse,
 };
-use crate::topics::kafka3_hints;
 use crate::{RequestContext, forwarding};
 use ottla_metadata::cluster::{ConfigResource, ResourceType};
 
@@ -34,9 +34,15 @@ pub async fn handle(
     .await;
     let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
         if let Err(error) = &result {
-            let target = (resource.resource_type, &*resource.resource_name);
             let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
-            kafka3_hints::refused_settings(context, target, settings, error);
+            context.emit(|| {
+                Event::SettingsRefused(RefusedSettings {
+                    kind: resource.resource_type,
+                    name: &resource.resource_name,
+                    settings: settings.collect(),
+                    error: error.code,
+                })
+            });
         }
         let (error_code, error_message) = code_and_text(&result);
         AlterConfigsResourceResponse {

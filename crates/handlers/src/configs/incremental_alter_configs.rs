@@ -10,6 +10,7 @@ use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
+use crate::broker::events::{Event, RefusedSettings};
 use crate::config::Scope;
 use crate::controller::{AlterSettings, IncrementalAlterConfigs, Results, SettingChange};
 use crate::controller_call::code_and_text;
@@ -21,7 +22,6 @@ use crate::protocol::messages::incremental_alter_configs_response::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::{ApiError, ErrorCode};
-use crate::topics::kafka3_hints;
 use crate::{RequestContext, forwarding};
 use ottla_metadata::cluster::{ConfigResource, ResourceType};
 
@@ -43,9 +43,17 @@ pub async fn handle(
     .await;
     let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
         if let Err(error) = &result {
-            let target = (resource.resource_type, &*resource.resource_name);
-            let settings = resource.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
-            kafka3_hints::refused_settings(context, target, settings, error);
+            let settings = resource.configs.iter().map(|it| {
+                (&*it.name, it.value.as_deref().filter(|_| it.config_operation != DELETE))
+            });
+            context.emit(|| {
+                Event::SettingsRefused(RefusedSettings {
+                    kind: resource.resource_type,
+                    name: &resource.resource_name,
+                    settings: settings.collect(),
+                    error: error.code,
+                })
+            });
         }
         let (error_code, error_message) = code_and_text(&result);
         AlterConfigsResourceResponse {

@@ -20,18 +20,18 @@ mod whole;
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::{debug, error};
 
 use self::target::{Codec, Failure, Parsed};
+use super::emit::Emitter;
 use super::transactions::add_partitions_to_txn::FROM_BROKERS;
 use super::{Call, FREE_MEMORY, serve};
-use crate::broker::BrokerParts;
+use crate::broker::events::Event;
 use crate::broker::faults::FaultState;
 use crate::broker::faults::apis::is_client_id_of_nodes;
-use crate::broker::faults::recent::{self, RecentRequest};
+use crate::broker::faults::recent::Summary;
 use crate::broker::faults::rule::{Effect, Part};
 use crate::broker::faults::rule_set::{Candidate, Hit};
 use crate::network::{PendingReply, Reply};
@@ -44,6 +44,18 @@ use ottla_metadata::cluster::ClusterImage;
 
 /// The client id with which a node asks for versions before it logs in.
 const HANDSHAKE_CLIENT_ID: &str = "ottla";
+
+/// True if the request needs this step. Tests send most of all Produce requests while no rule can fire, and
+/// parsing those twice would cost a third more. So their handler fills in the summary.
+#[inline]
+pub(super) fn prepare(call: &mut Call) -> bool {
+    let is_needed = !matches!(call.header.api, Api::Produce)
+        || call.parts.faults.as_ref().is_some_and(|it| it.is_armed());
+    if !is_needed {
+        call.notes.summary = Some(Box::default());
+    }
+    is_needed
+}
 
 /// Serves a request, or makes it fail.
 #[cold]
@@ -91,9 +103,10 @@ async fn run(
         drop((parsed, turn));
         return serve(call, body, is_large).await;
     }
-    let mut entry = Entry::begin(state, &call);
+    let mut entry = Entry { emitter: call.emitter(), summary: Summary::default() };
     // Normal dispatch refuses what cannot be parsed.
-    let plan = parsed.map_or(Plan::Serve(None), |request| decide(&mut entry, &call, request));
+    let plan =
+        parsed.map_or(Plan::Serve(None), |request| decide(&state, &mut entry, &call, request));
     drop(turn);
     let header = Header::of(&call);
     let reply = match plan {
@@ -102,7 +115,7 @@ async fn run(
             body = with_body(body, &rest);
             drop(rest);
             let served = serve(call, body, is_large).await;
-            afterwards.into_iter().for_each(|run| run(&entry.parts));
+            afterwards.into_iter().for_each(|run| run(&entry.emitter.broker));
             merge(codec, header, served, failed).await
         }
         Plan::FailAfter(failure) => match (serve(call, body, is_large).await, failure) {
@@ -112,7 +125,7 @@ async fn run(
         Plan::Serve(effect) => {
             let reply = serve(call, body, is_large).await;
             if let Reply::Answer(chunks) = &reply {
-                entry.request.error = first_error(codec, header, chunks).map(ErrorCode::name);
+                entry.summary.error = first_error(codec, header, chunks);
             }
             if let Some(Effect::Delay(delay)) = effect {
                 sleep(delay).await;
@@ -121,7 +134,7 @@ async fn run(
             if effect == Some(Effect::LoseResponse) { Reply::Close } else { reply }
         }
     };
-    entry.request.responded = matches!(reply, Reply::Answer(_));
+    entry.summary.responded = matches!(reply, Reply::Answer(_));
     reply
 }
 
@@ -138,20 +151,30 @@ fn parse(
 }
 
 /// Notes what the request concerns, and lets the rules decide.
-fn decide(entry: &mut Entry, call: &Call, mut request: Box<dyn Parsed>) -> Plan {
+fn decide(
+    state: &FaultState,
+    entry: &mut Entry,
+    call: &Call,
+    mut request: Box<dyn Parsed>,
+) -> Plan {
     let context = call.context();
     let image = context.image();
-    request.for_each_part(&mut |part| named(&image, part).note_in(&mut entry.request));
+    request.for_each_part(&mut |part| entry.summary.note(named(&image, part)));
+    if !state.is_armed() {
+        return Plan::Serve(None);
+    }
     let (api, client_id, has_response) = (context.api, context.client_id, request.has_response());
     let candidate = Candidate { api, client_id, node: call.parts.node_id.0, has_response };
-    let hit = entry.state.rules.lock().fire(candidate, &mut |rule| {
-        let mut is_found = false;
-        request.for_each_part(&mut |part| is_found |= named(&image, part).is_matched_by(rule));
-        is_found
+    let hit = state.with_rules(|rules| {
+        rules.fire(candidate, &mut |rule| {
+            let mut is_found = false;
+            request.for_each_part(&mut |part| is_found |= named(&image, part).is_matched_by(rule));
+            is_found
+        })
     });
     let Some(Hit { id, rule, effect, error }) = hit else { return Plan::Serve(None) };
     debug!("Rule {id} fires on {api} from {} (client id {client_id:?})", call.connection);
-    (entry.request.rule, entry.request.error) = (Some(id), error.map(ErrorCode::name));
+    (entry.summary.rule, entry.summary.error) = (Some(id), error);
     match error {
         // Only this response has another version than its request.
         Some(ErrorCode::UnsupportedVersion) if api == Api::ApiVersions => {
@@ -187,31 +210,15 @@ fn with_body(mut frame: Reader, body: &[u8]) -> Reader {
 
 /// A request in progress. It is listed when it ends, also if its client disconnects.
 struct Entry {
-    state: Arc<FaultState>,
-    parts: Arc<BrokerParts>,
-    received: Duration,
-    request: RecentRequest,
-}
-
-impl Entry {
-    fn begin(state: Arc<FaultState>, call: &Call) -> Self {
-        let (header, now) = (&call.header, call.parts.clock.wall());
-        let request = recent::begin(
-            now.0,
-            call.context().client_id,
-            call.connection.peer,
-            header.api.name(),
-            header.api_version,
-        );
-        Self { state, parts: Arc::clone(&call.parts), received: call.received, request }
-    }
+    emitter: Emitter,
+    summary: Summary,
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.request.duration = self.parts.clock.monotonic().saturating_sub(self.received);
-        let request = self.request.clone();
-        self.state.recent.lock().push(request);
+        let Self { emitter, summary } = self;
+        let took = emitter.broker.clock.monotonic().saturating_sub(emitter.received);
+        emitter.emit(|| Event::Ended { summary: std::mem::take(summary), took });
     }
 }
 

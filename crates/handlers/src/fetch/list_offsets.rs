@@ -7,7 +7,7 @@ use crate::RequestContext;
 use crate::access::AuthorizedTopic;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
-use crate::broker::hints::Event;
+use crate::broker::events::Event;
 use crate::broker::other_replicas::{
     DAMAGE_TAG, EPOCHS_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
 };
@@ -125,18 +125,12 @@ async fn look_up(
         _ => Err(error),
     });
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
-    if let Some(recorder) = context.recorder() {
-        recorder.read(partition.name(), None);
-    }
+    context.emit(|| Event::OffsetListed {
+        partition: partition.name(),
+        spec,
+        offset: found.map(|it| it.offset),
+    });
     if let Some(found) = found {
-        if spec == OffsetSpec::Latest && found.offset.0 > 0 {
-            let offset = found.offset;
-            context.hint(|client| Event::ToldEnd {
-                client,
-                partition: partition.name().clone(),
-                offset,
-            });
-        }
         answer.timestamp = found.timestamp.0;
         answer.offset = found.offset.0;
         if context.api_version >= TELLS_EPOCH {

@@ -21,6 +21,7 @@ use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
 use super::quotas::Meter;
 use crate::broker::authorizer::Operation;
+use crate::broker::events::Event;
 use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
@@ -153,9 +154,7 @@ fn finish(
     kind: Kind,
     result: ReadResult,
 ) -> FetchResponse {
-    if params.reader.isolation == Isolation::LastStable && context.hints().is_some() {
-        context.note_committed_fetch(&fetch.lock());
-    }
+    context.emit(|| Event::Fetched { fetch: &fetch, isolation: params.reader.isolation });
     let answers = match settle(&mut fetch.lock(), kind, result, params.reader.isolation) {
         Ok(answers) => answers,
         Err(error) => return FetchResponse { error_code: error.code(), ..Default::default() },

@@ -9,6 +9,7 @@ use crate::RequestContext;
 use crate::access::AuthorizedFetch;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::{missing_error, partition_error};
+use crate::broker::events::Event;
 use crate::broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
 };
@@ -200,8 +201,9 @@ fn note(
     {
         context.broker.isr_requests.add([Arc::clone(partition)]);
     }
-    if context.broker.hints.is_some() && isolation != Isolation::LogEnd {
-        context.note_read(partition.name(), position.fetch_offset, readable);
+    if isolation != Isolation::LogEnd {
+        let offset = position.fetch_offset;
+        context.emit(|| Event::Read { partition: partition.name(), offset, readable });
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use ottla_groups::consumer::{Heartbeat, TopicFilter};
 use super::modern::{client, may_describe_topic};
 use super::require_protocol;
 use crate::RequestContext;
-use crate::broker::activity::MemberRequest;
 use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
+use crate::broker::events::{Event, MemberRequest};
 use crate::coordinator::group::command::AwaitJobs;
 use crate::coordinator::group::consumer::ConsumerHeartbeat;
 use crate::protocol::apis::Api;
@@ -49,7 +49,11 @@ async fn beat(
             context.submit_to_group(&group, command).await??.response
         }
     };
-    context.note_member(&group, &member, MemberRequest::heartbeat(response.assignment.is_some()));
+    context.emit(|| Event::MemberSeen {
+        group: &group,
+        member: &member,
+        request: MemberRequest::heartbeat(response.assignment.is_some()),
+    });
     Ok(response)
 }
 

@@ -8,10 +8,10 @@ use tracing::warn;
 use crate::access::denial;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::error_code::INVALID_REQUEST_TEXT;
+use crate::broker::events::Event;
 use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::hints::Creations;
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use crate::protocol::{ErrorCode, Str};
@@ -156,7 +156,7 @@ async fn locate(
     })
     .await;
     if broker.id == context.broker.node_id {
-        context.note_directed(&image);
+        context.emit(|| Event::CoordinatorFound(&image));
     }
     Ok((broker.id.0, Str::from(host.to_owned()), i32::from(port)))
 }
@@ -178,7 +178,8 @@ pub async fn image_with(
     {
         warn!("Cannot create topic {topic}: {error}");
         context.explain(ErrorCode::CoordinatorNotAvailable, &format_args!("{topic}: {error}"));
-        Creations::of(context).refused(topic, &error, replicas, auto_creation::replicas_key(topic));
+        let setting = auto_creation::replicas_key(topic);
+        context.emit(|| Event::TopicRefused { topic, error: error.code, replicas, setting });
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     // Or else the first group would get an error, after which clients pause for a long time.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::answers::{NO_GROUP, client_host};
 use crate::RequestContext;
-use crate::broker::activity::MemberRequest;
+use crate::broker::events::{Event, MemberRequest};
 use crate::coordinator::group::command::{Join, Joined};
 use crate::protocol::messages::join_group_request::JoinGroupRequest;
 use crate::protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
@@ -28,11 +28,15 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let group = Arc::from(&request.group_id);
     let join = translate(context, request);
     let noted = MemberRequest::Join { session_timeout: join.session_timeout };
-    context.note_member(&group, &member, noted);
+    context.emit(|| Event::MemberSeen { group: &group, member: &member, request: noted });
     match context.submit_to_group(&group, join).await {
         Ok(joined) => {
             // The member may have got its id only now, and its session begins again.
-            context.note_member(&group, &joined.member, noted);
+            context.emit(|| Event::MemberSeen {
+                group: &group,
+                member: &joined.member,
+                request: noted,
+            });
             answer(context.api_version, joined)
         }
         Err(error) => refuse(context.api_version, error, member),

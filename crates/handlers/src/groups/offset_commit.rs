@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::answers::{identity, topic_name};
 use crate::RequestContext;
-use crate::broker::activity::MemberRequest;
 use crate::broker::authorizer::Operation;
+use crate::broker::events::Event;
 use crate::coordinator::group::command::{Commit, PartitionCommit};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::offset_commit_request::{
@@ -22,10 +22,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    if let Some(recorder) = context.recorder() {
-        // Not for the member: some clients commit on a connection that they close afterwards.
-        recorder.member(&request.group_id, "", MemberRequest::Other);
-    }
+    context.emit(|| Event::Committing { group: &request.group_id });
     let image = context.image();
     let mut response = OffsetCommitResponse::default();
     let mut offsets = Vec::new();

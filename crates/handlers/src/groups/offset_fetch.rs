@@ -11,8 +11,7 @@ use super::leadership::{Confirmations, Leadership};
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
 use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::faults::recent::cut;
-use crate::broker::hints::Event;
+use crate::broker::events::Event;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{
     FetchOffsets, FetchStableOffsets, FetchedOffset, ValidateFetch, WantedOffset,
@@ -25,7 +24,6 @@ use crate::protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use crate::protocol::{ErrorCode, Str};
-use crate::types::TopicPartition;
 use ottla_metadata::cluster::ClusterImage;
 
 /// First version with a list of groups (KIP-709).
@@ -38,9 +36,6 @@ const GROUP_ERROR_FROM: i16 = 2;
 /// librdkafka's value for "ask the coordinator". If its assignment has changed during the request,
 /// it adopts the offset of an unstable partition, and -1 would trigger `auto.offset.reset`.
 const OFFSET_STORED: i64 = -1000;
-
-/// Maximum number of partitions of a response that become events of hints.
-const MAX_REPORTED: usize = 100;
 
 /// Approximate size of a partition in the response, without its metadata.
 const ABOUT_EACH: usize = 100;
@@ -148,8 +143,9 @@ async fn fetch(
             if !require_stable {
                 fetched.iter_mut().for_each(|offset| offset.pending = false);
             }
-            if topics.is_some() && context.hints().is_some() {
-                report(context, &group.group_id, &fetched);
+            if topics.is_some() {
+                context
+                    .emit(|| Event::CommitsFetched { group: &group.group_id, offsets: &fetched });
             }
             response.topics = match topics {
                 Some(_) => in_request_order(&known, fetched),
@@ -173,22 +169,6 @@ async fn fetch(
         }
     }
     response
-}
-
-/// Tells the hints of the first partitions. A few are enough to explain a consumer.
-fn report(context: &RequestContext<'_>, group: &str, fetched: &[FetchedOffset]) {
-    let group: Arc<str> = cut(group).into();
-    if let Some(recorder) = context.recorder() {
-        for it in fetched.iter().filter(|it| !it.pending) {
-            recorder.offset_fetch(&group, TopicPartition::new(it.topic.clone(), it.partition));
-        }
-    }
-    for it in fetched.iter().filter(|it| !it.pending).take(MAX_REPORTED) {
-        let (group, partition) =
-            (Arc::clone(&group), TopicPartition::new(it.topic.clone(), it.partition));
-        let offset = (it.offset.0 >= 0).then_some(it.offset);
-        context.hint(|client| Event::ToldCommit { client, group, partition, offset });
-    }
 }
 
 /// The name of a topic that the client may describe.

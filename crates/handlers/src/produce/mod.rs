@@ -23,6 +23,7 @@ use super::produce::transactions::{Verified, verify_all};
 use super::{Outcome, RequestContext, refusals};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::error_code::{commit_error, missing_error, partition_error, validate_error};
+use crate::broker::events::Event;
 use crate::log::{AppendError, ProducerContext};
 use crate::partition::{Acks, Partition, PartitionError};
 use crate::protocol::messages::produce_request::{
@@ -51,6 +52,13 @@ pub async fn handle(
     context: &RequestContext<'_>,
     mut request: ProduceRequest,
 ) -> Outcome<ProduceResponse> {
+    context.notes.summarize(|summary| {
+        let image = context.image();
+        let named = request.topic_data.iter().filter(|it| !it.partition_data.is_empty());
+        for name in named.filter_map(|it| topic_name(&image, context.api_version, it)) {
+            summary.note_topic(&name);
+        }
+    });
     let refused = refusal(context, &request);
     request.topic_data = merge_topics(
         request.topic_data,
@@ -215,16 +223,12 @@ fn append_batch(
 ) -> PartOutcome {
     match partition.append(batch, producer, acks) {
         Ok(appended) => {
-            if let Some(history) = &context.broker.history {
-                let (port, topic) = (context.connection.peer.port(), &partition.name().topic);
-                history.count_write(port, topic, context.client_id, batch.header().record_count);
-            }
             let info = &appended.info;
-            if let Some(recorder) = context.recorder()
-                && !info.duplicate
-            {
-                let records = (info.last_offset - info.first_offset).unsigned_abs() + 1;
-                recorder.write(&partition.name().topic, records);
+            if !info.duplicate {
+                context.emit(|| {
+                    let records = (info.last_offset - info.first_offset).unsigned_abs() + 1;
+                    Event::Appended { partition: partition.name(), records }
+                });
             }
             PartOutcome::appended(part, partition, appended, acks)
         }
@@ -253,7 +257,7 @@ fn refused(
         Some(problem) => context.explain(code, &problem),
         None => context.explain(code, error),
     }
-    context.note_append_error(partition.name(), error);
+    context.emit(|| Event::AppendFailed { partition: partition.name(), error });
     outcome
 }
 

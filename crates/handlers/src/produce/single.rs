@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::answer::{self, PartOutcome, TopicOutcomes};
 use super::{BY_TOPIC_ID, append_batch, close_on_error, first_batches, is_internal};
-use super::{commit_deadline, wait_for_commit, wait_for_sync};
+use super::{commit_deadline, topic_name, wait_for_commit, wait_for_sync};
 use crate::access::TopicRef;
 use crate::broker::authorizer::Operation;
 use crate::log::ProducerContext;
@@ -93,6 +93,14 @@ fn append(context: &RequestContext<'_>, request: Request) -> Option<Attempt> {
     };
     let partition =
         context.authorize_hosted(Operation::Write, named, part.index, |name| !is_internal(name))?;
+    context.notes.summarize(|summary| match &partition {
+        Ok(partition) => summary.note_topic(&partition.name().topic),
+        Err(_) => {
+            if let Some(name) = topic_name(&context.image(), context.api_version, &topic) {
+                summary.note_topic(&name);
+            }
+        }
+    });
     let hosted = || partition.clone().ok();
     let outcome = first_batches::in_order(context, (&topic, &part), hosted, || {
         let producer = ProducerContext::of(AppendOrigin::Client);
@@ -129,6 +137,7 @@ impl Attempt {
         if self.acks == Acks::None {
             return Reply::Silence;
         }
+        call.notes.summarize(|summary| summary.responded = true);
         let version = call.header.api_version;
         let mut writer = response::begin(Api::Produce, version, call.header.correlation_id);
         match answer::put_success(&mut writer, version, &self.topic, &self.outcome) {

@@ -92,7 +92,7 @@ pub async fn verify_all(
     Ok(verified)
 }
 
-/// Names the producer of a request that has failed, for the log and the hints.
+/// Names the producer of a request that has failed, for its refusal.
 pub fn name_producer(
     context: &RequestContext<'_>,
     request: &ProduceRequest,

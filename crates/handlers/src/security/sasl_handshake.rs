@@ -1,7 +1,7 @@
 //! SaslHandshake outside of a login. Those of a login are answered by their connection.
 
 use crate::RequestContext;
-use crate::broker::hints::Event;
+use crate::broker::events::Event;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
 use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
@@ -17,8 +17,6 @@ pub async fn handle(
         return ErrorCode::IllegalSaslState.into();
     }
     context.explain(ErrorCode::IllegalSaslState, &"the listener does not use SASL");
-    if let Some(hints) = context.hints() {
-        hints.mismatch(context.connection, Event::UnexpectedSasl);
-    }
+    context.emit(|| Event::UnexpectedSasl);
     ErrorCode::IllegalSaslState.into()
 }

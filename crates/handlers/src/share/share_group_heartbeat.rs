@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::require_share_groups;
 use super::state_change::{self, Changed};
 use crate::RequestContext;
-use crate::broker::activity::MemberRequest;
+use crate::broker::events::{Event, MemberRequest};
 use crate::coordinator::group::share::ShareHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
 use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -43,7 +43,11 @@ async fn heartbeat(
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let (group, heartbeat) = (Arc::from(&request.group_id), Heartbeat::new(&request)?);
-    context.note_member(&group, &request.member_id, MemberRequest::Other);
+    context.emit(|| Event::MemberSeen {
+        group: &group,
+        member: &request.member_id,
+        request: MemberRequest::Other,
+    });
     drop(request);
     let (first, initializing) = submit(context, &group, heartbeat.clone()).await?;
 

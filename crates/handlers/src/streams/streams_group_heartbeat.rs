@@ -8,7 +8,7 @@ use ottla_groups::{Kind, streams};
 
 use super::{code_and_text, internal_topics};
 use crate::RequestContext;
-use crate::broker::activity::MemberRequest;
+use crate::broker::events::{Event, MemberRequest};
 use crate::controller::invalid_name;
 use crate::coordinator::group::streams::StreamsHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
@@ -47,7 +47,11 @@ async fn beat(
         StreamsHeartbeat { group: group.clone(), client: client(context), version, request };
     let mut heartbeat = context.submit_to_group(&group, command).await??;
     let has_tasks = heartbeat.response.active_tasks.is_some();
-    context.note_member(&group, &member, MemberRequest::heartbeat(has_tasks));
+    context.emit(|| Event::MemberSeen {
+        group: &group,
+        member: &member,
+        request: MemberRequest::heartbeat(has_tasks),
+    });
     if let Some(missing) = heartbeat.missing_topics.take() {
         match internal_topics::unauthorized(context, &missing).as_slice() {
             [] => Box::pin(internal_topics::create(context, group, &missing)).await,

@@ -6,11 +6,11 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::broker::BrokerParts;
+use crate::broker::events::Event;
 use crate::broker::share::persister;
 use crate::broker::tiering::metadata_topic;
 use crate::config::{Config, Key, keys};
 use crate::controller::{CreateTopic, CreateTopics, Results};
-use crate::hints::Creations;
 use crate::network::ConnectionInfo;
 use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
@@ -25,7 +25,7 @@ use crate::{RequestContext, forwarding};
 /// The version of CreateTopics that is forwarded; every controller has it.
 const VERSION: i16 = 7;
 
-/// Maximum number of topics of a request that get hints. Each is compared with all others.
+/// Maximum number of topics of a request that become events. An observer compares each with all others.
 const MAX_EXPLAINED: usize = 10;
 
 /// The topics that the controller has not created, with its errors.
@@ -49,7 +49,7 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
     let topics: Vec<_> = topics.collect();
     let replicas: Vec<_> =
         topics.iter().take(MAX_EXPLAINED).map(|it| it.replication_factor).collect();
-    let (creation, hints) = (create(context, topics), Creations::of(context));
+    let (creation, emitter) = (create(context, topics), context.detach());
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     let task = tokio::spawn(async move {
@@ -57,10 +57,15 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
         match creation.await {
             Ok(results) => {
                 for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
-                    match result {
-                        Ok(()) => hints.created(name),
-                        Err(error) => hints.refused(name, error, replicas, replicas_key(name)),
-                    }
+                    emitter.emit(|| match result {
+                        Ok(()) => Event::TopicAutoCreated(name),
+                        Err(error) => Event::TopicRefused {
+                            topic: name,
+                            error: error.code,
+                            replicas,
+                            setting: replicas_key(name),
+                        },
+                    });
                 }
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {

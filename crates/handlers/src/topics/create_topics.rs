@@ -1,14 +1,14 @@
 //! CreateTopics: the controller decides; the response has the settings of the new topics.
 
-use super::{kafka3_hints, timeout};
+use super::timeout;
 use crate::RequestContext;
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::events::{Event, RefusedSettings};
 use crate::config::Config;
 use crate::configs::view::topic_entries;
 use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::controller_call::{for_each, within};
 use crate::duplicates::Named;
-use crate::hints::Creations;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
@@ -26,23 +26,21 @@ pub async fn handle(
     let (mut topics, mut refused) = sort_out(request.topics);
     refused.append(&mut authorize(context, &mut topics));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let replicas: Vec<_> = topics.iter().map(|topic| topic.replication_factor).collect();
-    let for_hints = if context.hints().is_some() { topics.clone() } else { Vec::new() };
+    // The controller takes the topics, and the events of refusals need them.
+    let requested = if context.broker.is_observed { topics.clone() } else { Vec::new() };
     let timeout_ms = timeout::effective(context, request.timeout_ms);
     let creating = mutations::create_topics(context, topics, request.validate_only);
     let results = for_each(within(context, timeout_ms, creating).await, names.len());
-    let hints = Creations::of(context);
-    for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
-        if let Err(error) = result {
-            hints.refused(name, error, replicas, None);
-        }
-    }
-    for (topic, result) in for_hints.iter().zip(&results) {
-        if let Err(error) = result {
-            let target = (cluster::ResourceType::Topic.code(), topic.name.as_str());
-            let settings = topic.settings.iter().map(|(key, value)| (&**key, value.as_deref()));
-            kafka3_hints::refused_settings(context, target, settings, error);
-        }
+    for (topic, result) in requested.iter().zip(&results) {
+        let Err(ApiError { code: error, .. }) = *result else { continue };
+        let (name, replicas) = (topic.name.as_str(), topic.replication_factor);
+        context.emit(|| Event::TopicRefused { topic: name, error, replicas, setting: None });
+        context.emit(|| {
+            let settings =
+                topic.settings.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
+            let kind = cluster::ResourceType::Topic.code();
+            Event::SettingsRefused(RefusedSettings { kind, name, settings, error })
+        });
     }
     let config = context.broker.config.current();
     let answers = names.iter().zip(&results).map(|(name, result)| answer(name, result, &config));

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::auto_creation;
 use super::view::{NO_LEADER, View, ids, is_internal};
-use super::{auto_creation, kafka3_hints};
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::events::Event;
 use crate::broker::metadata_answers::Question;
 use crate::config::keys;
 use crate::controller::invalid_name;
@@ -45,8 +46,7 @@ pub async fn handle(
     if wants_topics && image.unfenced_brokers().next().is_none() {
         return Outcome::Disconnect;
     }
-    context.note_metadata(&request, &image);
-    kafka3_hints::note_retry(context, &request);
+    context.emit(|| Event::MetadataRequested { request: &request, image: &image });
     let view = View { image: &image, listener: &context.connection.listener.name };
     let (version, listener) = (context.api_version, &context.connection.listener);
     let controller = view.any_broker(&context.broker.random);
@@ -182,7 +182,7 @@ async fn start_creation(context: &RequestContext<'_>, topics: Vec<&mut MetadataR
     let names = topics.iter().map(|topic| name_of(topic).to_owned()).collect();
     let creation = auto_creation::start(context, names);
     if !context.broker.config.current().behavior().reports_auto_creation {
-        kafka3_hints::called_unknown(context, name_of(first));
+        context.emit(|| Event::TopicCalledUnknown(name_of(first)));
         return;
     }
     let mut failures = auto_creation::Failures::default();

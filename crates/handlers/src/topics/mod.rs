@@ -6,7 +6,6 @@ pub mod create_topics;
 pub mod delete_records;
 pub mod delete_topics;
 pub mod describe_topic_partitions;
-pub mod kafka3_hints;
 pub mod metadata;
 mod timeout;
 pub mod view;

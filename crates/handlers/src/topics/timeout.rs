@@ -1,7 +1,7 @@
 //! The time that a request has to create, extend or delete topics.
 
-use super::kafka3_hints;
 use crate::RequestContext;
+use crate::broker::events::Event;
 
 /// Below the request timeouts of clients. A change that has begun goes on after it.
 const IN_PLACE_OF_ZERO_MS: i32 = 5000;
@@ -14,6 +14,6 @@ pub fn effective(context: &RequestContext<'_>, timeout_ms: i32) -> i32 {
     if context.broker.config.current().behavior().accepts_zero_timeout {
         return IN_PLACE_OF_ZERO_MS;
     }
-    kafka3_hints::zero_timeout(context);
+    context.emit(|| Event::ExpiredAtOnce);
     timeout_ms
 }

@@ -7,8 +7,7 @@
 use std::sync::Arc;
 
 use crate::RequestContext;
-use crate::broker::faults::recent::cut;
-use crate::broker::hints::Event;
+use crate::broker::events::Event;
 use crate::coordinator::transaction::command::InitProducerId;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::protocol::ErrorCode;
@@ -53,12 +52,7 @@ async fn init(
     let producer = context.submit_for_producer(transactional_id, command).await?;
     if expected.is_none() {
         let ProducerIdAndEpoch { id, epoch } = producer;
-        context.hint(|client| Event::ProducerBegan {
-            client,
-            transactional_id: cut(transactional_id).into(),
-            id,
-            epoch,
-        });
+        context.emit(|| Event::ProducerInitialized { transactional_id, id, epoch });
     }
     Ok(producer)
 }

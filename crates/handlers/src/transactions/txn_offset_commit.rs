@@ -6,6 +6,7 @@ use super::producer;
 use super::verification::{Client, Target, verify};
 use crate::RequestContext;
 use crate::broker::authorizer::Operation;
+use crate::broker::events::Event;
 use crate::coordinator::group::command::{
     Commit, CommitInTransaction, PartitionCommit, Transaction,
 };
@@ -31,6 +32,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
+    context.emit(|| Event::Committing { group: &request.group_id });
     let image = context.image();
     let mut response = TxnOffsetCommitResponse::default();
     let mut offsets = Vec::new();

@@ -26,9 +26,9 @@ pub fn describe(source: &Source<'_>, query: &Query) -> Result<Value, Refusal> {
         let mut texts = names.map(String::as_str).chain([request.api]).chain(request.error);
         texts.any(|text| text.contains(&query.filter))
     };
-    let rules = state.rules.lock().all();
+    let rules = state.with_rules(|rules| rules.all());
     let requests: Vec<_> =
-        state.recent.lock().iter().rev().filter(is_wanted).take(SHOWN).cloned().collect();
+        state.recent.after(0).iter().rev().filter(is_wanted).take(SHOWN).cloned().collect();
     Ok(json!({
         "rules": Vec::from_iter(rules.iter().map(format::status)),
         "requests": Vec::from_iter(requests.iter().map(format::request)),

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{Refusal, Source};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::history::{Measure, Query, Report, STEP, TAG};
+use crate::diagnostics::charts::{Measure, Query, Report, STEP, TAG};
 use crate::protocol::RawTaggedField;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::Value;
 
-use crate::broker::history::TAG;
+use crate::diagnostics::charts::TAG;
 use crate::protocol::RawTaggedField;
 use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;

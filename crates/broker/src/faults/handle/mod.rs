@@ -31,14 +31,14 @@ impl Faults {
     /// If the rule is not valid, or there are 1000 already.
     pub fn add_rule(&self, rule: Rule) -> Result<u64, FaultError> {
         let description = json::rule(&rule);
-        let id = self.state.rules.lock().add(rule)?;
+        let id = self.state.with_rules(|rules| rules.add(rule))?;
         info!("Added rule {id}: {description}");
         Ok(id)
     }
 
     /// All rules, the oldest first. One that is used up stays until it is removed.
     pub fn rules(&self) -> Vec<RuleStatus> {
-        self.state.rules.lock().all()
+        self.state.with_rules(|rules| rules.all())
     }
 
     /// The rule with this id.
@@ -47,7 +47,7 @@ impl Faults {
     ///
     /// If there is no such rule.
     pub fn rule(&self, id: u64) -> Result<RuleStatus, FaultError> {
-        self.state.rules.lock().get(id)
+        self.state.with_rules(|rules| rules.get(id))
     }
 
     /// How often a rule has fired. A hit counts before the client can notice it.
@@ -65,30 +65,30 @@ impl Faults {
     ///
     /// If there is no such rule.
     pub fn remove_rule(&self, id: u64) -> Result<RuleStatus, FaultError> {
-        let status = self.state.rules.lock().remove(id)?;
+        let status = self.state.with_rules(|rules| rules.remove(id))?;
         info!("Removed rule {id} after {} hits", status.hits);
         Ok(status)
     }
 
     /// Removes all rules.
     pub fn clear_rules(&self) {
-        self.state.rules.lock().clear();
+        self.state.with_rules(|rules| rules.clear());
         info!("Removed all rules");
     }
 
-    /// The latest requests of clients in the order of their end: 10,000, or fewer if their names
-    /// exceed 4 MiB. A request is listed before its response is sent.
+    /// The latest requests of clients in the order of their end: 10,000, or fewer if newer activity needs
+    /// their memory. A request is listed before its response is sent.
     pub fn requests(&self) -> Vec<RecentRequest> {
         self.requests_after(0)
     }
 
     /// Those of [`Self::requests`] with a greater id.
     pub fn requests_after(&self, id: u64) -> Vec<RecentRequest> {
-        self.state.recent.lock().iter().filter(|request| request.id > id).cloned().collect()
+        self.state.recent.after(id)
     }
 
     /// Empties the list of requests.
     pub fn clear_requests(&self) {
-        self.state.recent.lock().clear();
+        self.state.recent.clear();
     }
 }

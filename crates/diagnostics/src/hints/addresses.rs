@@ -1,0 +1,100 @@
+//! Which address a client was told, and which other one may suit it. `[P]`
+
+use core::net::IpAddr;
+
+use crate::config::NodeConfig;
+use crate::config::listeners::Endpoint;
+use crate::recorder::observations::{Alternative, Route};
+
+/// The address that this broker has registered for a listener.
+pub type AddressOf<'a> = &'a dyn Fn(&str) -> Option<(String, u16)>;
+
+/// `None` if the client has shown that it reaches this address.
+pub fn route(
+    node: &NodeConfig,
+    address_of: AddressOf<'_>,
+    listener: &str,
+    peer: IpAddr,
+) -> Option<Route> {
+    let (host, port) = address_of(listener)?;
+    let port_in =
+        |all: &[Endpoint]| all.iter().find(|it| it.listener == listener).map(|it| it.port);
+    let bound = port_in(&node.listeners);
+    let is_same_port = bound == Some(port) || bound == port_in(&node.advertised_listeners);
+    if is_same_port && is_local(&host) && peer.is_loopback() {
+        return None;
+    }
+    let alternative = alternative(node, address_of, listener, is_local(&host));
+    Some(Route { listener: listener.into(), advertised: address(&host, port), alternative })
+}
+
+/// A broker in a container often has one listener for the host, which advertises `localhost`, and one
+/// for other containers. Then both are right, and the client has taken the wrong one.
+fn alternative(
+    node: &NodeConfig,
+    address_of: AddressOf<'_>,
+    listener: &str,
+    was_told_local: bool,
+) -> Option<Alternative> {
+    let own = node.listeners.iter().find(|it| it.listener == listener)?;
+    // Neither another container nor a published port reaches one on the loopback interface.
+    let reachable = node.listeners.iter().filter(|it| !it.host.as_deref().is_some_and(is_local));
+    let (other, (host, port)) = reachable
+        .filter_map(|it| Some((it, address_of(&it.listener)?)))
+        .filter(|(_, (host, _))| is_local(host) != was_told_local)
+        .min_by_key(|(it, _)| {
+            (it.protocol != own.protocol, it.listener != node.inter_broker_listener)
+        })?;
+    Some(Alternative {
+        listener: other.listener.clone(),
+        address: address(&host, port),
+        is_for_host: !was_told_local,
+        protocol: (other.protocol != own.protocol).then_some(other.protocol),
+    })
+}
+
+fn is_local(host: &str) -> bool {
+    ["localhost", "127.0.0.1", "::1"].contains(&host)
+}
+
+fn address(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    fn advice(listeners: &str, advertised: &str, used: &str) -> Option<(String, bool)> {
+        let config = Config::from_overrides(&[
+            ("listeners", &format!("{listeners},CONTROLLER://:9")),
+            ("advertised.listeners", advertised),
+            (
+                "listener.security.protocol.map",
+                "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT,S:SSL,CONTROLLER:PLAINTEXT",
+            ),
+            ("inter.broker.listener.name", "B"),
+        ]);
+        let config = config.unwrap();
+        let address_of = |name: &str| {
+            let found = config.node().advertised_listeners.iter().find(|it| it.listener == name)?;
+            Some((found.host.clone()?, found.port))
+        };
+        let other = route(config.node(), &address_of, used, [172, 18, 0, 3].into())?.alternative?;
+        Some((other.address, other.protocol.is_some()))
+    }
+
+    #[test]
+    fn the_alternative_is_a_listener_for_the_other_side_of_the_container() {
+        let found =
+            |address: &str, has_other_protocol| Some((address.to_owned(), has_other_protocol));
+        let all = "S://:4,C://:3,A://:1,B://:2";
+        let told = "S://ottla:4,C://host.docker.internal:3,A://localhost:1,B://ottla:2";
+        assert_eq!(advice(all, told, "A"), found("ottla:2", false));
+        assert_eq!(advice(all, told, "B"), found("localhost:1", false));
+        assert_eq!(advice(all, told, "S"), found("localhost:1", true));
+        assert_eq!(advice("A://:1,B://:2", "A://localhost:1,B://127.0.0.1:2", "A"), None);
+        assert_eq!(advice("A://:1,B://localhost:2", "A://ottla:1,B://localhost:2", "A"), None);
+    }
+}

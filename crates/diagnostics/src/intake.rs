@@ -1,0 +1,167 @@
+//! Receives the events of a node: records what clients do, and passes the others to the hints.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::broker::BrokerParts;
+use crate::broker::events::{Event, MemberRequest, Observer, Origin};
+use crate::broker::faults::recent::cut;
+use crate::coordinator::group::command::GroupEvent;
+use crate::hints::{Hints, evidence};
+use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
+use crate::partition::waiters::Isolation;
+use crate::protocol::RawTaggedField;
+use crate::recorder::{Finding, Session};
+use crate::types::TopicPartition;
+use crate::{Diagnostics, charts, report};
+
+impl Observer for Diagnostics {
+    fn request(&self, origin: &Origin<'_>, event: Event<'_>) {
+        match event {
+            Event::Appended { partition, records } => {
+                if (self.has_charts || self.hints.is_some())
+                    && let Some(session) = self.session(origin)
+                {
+                    session.write(&partition.topic, origin.client_id, records, origin.received);
+                }
+            }
+            // Charts also show what the web UI and the registry write.
+            _ if !origin.is_of_client() => return,
+            Event::Ended { summary, took } => {
+                if let Some(session) = self.session(origin) {
+                    session.end_request(origin, summary, took);
+                }
+            }
+            Event::MemberSeen { group, member, request } => {
+                self.member_seen(origin, group, member, request);
+            }
+            // Not for its member: some clients commit on a connection that they close afterwards.
+            Event::Committing { group } => {
+                self.member_seen(origin, group, "", MemberRequest::Other)
+            }
+            _ => match &self.hints {
+                Some(hints) => self.with_hints(hints, origin, &event),
+                None => return,
+            },
+        }
+        self.recorder.make_room();
+    }
+
+    fn group(&self, group: &Arc<str>, event: GroupEvent) {
+        match (event, &self.hints) {
+            (GroupEvent::Member(change), Some(hints)) => hints.member_changed(group, change),
+            (GroupEvent::Notice(text), _) if self.has_charts => {
+                self.recorder.add_notice(group, text)
+            }
+            _ => return,
+        }
+        self.recorder.make_room();
+    }
+
+    fn respond<'a>(
+        &'a self,
+        broker: &'a BrokerParts,
+        RawTaggedField { tag, data }: &'a RawTaggedField,
+    ) -> Pin<Box<dyn Future<Output = Option<RawTaggedField>> + Send + 'a>> {
+        Box::pin(async move {
+            let json = match *tag {
+                charts::TAG => {
+                    let query = serde_json::from_slice(data).ok()?;
+                    serde_json::to_vec(&charts::Report::of(broker, &query))
+                }
+                report::TAG => {
+                    let query = serde_json::from_slice(data).ok()?;
+                    serde_json::to_vec(&report::local::respond(broker, query).await)
+                }
+                _ => return None,
+            };
+            Some(RawTaggedField { tag: *tag, data: json.ok()?.into() })
+        })
+    }
+}
+
+impl MismatchObserver for Diagnostics {
+    fn refused(&self, connection: &ConnectionInfo, mismatch: Mismatch) {
+        if let Some(hints) = &self.hints {
+            evidence::of_mismatch(hints, connection, mismatch);
+        }
+    }
+}
+
+impl Diagnostics {
+    /// `None` if another broker has the connection.
+    #[inline]
+    fn session<'a>(&self, origin: &Origin<'a>) -> Option<&'a Session> {
+        if origin.is_forwarded {
+            return None;
+        }
+        let open = || {
+            Arc::new(
+                self.recorder.open(origin.client_id, self.hints.is_some() && origin.is_of_client()),
+            ) as _
+        };
+        origin.connection.history.get_or_init(open).downcast_ref()
+    }
+
+    fn member_seen(&self, origin: &Origin<'_>, group: &str, member: &str, request: MemberRequest) {
+        if self.has_charts || self.hints.is_some() {
+            self.recorder.use_group(group);
+        }
+        if let Some(hints) = &self.hints
+            && let Some(session) = self.session(origin)
+        {
+            let is_new = session.member(group, member, request);
+            if (is_new && !member.is_empty()) || !matches!(request, MemberRequest::Other) {
+                hints.watch_group(group);
+            }
+        }
+    }
+
+    fn with_hints(&self, hints: &Hints, origin: &Origin<'_>, event: &Event<'_>) {
+        let now = origin.received;
+        match *event {
+            Event::Received => {
+                let is_directed = evidence::needs_advertised_address(origin.api);
+                if self.session(origin).is_some_and(|it| it.request(now, is_directed)) {
+                    evidence::of_arrival(hints, origin);
+                }
+            }
+            Event::Read { partition, offset, readable } => {
+                let end = readable.slice.as_ref().map_or(offset, |slice| slice.end_offset);
+                if self.session(origin).is_some_and(|it| it.read(partition, Some((offset, end)))) {
+                    evidence::of_first_read(hints, origin, partition, offset, readable);
+                }
+            }
+            Event::Fetched { fetch, isolation } => {
+                let Some(session) = self.session(origin) else { return };
+                session.keep_reading(fetch);
+                if isolation == Isolation::LastStable {
+                    evidence::of_committed_fetch(hints, origin, session, &fetch.lock());
+                }
+            }
+            Event::OffsetListed { partition, .. } => {
+                if let Some(session) = self.session(origin) {
+                    session.read(partition, None);
+                }
+                evidence::of_event(hints, origin, event);
+            }
+            Event::CommitsFetched { group, offsets } => {
+                let Some(session) = self.session(origin) else { return };
+                let group = cut(group).into();
+                for it in offsets.iter().filter(|it| !it.pending) {
+                    session
+                        .offset_fetch(&group, &TopicPartition::new(it.topic.clone(), it.partition));
+                    // One request can name more than the budget holds.
+                    self.recorder.make_room();
+                }
+                evidence::of_event(hints, origin, event);
+            }
+            Event::Refused(describe) => {
+                let (refusal, client_id) = (describe(), cut(origin.client_id).into());
+                let finding = Finding::new(refusal.code.name(), Some(&client_id), refusal.text);
+                self.recorder.add_refusal(Finding { resources: refusal.resources, ..finding });
+            }
+            _ => evidence::of_event(hints, origin, event),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! What watches the broker: hints, reports, waits, charts and the list of recent requests.
+//!
+//! ```text
+//! handlers, listeners,                         ┌─▶ hints/   ─▶ the log, /hints
+//! coordinators ─ Event ─▶ intake.rs ─▶ recorder/ ─▶ report/  ─▶ /report, /wait
+//!                                              └─▶ charts/  ─▶ the web UI
+//! ```
+//!
+//! Only the recorder keeps anything, within one budget. Nothing here changes a response.
+
+pub mod charts;
+pub mod hints;
+mod intake;
+pub mod lag;
+pub mod recorder;
+pub mod report;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use ottla_broker as broker;
+use ottla_client as client;
+use ottla_config as config;
+use ottla_coordinator as coordinator;
+use ottla_logging as logging;
+use ottla_metadata::cluster;
+use ottla_network as network;
+use ottla_partition as partition;
+use ottla_protocol as protocol;
+use ottla_records as records;
+use ottla_storage::log;
+use ottla_system::sys;
+#[cfg(test)]
+use ottla_system::testing;
+use ottla_types as types;
+
+use self::hints::Hints;
+use self::recorder::Recorder;
+use crate::broker::BrokerParts;
+use crate::config::{RuntimeConfig, keys};
+use crate::sys::clock::Clock;
+
+/// The observer of a node.
+#[derive(Debug)]
+pub struct Diagnostics {
+    pub recorder: Arc<Recorder>,
+    /// `None` if they are off. Then reports do not know what clients do, either.
+    pub hints: Option<Hints>,
+    has_charts: bool,
+    lists_requests: bool,
+}
+
+impl Diagnostics {
+    pub fn new(settings: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Arc<Self> {
+        let config = settings.current();
+        let listens = config.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|it| !it.is_empty());
+        let recorder = Recorder::new(recorder::BUDGET, Arc::clone(clock));
+        let hints = || Hints::new(Arc::clone(&recorder), settings.clone());
+        Arc::new(Self {
+            hints: config.get(keys::OTTLA_HINTS_ENABLE).then(hints),
+            has_charts: listens && config.get(keys::OTTLA_HTTP_VIEW_ENABLE),
+            lists_requests: config.get(keys::OTTLA_FAULTS_ENABLE),
+            recorder,
+        })
+    }
+
+    /// The broker lies below this crate, and so knows its observer only as a trait.
+    pub fn of(broker: &BrokerParts) -> &Self {
+        let observer: &dyn Any = &*broker.observer;
+        observer.downcast_ref().expect("a node's observer is its diagnostics")
+    }
+
+    /// False if no event would be used.
+    pub fn is_on(&self) -> bool {
+        self.hints.is_some() || self.has_charts || self.lists_requests
+    }
+}
