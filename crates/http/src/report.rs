@@ -12,6 +12,7 @@ use super::responses::Refusal;
 use super::slots::Slot;
 use super::{HttpState, access, hints};
 use crate::broker::authorizer::Operation;
+use crate::diagnostics::report::records::Records;
 use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
 use crate::types::BrokerId;
 
@@ -81,10 +82,10 @@ impl Fields {
                 topic: self.topic.take(),
             },
             // GET /wait/records topic count [timeout_ms] [since]: waits until a topic has so many records
-            "/records" => Condition::Records {
+            "/records" => Condition::Records(Records {
                 topic: required(&mut self.topic, "topic")?,
                 count: self.count.take().ok_or_else(|| Refusal::missing("count"))?,
-            },
+            }),
             _ => return Err(Refusal::not_found("The waits are assigned, committed and records.")),
         };
         self.timeout_ms = None;

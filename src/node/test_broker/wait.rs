@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::diagnostics::report::records::Records;
 use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT};
 
 /// A condition for [`TestBroker::wait`](super::TestBroker::wait), with a timeout of 30 s.
@@ -27,7 +28,7 @@ impl Wait {
 
     /// Until the topic has at least so many records that a consumer with `read_committed` gets.
     pub fn for_records(topic: &str, count: u64) -> Self {
-        Self::new(Condition::Records { topic: topic.to_owned(), count })
+        Self::new(Condition::Records(Records { topic: topic.to_owned(), count }))
     }
 
     /// Looks at this topic, instead of those of the group.
@@ -36,7 +37,7 @@ impl Wait {
             Condition::Assigned { topic, .. } | Condition::Committed { topic, .. } => {
                 *topic = Some(name.to_owned());
             }
-            Condition::Records { topic, .. } => name.clone_into(topic),
+            Condition::Records(Records { topic, .. }) => name.clone_into(topic),
         }
         self
     }

@@ -8,6 +8,7 @@ use ottla_groups::Quoted;
 
 use super::counts::Counts;
 use super::readers::Readers;
+use super::records::Records;
 use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::plural;
 use crate::types::{Sort as _, SortedMap, SortedSet};
@@ -19,21 +20,21 @@ const MANY_PARTITIONS: usize = 1000;
 pub enum Condition {
     Assigned { group: String, members: usize, topic: Option<String> },
     Committed { group: String, topic: Option<String> },
-    Records { topic: String, count: u64 },
+    Records(Records),
 }
 
 impl Condition {
     pub fn group(&self) -> Option<&str> {
         match self {
             Self::Assigned { group, .. } | Self::Committed { group, .. } => Some(group),
-            Self::Records { .. } => None,
+            Self::Records(_) => None,
         }
     }
 
     pub fn topic(&self) -> Option<&str> {
         match self {
             Self::Assigned { topic, .. } | Self::Committed { topic, .. } => topic.as_deref(),
-            Self::Records { topic, .. } => Some(topic),
+            Self::Records(records) => Some(&records.topic),
         }
     }
 
@@ -53,9 +54,7 @@ impl fmt::Display for Condition {
             Self::Committed { group, .. } => {
                 write!(f, "group {} has committed all records{of_topic}", Quoted(group))
             }
-            Self::Records { topic, count } => {
-                write!(f, "topic {} has {}", Quoted(topic), plural(count, "record"))
-            }
+            Self::Records(records) => records.fmt(f),
         }
     }
 }
@@ -159,29 +158,12 @@ pub fn is_committed(
     if lag == 0 { Ok(()) } else { Err(format!("its lag is {lag}{cause}")) }
 }
 
-/// These partitions have at least so many records together.
-pub fn has_records(
-    wanted: u64,
-    partitions: &[PartitionName],
-    counts: &Counts,
-) -> Result<(), String> {
-    let records = counts.values().map(|it| it.records.unsigned_abs()).sum::<u64>();
-    match partitions.iter().find(|it| !counts.contains_key(&((*it).clone(), 0))) {
-        _ if records >= wanted => Ok(()),
-        Some(partition) => Err(no_leader(partition)),
-        None if counts.values().all(|it| it.is_complete()) => {
-            Err(format!("it has {records}{}", pending(counts)))
-        }
-        None => Err(format!("{records} are counted so far")),
-    }
-}
-
 /// The end of a reason, if records do not count yet.
-fn pending(counts: &Counts) -> String {
+pub fn pending(counts: &Counts) -> String {
     let open = counts.values().find(|it| it.has_open_transaction);
     open.map(|it| format!(", and a transaction is open in {}", it.partition)).unwrap_or_default()
 }
 
-fn no_leader(partition: &PartitionName) -> String {
+pub fn no_leader(partition: &PartitionName) -> String {
     format!("{partition} has no leader that responds")
 }

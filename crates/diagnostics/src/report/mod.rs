@@ -15,6 +15,7 @@ pub mod groups;
 pub mod local;
 mod order;
 mod readers;
+pub mod records;
 pub mod state;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,8 @@
 //! The decisions of waits, and the text of reports.
 
-use super::condition::{has_records, is_assigned, is_committed, is_positioned, without_skipped};
+use super::condition::{is_assigned, is_committed, is_positioned, without_skipped};
 use super::counts::Counts;
+use super::records::has_records;
 use super::state::{
     Commit, Contact, Count, Group, Member, Message, OffsetFetch, Presence, Read, Write,
 };

@@ -37,7 +37,7 @@ pub enum WaitFailure {
 }
 
 /// Why one check has not ended the wait.
-enum Unmet {
+pub(super) enum Unmet {
     NotYet(String),
     /// The next check can count on at once.
     Counting(String),
@@ -92,14 +92,7 @@ impl Inspector<'_> {
             }
             Condition::Assigned { group, members, .. } => (group, Some(*members)),
             Condition::Committed { group, .. } => (group, None),
-            Condition::Records { topic, count } => {
-                let partitions = partitions(&image, topic);
-                let ranges = partitions.iter().map(|it| (it.clone(), 0)).collect();
-                let counts = counter.count(self, &image, ranges, &[]).await;
-                let is_counting = counts.values().any(|it| !it.is_complete() && it.next > it.from);
-                let unmet = if is_counting { Unmet::Counting } else { Unmet::NotYet };
-                return condition::has_records(*count, &partitions, &counts).map_err(unmet);
-            }
+            Condition::Records(records) => return records.check(self, &image, counter).await,
         };
         let group = self.group(&image, name).await?;
         let topics = condition.topics_of(&group);
