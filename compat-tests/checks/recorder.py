@@ -72,6 +72,8 @@ def stuck_groups_come_before_finished_ones(directory):
         named = re.findall(r'(?m)^Group "(.*?)"', report)
         require(sorted(named[:4]) == stuck and named[4].startswith("done-19"), report)
         expect("and 1999 more groups", report)
+        in_tab = [it["name"] for it in broker.get("/api/consumers?name=orders")["groups"]]
+        require(in_tab[:4] == stuck, f"the tab Consumers has {in_tab}")
 
 
 def the_newest_topics_come_first_and_deleted_ones_last(directory):

@@ -1,5 +1,6 @@
 //! Groups: the list of them, those that read a topic, and the members and offsets of one.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +17,10 @@ use crate::client::leaders::by_topic;
 use crate::client::share_groups::{StartOffset, start_offsets};
 use crate::client::streams_groups::{self, Tasks};
 use crate::cluster::ClusterImage;
+use crate::diagnostics::Diagnostics;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of groups in a response. Each takes several requests to its coordinator.
 const GROUPS: usize = 50;
@@ -226,7 +228,15 @@ pub struct Consumers {
 pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Refusal> {
     let topic = source.topic(Operation::Describe, &query.name)?;
     let deadline = source.client.clock().monotonic() + SEARCH_TIME;
-    let (mut listed, mut found) = (visible(source)?.into_iter(), Vec::new());
+    let recorder = &Diagnostics::of(&source.broker.parts).recorder;
+    // The search can end early. It begins with live groups, and then those that this node has seen last.
+    let ranked = visible(source)?.into_iter().map(|it| {
+        let has_ended = matches!(&*it.group_state, "Empty" | "Dead");
+        (has_ended.then(|| Reverse(recorder.last_request_of(&it.group_id))), it)
+    });
+    let mut ranked = Vec::from_iter(ranked);
+    ranked.order_by_key(|it| it.0);
+    let (mut listed, mut found) = (ranked.into_iter().map(|it| it.1), Vec::new());
     for group in listed.by_ref() {
         let mut group = look_up(source, group)?;
         group.progress.retain(|name, _| name.topic == topic.name);
