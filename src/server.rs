@@ -72,7 +72,7 @@ async fn serve(
         }
     });
     let has_flags = !is_of_library && !config.has_file() && config.container().is_none();
-    let mut start = pin!(Broker::start(config));
+    let mut start = pin!(Broker::start_or_explain(config));
     let started = tokio::select! {
         started = &mut start => started,
         signal = &mut stop => {
@@ -86,8 +86,8 @@ async fn serve(
     };
     let broker = match started {
         Ok(broker) => broker,
-        Err(error) if has_flags && is_taken(&error) => return failed(&error, SECOND_BROKER),
-        Err(error) => return failed(&error, ""),
+        Err(it) if has_flags && it.is_taken => return failed(&it.error, SECOND_BROKER),
+        Err(it) => return failed(&it.error, ""),
     };
     if let Some(line) = broker.overridden_addresses() {
         warn!("{line}");
@@ -131,15 +131,6 @@ fn announce(broker: &Broker) {
 pub(crate) fn program() -> String {
     let called = std::env::args_os().next().and_then(|it| it.into_string().ok());
     terminal::command_word(called.as_deref().unwrap_or("ottla"))
-}
-
-/// True if another process has a port for Kafka's protocol, or a directory.
-fn is_taken(error: &StartError) -> bool {
-    match error {
-        StartError::Bind(reason) => reason.contains("in use") && !reason.contains("HTTP"),
-        StartError::Storage(reason) => reason.contains("another process"),
-        _ => false,
-    }
 }
 
 fn failed(error: &StartError, advice: &str) -> Result<(), String> {

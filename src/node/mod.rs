@@ -30,7 +30,7 @@ use std::time::Duration;
 use crate::sys::watch;
 use tracing::{info, warn};
 
-pub use ottla_node::{StartError, transports};
+pub use ottla_node::{StartError, StartFailure, transports};
 use ottla_node::{
     authorizer, core, listeners, open_storage, quorum, sasl, serve, storage, system_platform,
     tiering,
@@ -76,6 +76,10 @@ pub struct Broker {
 impl Broker {
     /// Starts a node and waits until it serves clients.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_or_explain(config).await.map_err(|it| it.error)
+    }
+
+    pub(crate) async fn start_or_explain(config: Config) -> Result<Self, StartFailure> {
         for warning in config.warnings() {
             warn!("{warning}");
         }
@@ -93,13 +97,14 @@ impl Broker {
         Self::start_on(config, &Platform { disk, remote_store, ..system_platform() }).await
     }
 
-    async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {
+    async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartFailure> {
         if config.container().is_some() {
             placeholders::remove(&config.node().log_dirs, "/".as_ref());
         }
         let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
         let store = open_storage(&config, platform);
-        let store = store.map_err(|error| permissions::explain(&config, error))?;
+        let store = store
+            .map_err(|it| StartFailure { error: permissions::explain(&config, it.error), ..it })?;
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
@@ -139,7 +144,9 @@ impl Broker {
         let joined = bound.join(&core, &admissions, &runtimes, &zookeeper, platform);
         let (controllers, membership, clients) = match joined.await {
             Ok(joined) => joined,
-            Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
+            Err(error) => {
+                return Err(abort_start(error, core, http, [runtimes, control]).await.into());
+            }
         };
         zookeeper.announce(&settings, &advertised);
         let broker = Self {
@@ -156,8 +163,9 @@ impl Broker {
             zookeeper,
         };
         let started = for_http(&broker, address, security, logins, &platform.secure);
-        let broker = broker.serve_http(started, registry, platform.descriptors).await;
-        broker.inspect(|it| kafka_lines::node_started(&settings, &it.clients))
+        let broker = broker.serve_http(started, registry, platform.descriptors).await?;
+        kafka_lines::node_started(&settings, &broker.clients);
+        Ok(broker)
     }
 
     /// Waits for a failure that this broker cannot recover from, such as that of the disk with the
@@ -300,7 +308,7 @@ fn warn_of_exposure<'l>(
     let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
     let exporter = open_http.and_then(Http::exporter_address);
     if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address), exporter) {
-        warn!("{line}");
+        warn!(name: ottla_logging::EXPOSURE, "{line}");
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sys::watch;
+use ottla_logging::ROUTINE;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -20,7 +21,7 @@ use crate::partition::table::PartitionTable;
 use crate::partition::{LeaderOffset, Partition, PartitionError};
 use crate::protocol::ErrorCode;
 use crate::replicated::{
-    Handle, Machine, NoAnswer, Now, Observer, RunError, Runtime, TypedCommand,
+    Handle, Machine, NoAnswer, Notice, Now, Observer, RunError, Runtime, TypedCommand,
 };
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::hash::HashMap;
@@ -363,7 +364,7 @@ impl<M: ShardMachine> Shared<M> {
             }
         };
         if end > Offset::ZERO {
-            info!("Loaded {} up to offset {end}", partition.name());
+            info!(name: ROUTINE, "Loaded {} up to offset {end}", partition.name());
         }
         let (wall, monotonic) = (self.clock.wall(), self.clock.monotonic());
         let unfinished = machine.activate(Now { wall, monotonic, next_offset: end });
@@ -401,8 +402,11 @@ impl<M: ShardMachine> Observer<M> for Outbox<M> {
 
     fn committed(&mut self, _high_watermark: Offset) {}
 
-    fn notice(&mut self, line: &str) {
-        info!("{line}");
+    fn notice(&mut self, notice: &Notice) {
+        match notice {
+            Notice::News(line) => info!("{line}"),
+            Notice::Step(line) => info!(name: ROUTINE, "{line}"),
+        }
     }
 
     fn start(&mut self, effect: M::Effect) {

@@ -39,6 +39,8 @@ pub struct Outcome {
     pub records: Vec<Entry>,
     /// Lines for the broker's log output.
     pub notices: Vec<String>,
+    /// The same for usual steps that lead to those.
+    pub steps: Vec<String>,
     /// Members that come and go, for hints.
     pub changes: Vec<MemberChange>,
     /// Work to do on another thread, when the records are committed.

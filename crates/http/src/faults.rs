@@ -28,7 +28,7 @@ const ROUTES: [&str; 4] =
     ["/faults/rules", "/faults/rules/ID", "/faults/requests", "/faults/actions/NAME"];
 
 /// The actions with their fields.
-const ACTIONS: [(&str, &[&str]); 7] = [
+pub const ACTIONS: [(&str, &[&str]); 7] = [
     ("rebalance", &["group"]),
     ("expire-member", &["group", "member"]),
     ("time-out-transaction", &["transactional_id"]),

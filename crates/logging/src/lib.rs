@@ -24,7 +24,7 @@ pub use self::line::is_for_report;
 use self::line::{JsonLine, KafkaLine};
 use self::loggers::{LevelFilter, loggers};
 use self::output::Output;
-pub use self::short::ShortLog;
+pub use self::short::{EXPOSURE, ROUTINE, ShortLog};
 pub use self::style::Style;
 pub use self::warnings::RecentWarnings;
 pub use crate::types::Date;

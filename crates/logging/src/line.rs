@@ -13,6 +13,9 @@ use super::loggers::{logger_of, target_of};
 use crate::sys::clock::wall_now;
 use crate::types::{Date, Timestamp};
 
+/// The loggers that explain what clients do wrong. The first word of their lines is a label.
+pub const FINDINGS: [&str; 2] = ["hints", "refusals"];
+
 /// An object with `timestamp`, `level`, the fields of the event, and `target`.
 pub struct JsonLine;
 
@@ -102,8 +105,9 @@ fn time_text(time: Timestamp) -> String {
 pub fn is_for_report(line: &str, since: Timestamp) -> bool {
     let since = time_text(since.clamp(Timestamp(0), wall_now()));
     let Some((time, rest)) = line.split_at_checked(since.len()) else { return false };
-    let starts = [" WARN ", " ERROR ", " INFO Hint: ", " INFO Refused: "];
-    time >= &*since && starts.iter().any(|start| rest.starts_with(start))
+    let level = rest.split(' ').nth(1).unwrap_or_default();
+    let logger = rest.strip_suffix(')').and_then(|it| it.rsplit_once(" (")).map_or("", |it| it.1);
+    time >= &*since && (matches!(level, "WARN" | "ERROR") || FINDINGS.contains(&logger))
 }
 
 /// The name of a level in log4j.

@@ -11,13 +11,16 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::layer::Context;
 
 use super::Style;
+use super::line::FINDINGS;
 use super::loggers::logger_of;
 use super::output::{Output, escaped};
 use crate::sys::clock::wall_now;
 use crate::types::Date;
 
-/// The beginning of a long warning, of which the banner has only this.
-const EXPOSED: &str = "Other hosts can connect without authentication";
+/// The `name:` of a line about a usual step, which the short log leaves out.
+pub const ROUTINE: &str = "routine";
+/// The `name:` of the long warning that other hosts can connect, of which the banner has a summary.
+pub const EXPOSURE: &str = "exposure";
 
 /// A layer of the log, in place of that with Kafka's format.
 #[derive(Clone, Debug)]
@@ -27,17 +30,9 @@ pub struct ShortLog {
 }
 
 /// `[P]` Whether a line at the level INFO is shown. Other levels are trouble, or were asked for.
-fn is_shown(logger: &str, message: &str) -> bool {
-    match logger {
-        "server" | "node.topic_changes" | "hints" | "refusals" | "faults" => true,
-        // The result of a rebalance follows its first steps. A member that has timed out is news.
-        "coordinator.shards" => {
-            let has_left = message.starts_with("Removed from group") && message.contains("\" left");
-            let is_step = message.starts_with("Preparing to") || message.contains(" joins with ");
-            !(has_left || is_step || message.starts_with("Loaded "))
-        }
-        _ => false,
-    }
+fn is_shown(logger: &str, name: &str) -> bool {
+    matches!(logger, "server" | "node.topic_changes" | "faults" | "coordinator.shards")
+        && name != ROUTINE
 }
 
 fn safe(text: &str) -> String {
@@ -69,7 +64,10 @@ impl ShortLog {
         let mut text = Self::banner(rows);
         if self.is_exposed.load(Ordering::Relaxed) {
             let label = Style::Warning.paint("Warning:");
-            let _ = writeln!(text, "{label} {EXPOSED}; --verbose has the fix.");
+            let _ = writeln!(
+                text,
+                "{label} Other hosts can connect without authentication; --verbose has the fix."
+            );
         }
         let note = "Ctrl-C stops it. --verbose prints the whole log. Times are in UTC.";
         let _ = writeln!(text, "{}", Style::Dim.paint(note));
@@ -82,21 +80,20 @@ impl<S: Subscriber> Layer<S> for ShortLog {
         let mut message = String::new();
         let _ = DefaultFields::new().format_fields(Writer::new(&mut message), event);
         let logger = logger_of(event.metadata().target());
-        let message = safe(&message);
+        let (name, message) = (event.metadata().name(), safe(&message));
         let line = match *event.metadata().level() {
-            Level::WARN if logger == "node" && message.starts_with(EXPOSED) => {
+            Level::WARN if name == EXPOSURE => {
                 self.is_exposed.store(true, Ordering::Relaxed);
                 return;
             }
             Level::ERROR => format!("{} {message}", Style::Error.paint("Error:")),
             Level::WARN => format!("{} {message}", Style::Warning.paint("Warning:")),
-            Level::INFO if !is_shown(&logger, &message) => return,
-            Level::INFO => match message.split_once(' ') {
-                Some((label @ ("Hint:" | "Refused:"), rest)) => {
-                    format!("{} {rest}", Style::Warning.paint(label))
-                }
-                _ => message,
-            },
+            Level::INFO if FINDINGS.contains(&&*logger) => {
+                let (label, rest) = message.split_once(' ').unwrap_or((&message, ""));
+                format!("{} {rest}", Style::Warning.paint(label))
+            }
+            Level::INFO if is_shown(&logger, name) => message,
+            Level::INFO => return,
             level => format!("{level} {message} ({logger})"),
         };
         let Date { hour, minute, second, .. } = Date::of(wall_now());

@@ -56,6 +56,12 @@ pub struct BindError {
     reason: io::Error,
 }
 
+impl BindError {
+    pub fn is_in_use(&self) -> bool {
+        self.reason.kind() == io::ErrorKind::AddrInUse
+    }
+}
+
 /// What the connections of the broker's listeners share, or those of the controller's.
 pub struct Shared {
     /// Processes frames.

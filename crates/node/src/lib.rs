@@ -51,7 +51,7 @@ use ottla_system::sys;
 use ottla_types as types;
 use tracing::info;
 
-pub use self::start_error::StartError;
+pub use self::start_error::{StartError, StartFailure};
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use crate::config::Config;
@@ -77,14 +77,15 @@ pub fn system_platform() -> Platform {
 }
 
 /// Formats new directories if the node may, and opens all of them, unless that would damage them.
-pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartFailure> {
     unsupported::check_stored(config, &*platform.disk)?;
     let (mut added, mut formatted) = (Vec::new(), Ok(()));
     if config.formats_itself() {
         added = added_directories::find(config.node(), &*platform.disk);
         formatted = quorum::format_if_new(config, platform);
     }
-    let store = formatted.and_then(|()| Ok(storage::open(config, platform)?));
+    let store =
+        formatted.map_err(StartFailure::from).and_then(|()| Ok(storage::open(config, platform)?));
     added_directories::make_provisional(added, &*platform.disk)?;
     store
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tracing::warn;
 
-use super::StartError;
 use super::authorizer::check_principal_builder;
 use super::storage::open_files;
+use super::{StartError, StartFailure};
 use crate::broker::BrokerParts;
 use crate::broker::tls::Tls;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_ip_overrides};
@@ -31,7 +31,7 @@ const DEFAULT_BUDGET: usize = 128 << 20;
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Binds all listeners of one kind that the node has.
-pub fn bind(config: &Config, kind: ListenerKind, tls: &Tls) -> Result<Vec<Listener>, StartError> {
+pub fn bind(config: &Config, kind: ListenerKind, tls: &Tls) -> Result<Vec<Listener>, StartFailure> {
     let node = config.node();
     let endpoints = match kind {
         ListenerKind::Broker if node.is_broker => &node.listeners,
@@ -46,7 +46,7 @@ fn bind_one(
     endpoint: &Endpoint,
     kind: ListenerKind,
     tls: &Tls,
-) -> Result<Listener, StartError> {
+) -> Result<Listener, StartFailure> {
     check_principal_builder(config, endpoint)?;
     let info = ListenerInfo { name: endpoint.listener.clone(), kind };
     let mut all = config.node().listeners.iter().chain(&config.node().controller_listeners);
@@ -64,7 +64,8 @@ fn bind_one(
         listener.set_authenticator(authenticator);
     }
     if matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
-        let keys = tls.server(config, &endpoint.listener, endpoint.protocol)?;
+        let keys =
+            tls.server(config, &endpoint.listener, endpoint.protocol).map_err(StartError::from)?;
         listener.set_tls(TlsAcceptor::new(keys, endpoint.protocol == SecurityProtocol::Ssl));
     }
     Ok(listener)
@@ -295,7 +296,7 @@ mod tests {
         assert!(line.contains("([::]:7071)") && line.contains("=127.0.0.1:7071:"), "{line}");
     }
 
-    fn bind_ssl(settings: &[(&str, &str)]) -> Result<Vec<Listener>, StartError> {
+    fn bind_ssl(settings: &[(&str, &str)]) -> Result<Vec<Listener>, StartFailure> {
         let mut all = vec![
             ("listeners", "SSL://:0,CONTROLLER://127.0.0.1:0"),
             ("listener.security.protocol.map", "SSL:SSL,CONTROLLER:PLAINTEXT"),

@@ -82,3 +82,31 @@ told! {
     ControllerStartError => Storage;
     ApiError => Controller;
 }
+
+/// A [`StartError`] with what the program needs for its advice. That type is public, and can get neither
+/// a variant nor a field.
+#[derive(Debug, Error)]
+#[error("{error}")]
+pub struct StartFailure {
+    pub error: StartError,
+    /// Another process has a port for Kafka's protocol, or a directory.
+    pub is_taken: bool,
+}
+
+impl From<StartError> for StartFailure {
+    fn from(error: StartError) -> Self {
+        Self { error, is_taken: false }
+    }
+}
+
+impl From<BindError> for StartFailure {
+    fn from(error: BindError) -> Self {
+        Self { is_taken: error.is_in_use(), error: error.into() }
+    }
+}
+
+impl From<StoreError> for StartFailure {
+    fn from(error: StoreError) -> Self {
+        Self { is_taken: matches!(error, StoreError::Locked(_)), error: error.into() }
+    }
+}

@@ -205,7 +205,10 @@ impl Control {
                 ledger.clear_requests(processes, caller).await.map(|()| response)
             }
             // Also all that is invalid, for which the nodes have the error.
-            _ => self.ask_one(caller, request, body).await.map_err(with_own_choices),
+            _ => self
+                .ask_one(caller, request, body)
+                .await
+                .map_err(|it| with_own_choices(it, &segments)),
         }
     }
 
@@ -340,12 +343,16 @@ fn wrong_use(method: &str) -> Refusal {
 }
 
 /// Adds what only the control address has to a node's list of actions or routes.
-fn with_own_choices(refusal: Refusal) -> Refusal {
+fn with_own_choices(refusal: Refusal, segments: &[&str]) -> Refusal {
     let reason = refusal.body["error"].as_str().unwrap_or_default();
-    let own = match reason {
-        _ if reason.starts_with("There is no action") => NODE_ACTIONS.join(", "),
-        _ if reason.starts_with("There is no route") => "/faults/nodes".to_owned(),
-        _ => return refusal,
+    let own = match segments {
+        _ if refusal.status != StatusCode::NOT_FOUND => return refusal,
+        // It is the action's group or topic that is missing.
+        ["actions", name] if http::faults::ACTIONS.iter().any(|it| it.0 == *name) => {
+            return refusal;
+        }
+        ["actions", _] => NODE_ACTIONS.join(", "),
+        _ => "/faults/nodes".to_owned(),
     };
     Refusal::new(refusal.status, format!("{reason} A cluster also has: {own}."))
 }

@@ -30,7 +30,7 @@ use self::state::{
 use crate::ShardMachine;
 use crate::config::{Config, keys};
 use crate::protocol::ErrorCode;
-use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};
+use crate::replicated::{Decision, DecisionOf, Machine, Notice, Now, Refusal, Ticket};
 use crate::sys::hash::HashMap;
 use crate::types::{Offset, ProducerId, SortedSet, Timestamp, TopicPartition};
 use crate::undo_log::UndoLog;
@@ -370,7 +370,7 @@ impl TransactionMachine {
             );
             // If no new producer id is available, the next check retries.
             if let Some(Ok(aborted)) = transaction.map(|it| self.fenced(it, now)) {
-                out.notices.push(timeout_notice(id, &aborted));
+                out.notices.push(Notice::News(timeout_notice(id, &aborted)));
                 out.effects.extend(Markers::of(id, &aborted));
                 out.records.push(self.record(id, Some(aborted)));
             }
@@ -486,7 +486,8 @@ impl Machine for TransactionMachine {
         let effects = written.clone().filter_map(|(id, value)| Markers::of(id, value)).collect();
         // Only timeouts have notices.
         let timed_out = written.filter(|_| !decision.notices.is_empty());
-        let notices = timed_out.map(|(id, aborted)| timeout_notice(id, aborted)).collect();
+        let notices =
+            timed_out.map(|(id, aborted)| Notice::News(timeout_notice(id, aborted))).collect();
         let failed = |answer| match answer {
             Answer::Producer(_) => Answer::Producer(Err(error)),
             Answer::Done(_) => Answer::Done(error),

@@ -204,7 +204,7 @@ impl ConsumerGroup {
                 cause: crate::ChangeCause::Joined,
                 has_others: !self.members.is_empty(),
             });
-            out.notices.push(format!(
+            out.steps.push(format!(
                 "Group {group}: member {member} of client {} at {} joins with the {protocol} protocol",
                 Quoted(&change.metadata.client.id),
                 change.metadata.client.host

@@ -101,7 +101,22 @@ pub struct Decision<R, A, E = Infallible> {
     /// whole log, including the records of this decision.
     pub rests_on: Option<Offset>,
     /// Lines for the broker's log output. They do not wait for a commit.
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
+}
+
+/// A line for the broker's log output.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    News(String),
+    /// A usual step of a change whose result gets a line, too. The short log leaves it out.
+    Step(String),
+}
+
+impl Notice {
+    pub fn text(&self) -> &str {
+        let (Self::News(text) | Self::Step(text)) = self;
+        text
+    }
 }
 
 impl<R, A, E> Decision<R, A, E> {

@@ -13,5 +13,5 @@ mod runtime;
 
 pub use self::command::{TypedCommand, commands};
 pub use self::journal::{Appended, Journal, RECORDS_PER_BATCH, Refusal};
-pub use self::machine::{Decision, DecisionOf, Machine, Now, Ticket};
+pub use self::machine::{Decision, DecisionOf, Machine, Notice, Now, Ticket};
 pub use self::runtime::{Handle, NoAnswer, Observer, RunError, Runtime};

@@ -59,7 +59,7 @@ pub trait Observer<M: Machine>: Send {
     /// Starts an effect, because what it depends on is committed. Must not block.
     fn start(&mut self, effect: M::Effect);
     /// Logs one of [`Decision::notices`].
-    fn notice(&mut self, _line: &str) {}
+    fn notice(&mut self, _notice: &super::Notice) {}
 }
 
 /// A machine, its journal, and the answers that wait for a commit.
@@ -288,7 +288,7 @@ where
     }
 
     fn park(&mut self, decision: DecisionOf<M>) {
-        decision.notices.iter().for_each(|line| self.observer.notice(line));
+        decision.notices.iter().for_each(|notice| self.observer.notice(notice));
         let rests_on = decision.rests_on.unwrap_or_else(|| self.journal.next_offset());
         let since = self.clock.monotonic();
         // This is usually the end.

@@ -453,7 +453,7 @@ fn start(
     planted: Planted,
     standing: Arc<Mutex<Standing>>,
 ) -> Result<Arc<BrokerParts>, StartError> {
-    let store = open_storage(&config, &platform)?;
+    let store = open_storage(&config, &platform).map_err(|it| it.error)?;
     let node = config.node().clone();
     let controllers = &node.advertised_controller_listeners;
     let core = Core::open(config, store, controllers, &platform, Handle::current())?;

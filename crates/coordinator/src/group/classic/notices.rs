@@ -7,6 +7,7 @@ use ottla_groups::{ChangeCause, MemberChange, Quoted};
 use super::{ClassicGroup, Out};
 use crate::group::command::{Effect, GroupEvent};
 use crate::protocol::ErrorCode;
+use crate::replicated::Notice;
 
 /// The length of what follows the client id in a member id: a dash and a UUID.
 const ID_SUFFIX_LEN: usize = 37;
@@ -83,17 +84,16 @@ impl fmt::Display for Reason<'_> {
 impl ClassicGroup {
     pub(super) fn notice_rebalance(&self, reason: Reason<'_>, out: &mut Out) {
         let (group, state, generation) = (Quoted(&self.id), self.state.name(), self.generation);
-        self.notice(
-            format!(
-                "Preparing to rebalance group {group} ({state}, generation {generation}): {reason}"
-            ),
-            out,
+        let text = format!(
+            "Preparing to rebalance group {group} ({state}, generation {generation}): {reason}"
         );
+        self.notice(Notice::Step(text), out);
     }
 
-    fn notice(&self, text: String, out: &mut Out) {
-        out.effects.push(Effect::Report(self.id.clone(), GroupEvent::Notice(text.clone())));
-        out.notices.push(text);
+    fn notice(&self, notice: Notice, out: &mut Out) {
+        out.effects
+            .push(Effect::Report(self.id.clone(), GroupEvent::Notice(notice.text().to_owned())));
+        out.notices.push(notice);
     }
 
     /// Call it when a new member is in the group, or an old one is out of it.
@@ -123,11 +123,13 @@ impl ClassicGroup {
                 format!("Stabilized group {group} in generation {generation}, members: {count}")
             }
         };
-        self.notice(text, out);
+        self.notice(Notice::News(text), out);
     }
 
     pub(super) fn notice_removal(&self, reason: Reason<'_>, out: &mut Out) {
-        self.notice(format!("Removed from group {}: {reason}", Quoted(&self.id)), out);
+        let text = format!("Removed from group {}: {reason}", Quoted(&self.id));
+        let has_left = matches!(reason, Reason::Member { cause: Cause::Left, .. });
+        self.notice(if has_left { Notice::Step(text) } else { Notice::News(text) }, out);
         self.report_change(reason, out);
     }
 }

@@ -17,7 +17,7 @@ use crate::group::kind::Group;
 use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Decision, Now};
+use crate::replicated::{Decision, Notice, Now};
 use crate::types::{Offset, Sort as _, SortedMap, SortedSet};
 
 /// Pause before a repair that was refused or postponed is tried again.
@@ -177,7 +177,9 @@ impl GroupMachine {
             });
         }
         let (count, group) = (history.orphans.len(), Quoted(&id));
-        out.notices.push(format!("Deleted {count} records that earlier groups {group} had left"));
+        out.notices.push(Notice::News(format!(
+            "Deleted {count} records that earlier groups {group} had left"
+        )));
         out.records.extend(records.into_iter().map(|it| GroupRecord::Repair(Box::new(it))));
         out
     }

@@ -18,7 +18,7 @@ use crate::group::kind::Group;
 use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
 use crate::protocol::{ApiError, ErrorCode};
-use crate::replicated::{Decision, Now, Ticket};
+use crate::replicated::{Decision, Notice, Now, Ticket};
 use crate::types::{Offset, Timestamp, TopicId};
 
 /// How long a request waits for the jobs of its group.
@@ -98,7 +98,7 @@ impl GroupMachine {
             if let Some(classic) = self.classic(id) {
                 classic.refuse_waiting(ErrorCode::RebalanceInProgress, &mut out);
                 out.records.push(classic.tombstone());
-                out.notices.push(converted(id, Kind::Classic, kind));
+                out.notices.push(Notice::News(converted(id, Kind::Classic, kind)));
             }
             self.staged = Some((id.clone(), Group::Modern(group)));
             answer
@@ -145,16 +145,17 @@ impl GroupMachine {
 
     /// Adds what a group has decided to the decision of the shard.
     fn conclude(&mut self, now: Now, id: &Arc<str>, outcome: Outcome, out: &mut Out) {
-        let notices = outcome.notices.iter().cloned().map(GroupEvent::Notice);
+        let notices = outcome.steps.iter().chain(&outcome.notices).cloned().map(GroupEvent::Notice);
         let events = notices.chain(outcome.changes.into_iter().map(GroupEvent::Member));
         out.effects.extend(events.map(|it| Effect::Report(id.clone(), it)));
-        out.notices.extend(outcome.notices);
+        out.notices.extend(outcome.steps.into_iter().map(Notice::Step));
+        out.notices.extend(outcome.notices.into_iter().map(Notice::News));
         let staged = self.staged.as_mut().map(|(_, group)| group);
         let group = staged.or_else(|| self.groups.get_mut(id).map(|slot| &mut slot.group));
         let Some(group) = group.and_then(Group::as_modern) else { return };
         if let Some(downgrade) = outcome.downgrade {
             out.records.extend(group.tombstones(id));
-            out.notices.push(converted(id, group.kind, Kind::Classic));
+            out.notices.push(Notice::News(converted(id, group.kind, Kind::Classic)));
             let classic = ClassicGroup::downgrade(id, now, downgrade, &self.config.classic, out);
             self.staged = Some((id.clone(), Group::Classic(classic)));
             return;
@@ -294,7 +295,7 @@ fn converted(id: &str, from: Kind, to: Kind) -> String {
 impl Modern {
     /// Begins a decision in which a classic group takes over the id of this empty group.
     pub fn yield_to_classic(&self, id: &Arc<str>) -> Out {
-        let notices = vec![converted(id, self.kind, Kind::Classic)];
+        let notices = vec![Notice::News(converted(id, self.kind, Kind::Classic))];
         Decision { records: self.tombstones(id), notices, ..Decision::nothing() }
     }
 }

@@ -402,7 +402,7 @@ fn describe(answer: &Answer) -> String {
 fn notices() {
     let mut rig = Rig::new(config());
     script::run("group/scripts/notices.txt", |line| {
-        let notices = rig.decide(line).notices.into_iter();
+        let notices = rig.decide(line).notices.into_iter().map(|it| it.text().to_owned());
         notices
             .map(|notice| format!("  {}", notice.replace(ZEROS, "-")))
             .collect::<Vec<_>>()
