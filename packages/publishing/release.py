@@ -81,22 +81,25 @@ class Release:
         replace(directory / "binary.go", r'^const archives = ""', f'const archives = "{self.downloads}/ottla-{VERSION}"')
 
     def write_crates(self, directory: Path, registry: str) -> list[str]:
-        """Copies the workspace and renames its packages, but not their libraries. Returns the new names."""
+        """Copies the workspace and renames its packages, but not their libraries. Returns the new names of those to publish."""
         for name in run("git", "ls-files", "-z", ":!.*", ":!compat-tests", ":!config/packages", ":!docker", ":!packages").split("\0")[:-1]:
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, directory / name)
         crate, root = self.names.crate, directory / "Cargo.toml"
         source = "" if registry == "crates-io" else f' registry = "{registry}",'
         replace(root, r"^(ottla(-\w+) = \{)(?= path)", rf'\1 package = "{crate}\2",{source}')
-        replace(root, r"^ottla(?=(-\w+)?\.(opt-level|strip))", crate)
+        replace(root, r"^ottla(?=(-\w+)?\.opt-level)", crate)
         replace(directory / "Cargo.lock", r'"ottla(?=(-\w+)?")', f'"{crate}')
         renamed = []
         for manifest in [root, *directory.glob("crates/*/Cargo.toml")]:
             text = manifest.read_text()
-            name = tomllib.loads(text)["package"]["name"]
-            renamed.append(name.replace("ottla", crate))
+            package = tomllib.loads(text)["package"]
+            name = package["name"]
+            new_name = name.replace("ottla", crate)
+            if package.get("publish", True):
+                renamed.append(new_name)
             manifest.write_text(text if "\n[lib]\n" in text else f"{text}\n[lib]\n")
-            replace(manifest, r"^\[package\]\nname = .*", f'[package]\nname = "{renamed[-1]}"\nrepository = "{self.home}"')
+            replace(manifest, r"^\[package\]\nname = .*", f'[package]\nname = "{new_name}"\nrepository = "{self.home}"')
             replace(manifest, r"^\[lib\]$", f'[lib]\nname = "{name.replace("-", "_")}"')
             if manifest != root:
                 shutil.copy(ROOT / "LICENSE", manifest.parent)
