@@ -10,7 +10,7 @@ use super::counts::Counts;
 use super::readers::Readers;
 use super::records::Records;
 use super::state::{Commit, Group, Member, PartitionName, State};
-use super::text::plural;
+use super::text::{plural, unread};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Of a member with more partitions, a node may know only some reads.
@@ -155,7 +155,7 @@ pub fn is_committed(
             first.or_else(|| Some(format!(", from offset {} of {partition}", count.first_record?)));
     }
     let cause = first.unwrap_or_else(|| pending(counts));
-    if lag == 0 { Ok(()) } else { Err(format!("its lag is {lag}{cause}")) }
+    if lag == 0 { Ok(()) } else { Err(format!("it has {}{cause}", unread(lag))) }
 }
 
 /// The end of a reason, if records do not count yet.

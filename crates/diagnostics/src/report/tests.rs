@@ -125,8 +125,11 @@ fn records_before_the_first_fetch_need_no_commit() {
 fn markers_are_no_lag_and_what_is_open_or_unknown_is() {
     let check = |counts| is_committed(&committed_at(2), &[orders(0)], &counts);
     assert_eq!(check(counts(2, 0, 5)), Ok(()));
-    assert_eq!(check(counts(2, 1, 5)).unwrap_err(), "its lag is 1, from offset 2 of orders-0");
-    assert_eq!(check(counts(2, 0, 3)).unwrap_err(), "its lag is 2");
+    assert_eq!(
+        check(counts(2, 1, 5)).unwrap_err(),
+        "it has 1 unread record, from offset 2 of orders-0"
+    );
+    assert_eq!(check(counts(2, 0, 3)).unwrap_err(), "it has 2 unread records");
     assert!(check(Counts::new()).unwrap_err().contains("no leader"));
     assert_eq!(has_records(3, &[orders(0)], &counts(0, 2, 3)).unwrap_err(), "it has 2");
     assert_eq!(has_records(2, &[orders(0), orders(1)], &counts(0, 2, 3)), Ok(()));
@@ -137,11 +140,11 @@ fn a_report_names_the_record_at_which_a_consumer_is_stuck_unless_clients_share_a
     let with = |reads| {
         report(State { reads, groups: vec![committed_at(2)], ..State::default() }, counts(2, 3, 5))
     };
-    let line =
-        "committed 2, fetched up to 5, end 5, lag 3. Offset 2 was fetched and not committed.";
+    let line = "committed 2, fetched up to 5, end 5, 3 unread records. Offset 2 was fetched and not committed.";
     assert!(with(vec![read("app", 0, 5)]).ends_with(line));
     assert!(
-        with(vec![read("app", 0, 5), read("app", 0, 1)]).ends_with("committed 2, end 5, lag 3.")
+        with(vec![read("app", 0, 5), read("app", 0, 1)])
+            .ends_with("committed 2, end 5, 3 unread records.")
     );
 }
 
@@ -154,7 +157,7 @@ fn a_report_denies_nothing_that_a_silent_node_may_have_seen() {
     let state =
         State { gaps: vec!["A gap.".to_owned()], groups: vec![group()], ..State::default() };
     let text = report(state, Counts::new());
-    assert!(text.contains("lag unknown") && !text.contains("has connected"), "{text}");
+    assert!(text.contains("unread records unknown") && !text.contains("has connected"), "{text}");
 }
 
 #[test]

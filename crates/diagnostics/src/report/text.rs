@@ -243,10 +243,10 @@ impl Facts<'_> {
                     Some(commit) => format!("{partition} at {}", commit.offset),
                     None => format!("{partition} empty"),
                 });
-                format!("lag 0 ({})", list(positions.collect()))
+                format!("no unread records ({})", list(positions.collect()))
             }
-            Some(lag) => format!("lag {lag}"),
-            None => "lag unknown".to_owned(),
+            Some(lag) => unread(lag),
+            None => "unread records unknown".to_owned(),
         });
         let mut missing = group.topics();
         missing.retain(|it| (self.partitions_of)(it).is_empty());
@@ -271,7 +271,7 @@ impl Facts<'_> {
         };
         line.extend(fetched.map(|(_, to)| format!(", fetched up to {to}")));
         let Some(count) = self.count(group, partition) else { return line + ", end unknown." };
-        line += &format!(", end {}, lag {}.", count.log_end, count.lag(commit));
+        line += &format!(", end {}, {}.", count.log_end, unread(count.lag(commit)));
         let is_assigned = group.members.iter().any(|it| it.assigned.contains(partition));
         match (count.first_record, fetched) {
             (Some(first), Some((from, to))) if (from..to).contains(&first) => {
@@ -300,6 +300,11 @@ fn transaction(Transaction { id, age_ms, partitions }: &Transaction) -> String {
 pub fn plural(count: &dyn Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// Not "lag", which everywhere else counts markers and aborted records, too.
+pub fn unread(count: i64) -> String {
+    plural(&count, "unread record")
 }
 
 fn more(count: usize, shown: usize, noun: &str) -> Option<String> {
