@@ -1,10 +1,13 @@
 """Plays the scenarios of `checks/hints.py` with librdkafka, each on a thread. `java/Scenarios.java` does the same with Kafka's clients.
 
 Each line of the file is one step: SCENARIO COMMAND CLIENT [ARGUMENT…] [KEY=VALUE…]. A scenario prints its name after its last step, and its
-consumers go on polling until the standard input ends."""
+consumers go on polling until the standard input ends.
+
+Without a file, the steps of one scenario come from the standard input, without its name. After each it prints how many records its client has got."""
 
 import contextlib
 import os
+import queue
 import sys
 import threading
 import time
@@ -13,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import OFFSET_END, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
 
 TIMEOUT = 60
@@ -23,6 +26,7 @@ class Scenario:
     def __init__(self) -> None:
         self.consumers: dict[str, Any] = {}
         self.producers: dict[str, Any] = {}
+        self.forgotten: list[Any] = []
         self.counts: dict[str, int] = {}
 
     def poll_until(self, is_done: Callable[[], object]) -> None:
@@ -38,15 +42,21 @@ class Scenario:
         # It learns here that it has lost its partitions.
         self.poll_until(lambda: not consumer.assignment() or time.monotonic() > end + 1)
 
-    def step(self, command: str, name: str, arguments: list[str], settings: dict[str, Any]) -> None:
+    def step(self, command: str, name: str, *words: str) -> None:
+        settings: dict[str, Any] = dict(word.split("=", 1) for word in words if "=" in word)
+        arguments = [word for word in words if "=" not in word]
         consumer, producer = self.consumers.get(name), self.producers.get(name)
         if command == "consumer":
             self.consumers[name], self.counts[name] = Consumer({**settings, "log_level": 0}), 0
             self.consumers[name].subscribe(arguments)
+        elif command == "reader":
+            # The binding demands a group, which this one neither joins nor asks for offsets.
+            self.consumers[name], self.counts[name] = Consumer({**settings, "log_level": 0, "group.id": "unused", "enable.auto.commit": False}), 0
+            self.consumers[name].assign([TopicPartition(arguments[0], 0, OFFSET_END)])
         elif command == "producer":
             self.producers[name] = Producer({**settings, "log_level": 0})
         elif command == "create":
-            admin = AdminClient(settings)
+            admin = AdminClient({**settings, "log_level": 0})
             admin.create_topics([NewTopic(arguments[0], 1, int(arguments[1]))])[arguments[0]].exception(TIMEOUT)
         elif consumer is not None:
             self.of_consumer(command, name, consumer, arguments)
@@ -69,7 +79,9 @@ class Scenario:
             consumer.commit(asynchronous=False)
         elif command == "close":
             self.consumers.pop(name).close()
-        else:
+        elif command == "forget":
+            self.forgotten.append(self.consumers.pop(name))
+        elif command != "count":
             raise ValueError(command)
 
 
@@ -86,11 +98,19 @@ def of_producer(command: str, producer: Any, arguments: list[str]) -> None:
 
 def play(name: str, steps: list[list[str]]) -> None:
     scenario = Scenario()
-    for command, client, *words in steps:
-        settings = dict(word.split("=", 1) for word in words if "=" in word)
-        scenario.step(command, client, [word for word in words if "=" not in word], settings)
+    for step in steps:
+        scenario.step(*step)
     os.write(1, f"{name}\n".encode())
     scenario.poll_until(lambda: False)
+
+
+def obey(lines: queue.Queue[str]) -> None:
+    scenario = Scenario()
+    while True:
+        scenario.poll_until(lines.qsize)
+        step = lines.get().rstrip("\n").split("\t")
+        scenario.step(*step)
+        print(scenario.counts.get(step[1], 0), flush=True)
 
 
 def fail(error: threading.ExceptHookArgs) -> None:
@@ -101,12 +121,15 @@ def fail(error: threading.ExceptHookArgs) -> None:
 def main() -> None:
     threading.excepthook = fail
     scenarios: dict[str, list[list[str]]] = {}
-    for line in Path(sys.argv[1]).read_text().splitlines():
+    for line in Path(sys.argv[1]).read_text().splitlines() if sys.argv[1:] else []:
         name, *step = line.split("\t")
         scenarios.setdefault(name, []).append(step)
     for each in scenarios.items():
         threading.Thread(target=play, args=each, daemon=True).start()
-    sys.stdin.read()
+    lines: queue.Queue[str] = queue.Queue()
+    threading.Thread(target=obey, args=[lines], daemon=True).start()
+    for line in sys.stdin:
+        lines.put(line)
     os._exit(0)
 
 

@@ -1,3 +1,5 @@
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -6,14 +8,18 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.AuthenticationException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -26,32 +32,38 @@ public class Scenarios {
 
     public static void main(String[] arguments) throws Exception {
         Map<String, List<List<String>>> scenarios = new LinkedHashMap<>();
-        for (String line : Files.readAllLines(Path.of(arguments[0]))) {
+        for (String line : arguments.length == 0 ? List.<String>of() : Files.readAllLines(Path.of(arguments[0]))) {
             List<String> words = List.of(line.split("\t"));
             scenarios.computeIfAbsent(words.get(0), name -> new ArrayList<>()).add(words.subList(1, words.size()));
         }
         scenarios.forEach((name, steps) -> new Thread(() -> new Scenarios().play(name, steps)).start());
-        System.in.readAllBytes();
+        Queue<String> lines = new ConcurrentLinkedQueue<>();
+        new Thread(() -> new Scenarios().obey(lines)).start();
+        new BufferedReader(new InputStreamReader(System.in)).lines().forEach(lines::add);
         Runtime.getRuntime().halt(0);
     }
 
     private void play(String name, List<List<String>> steps) {
         try {
             for (List<String> step : steps) {
-                Map<String, Object> settings = new HashMap<>();
-                List<String> arguments = new ArrayList<>();
-                for (String word : step.subList(2, step.size())) {
-                    String[] pair = word.split("=", 2);
-                    if (pair.length == 2) {
-                        settings.put(pair[0], pair[1]);
-                    } else {
-                        arguments.add(word);
-                    }
-                }
-                step(step.get(0), step.get(1), arguments, settings);
+                step(step.get(0), step.get(1), step.subList(2, step.size()));
             }
             System.out.println(name);
             pollUntil(() -> false);
+        } catch (Exception error) {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        }
+    }
+
+    private void obey(Queue<String> lines) {
+        try {
+            while (true) {
+                pollUntil(() -> !lines.isEmpty());
+                List<String> step = List.of(lines.remove().split("\t"));
+                step(step.get(0), step.get(1), step.subList(2, step.size()));
+                System.out.println(counts.getOrDefault(step.get(1), 0));
+            }
         } catch (Exception error) {
             error.printStackTrace();
             Runtime.getRuntime().halt(1);
@@ -69,11 +81,25 @@ public class Scenarios {
         }
     }
 
-    private void step(String command, String name, List<String> arguments, Map<String, Object> settings) throws Exception {
+    private void step(String command, String name, List<String> words) throws Exception {
+        Map<String, Object> settings = new HashMap<>();
+        List<String> arguments = new ArrayList<>();
+        for (String word : words) {
+            String[] pair = word.split("=", 2);
+            if (pair.length == 2) {
+                settings.put(pair[0], pair[1]);
+            } else {
+                arguments.add(word);
+            }
+        }
         switch (command) {
             case "consumer" -> {
                 consumers.put(name, new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer()));
                 consumers.get(name).subscribe(arguments);
+            }
+            case "reader" -> {
+                consumers.put(name, new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer()));
+                consumers.get(name).assign(List.of(new TopicPartition(arguments.get(0), 0)));
             }
             case "producer" -> producers.put(name, new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()));
             case "create" -> {
@@ -107,7 +133,17 @@ public class Scenarios {
                 consumer.committed(consumer.assignment());
                 consumer.endOffsets(consumer.assignment());
             }
-            case "commit" -> consumer.commitSync();
+            case "commit" -> {
+                if (arguments.isEmpty()) {
+                    consumer.commitSync();
+                } else {
+                    // As librdkafka and Spring do, which commit only where they have got records.
+                    var partition = new TopicPartition(arguments.get(0), 0);
+                    consumer.commitSync(Map.of(partition, new OffsetAndMetadata(consumer.position(partition))));
+                }
+            }
+            case "forget" -> consumers.remove(name);
+            case "count" -> { }
             case "close" -> consumers.remove(name).close();
             default -> throw new IllegalArgumentException(command);
         }

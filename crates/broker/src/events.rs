@@ -66,6 +66,10 @@ impl Origin<'_> {
 pub enum Event<'a> {
     /// The header of a request has been read.
     Received,
+    /// Follows for ListOffsets and OffsetFetch.
+    LookupReceived {
+        correlation_id: i32,
+    },
     /// Its response is ready, or its connection has closed. Only with failures on demand.
     Ended {
         summary: Summary,
@@ -153,8 +157,17 @@ pub enum Event<'a> {
 /// What a request of a member was about.
 #[derive(Clone, Copy, Debug)]
 pub enum MemberRequest {
-    Join { session_timeout: Duration },
+    Join {
+        /// Only a classic member names its own.
+        session_timeout: Option<Duration>,
+        /// Java and librdkafka send their `max.poll.interval.ms`.
+        rebalance_timeout: Duration,
+        /// It has done its part in a rebalance that has not ended.
+        is_waiting: bool,
+    },
     Assignment,
+    /// Comes before the coordinator's event.
+    Leave,
     Other,
 }
 

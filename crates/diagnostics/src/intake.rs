@@ -11,6 +11,7 @@ use crate::hints::{Hints, evidence};
 use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
 use crate::partition::waiters::Isolation;
 use crate::protocol::RawTaggedField;
+use crate::protocol::apis::Api;
 use crate::recorder::{Finding, Session};
 use crate::types::TopicPartition;
 use crate::{Diagnostics, charts, report};
@@ -29,6 +30,9 @@ impl Observer for Diagnostics {
             _ if !origin.is_of_client() => return,
             Event::Ended { summary, took } => {
                 if let Some(session) = self.session(origin) {
+                    if origin.api == Api::OffsetFetch {
+                        session.end_offset_fetch();
+                    }
                     session.end_request(origin, summary, took);
                 }
             }
@@ -49,7 +53,10 @@ impl Observer for Diagnostics {
 
     fn group(&self, group: &Arc<str>, event: GroupEvent) {
         match (event, &self.hints) {
-            (GroupEvent::Member(change), Some(hints)) => hints.member_changed(group, change),
+            (GroupEvent::Member(change), Some(hints)) => {
+                self.recorder.member_changed(group, &change);
+                hints.member_changed(group, change);
+            }
             (GroupEvent::Notice(text), _) if self.has_charts => {
                 self.recorder.add_notice(group, text)
             }
@@ -86,6 +93,15 @@ impl MismatchObserver for Diagnostics {
             evidence::of_mismatch(hints, connection, mismatch);
         }
     }
+}
+
+/// Its bindings put their own names in its place.
+fn is_librdkafka(connection: &ConnectionInfo) -> bool {
+    connection.software.get().is_some_and(|it| {
+        it.name.starts_with("confluent-kafka")
+            || it.name.contains("rdkafka")
+            || it.version.contains("rdkafka")
+    })
 }
 
 impl Diagnostics {
@@ -126,6 +142,16 @@ impl Diagnostics {
                     evidence::of_arrival(hints, origin);
                 }
             }
+            Event::LookupReceived { correlation_id } => {
+                let is_java = origin
+                    .connection
+                    .software
+                    .get()
+                    .is_some_and(|it| it.name == "apache-kafka-java");
+                if is_java && let Some(session) = self.session(origin) {
+                    session.number_lookup(correlation_id);
+                }
+            }
             Event::Read { partition, offset, readable } => {
                 let end = readable.slice.as_ref().map_or(offset, |slice| slice.end_offset);
                 if self.session(origin).is_some_and(|it| it.read(partition, Some((offset, end)))) {
@@ -148,6 +174,10 @@ impl Diagnostics {
             Event::CommitsFetched { group, offsets } => {
                 let Some(session) = self.session(origin) else { return };
                 let group = cut(group).into();
+                session.begin_offset_fetch(
+                    is_librdkafka(origin.connection),
+                    origin.broker.faults.is_some(),
+                );
                 for it in offsets.iter().filter(|it| !it.pending) {
                     session
                         .offset_fetch(&group, &TopicPartition::new(it.topic.clone(), it.partition));

@@ -14,12 +14,10 @@ use ottla_groups::Quoted;
 use super::Finding;
 use crate::broker::authorizer::ResourceType;
 use crate::broker::faults::recent::cut;
-use crate::report::state::{Group, Member};
+use crate::report::state::{Group, HEARTBEAT_MS, Member};
 
 /// A client that has lost its connection is usually back after this time.
 const RECONNECT_MS: i64 = 400;
-/// Longer than the default time between two heartbeats, with any protocol.
-const HEARTBEAT_MS: i64 = 6000;
 /// A new process can join so long before the old one ends.
 const OVERLAP_MS: i64 = 10_000;
 

@@ -18,6 +18,9 @@ use crate::types::{Offset, Timestamp, TopicPartition};
 /// So often a fetch session counts as a use of its quiet partitions.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time of a response that is not sent yet.
+const NOT_YET: Timestamp = Timestamp(i64::MAX);
+
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     last_id: u64,
@@ -48,6 +51,12 @@ pub struct Traffic {
     pub writes: Table<(Arc<str>, Arc<str>), Writes>,
     pub reads: Table<TopicPartition, Reads>,
     pub offset_fetches: Table<TopicPartition, OffsetFetch>,
+    /// The correlation id of its last lookup, if the client counts those over all its connections.
+    pub lookup_number: Option<i32>,
+    /// Known from its first OffsetFetch on.
+    pub is_librdkafka: bool,
+    /// A rule can delay its responses, so they count from [`Session::end_offset_fetch`] on.
+    can_be_delayed: bool,
     /// The group for which it has last sent a request as a member, and when.
     pub(super) membership: Option<(Arc<str>, Duration)>,
     /// An index of `writes`, which saves most producers the hash.
@@ -64,17 +73,22 @@ pub struct Reads {
     pub positioned: Timestamp,
     /// False if it began with a fetch, as after a lost connection.
     pub began_with_lookup: bool,
+    /// Valid with `fetched`.
+    pub first_fetch: Timestamp,
     /// When it was last read. A fetch session reads only partitions with new records.
     pub last_fetch: Timestamp,
     /// The lowest offset that it has fetched, and the offset after its last fetch.
     pub fetched: Option<(Offset, Offset)>,
 }
 
-/// The group whose committed offset a connection has asked for, and when it was first told.
+/// The group whose committed offset a connection has asked for, and when it was first and last told.
 #[derive(Debug)]
 pub struct OffsetFetch {
     pub group: Arc<str>,
     pub time: Timestamp,
+    pub last_time: Timestamp,
+    /// The first [`Traffic::lookup_number`].
+    pub number: Option<i32>,
 }
 
 /// A partition in which a fetch has read all that is stable.
@@ -161,6 +175,9 @@ impl Recorder {
             writes: Table::default(),
             reads: Table::default(),
             offset_fetches: Table::default(),
+            lookup_number: None,
+            is_librdkafka: false,
+            can_be_delayed: false,
             membership: None,
             last_write: 0,
             next_refresh: Duration::ZERO,
@@ -255,7 +272,13 @@ impl Session {
         let traffic = &mut *self.connection.traffic.lock();
         let (positioned, budget) = (traffic.last_request, &self.recorder.budget);
         let began_with_lookup = fetched.is_none();
-        let new = Reads { positioned, began_with_lookup, last_fetch: positioned, fetched: None };
+        let new = Reads {
+            positioned,
+            began_with_lookup,
+            first_fetch: positioned,
+            last_fetch: positioned,
+            fetched: None,
+        };
         let index = traffic.reads.find_or_add(partition, budget, || (partition.clone(), new));
         traffic.reads.update(index, traffic.now, budget, |reads| {
             let Some((from, to)) = fetched else {
@@ -265,7 +288,11 @@ impl Session {
             // A fetch that waits can have arrived long before.
             reads.last_fetch = self.recorder.clock.wall();
             let lowest = reads.fetched.map_or(from, |(lowest, _)| lowest.min(from));
-            reads.fetched.replace((lowest, to)).is_none()
+            let is_first = reads.fetched.replace((lowest, to)).is_none();
+            if is_first {
+                reads.first_fetch = positioned;
+            }
+            is_first
         })
     }
 
@@ -282,12 +309,36 @@ impl Session {
         }
     }
 
+    pub fn number_lookup(&self, number: i32) {
+        self.connection.traffic.lock().lookup_number = Some(number);
+    }
+
+    pub fn begin_offset_fetch(&self, is_librdkafka: bool, can_be_delayed: bool) {
+        let traffic = &mut *self.connection.traffic.lock();
+        (traffic.is_librdkafka, traffic.can_be_delayed) = (is_librdkafka, can_be_delayed);
+    }
+
+    pub fn end_offset_fetch(&self) {
+        let now = self.recorder.clock.wall();
+        for (.., it) in self.connection.traffic.lock().offset_fetches.iter_mut() {
+            (it.time, it.last_time) = (it.time.min(now), it.last_time.min(now));
+        }
+    }
+
     pub fn offset_fetch(&self, group: &Arc<str>, partition: &TopicPartition) {
-        let Traffic { offset_fetches, now, .. } = &mut *self.connection.traffic.lock();
+        let Traffic { offset_fetches, now, can_be_delayed, lookup_number, .. } =
+            &mut *self.connection.traffic.lock();
         let budget = &self.recorder.budget;
-        let new = || OffsetFetch { group: Arc::clone(group), time: self.recorder.clock.wall() };
+        let time = if *can_be_delayed { NOT_YET } else { self.recorder.clock.wall() };
+        let new = || OffsetFetch {
+            group: Arc::clone(group),
+            time,
+            last_time: time,
+            number: *lookup_number,
+        };
         let index = offset_fetches.find_or_add(partition, budget, || (partition.clone(), new()));
         offset_fetches.update(index, *now, budget, |known| {
+            known.last_time = time;
             if known.group != *group {
                 *known = new();
             }

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_groups::{ChangeCause, MemberChange};
+
 use super::budget::{Keep, OVERHEAD, Weigh};
 use super::samples::{STEP, WINDOW};
 use super::table::Table;
@@ -32,6 +34,19 @@ struct Group {
     /// Lines of the log, the newest first.
     notices: VecDeque<(Timestamp, String)>,
     notice_bytes: usize,
+    /// The member that has asked to leave, until the coordinator has removed it.
+    leaver: Option<Box<Membership>>,
+    departure: Option<Box<Departure>>,
+}
+
+/// The last member that has gone from a group.
+#[derive(Clone, Debug)]
+pub struct Departure {
+    pub client_id: Arc<str>,
+    pub cause: ChangeCause,
+    pub time: Timestamp,
+    /// Known if it has left by itself.
+    pub membership: Option<Membership>,
 }
 
 /// What the coordinator has heard from a member. A consumer that only commits has an empty member id.
@@ -40,17 +55,27 @@ pub struct Membership {
     pub client_id: Arc<str>,
     pub first_request: Timestamp,
     pub last_request: Timestamp,
+    pub first_assigned: Option<Timestamp>,
     /// When it was last sent its partitions.
     pub assigned: Timestamp,
     /// Only a classic member names its own.
     pub session_timeout: Option<Duration>,
+    pub rebalance_timeout: Option<Duration>,
+    /// It waits for the response to its JoinGroup.
+    pub is_joining: bool,
     /// Of the connection of its last request.
     pub closed: Arc<OnceLock<Timestamp>>,
 }
 
 impl Weigh for Group {
     fn weigh(&self) -> usize {
-        self.notices.capacity() * size_of::<(Timestamp, String)>() + self.notice_bytes
+        self.notices.capacity() * size_of::<(Timestamp, String)>()
+            + self.notice_bytes
+            + self.leaver.as_ref().map_or(0, |it| size_of::<Membership>() + it.weigh())
+            + self
+                .departure
+                .as_ref()
+                .map_or(0, |it| size_of::<Departure>() + 2 * (it.client_id.weigh() + OVERHEAD))
     }
 }
 
@@ -122,6 +147,23 @@ impl Recorder {
         notices
     }
 
+    pub fn member_changed(&self, name: &str, change: &MemberChange) {
+        if change.cause == ChangeCause::Joined {
+            return;
+        }
+        self.update_group(name, &mut |group, _| {
+            let client_id = Arc::from(cut(&change.client_id));
+            let membership =
+                group.leaver.take().map(|it| *it).filter(|it| it.client_id == client_id);
+            let (cause, time) = (change.cause, self.clock.wall());
+            group.departure = Some(Box::new(Departure { client_id, cause, time, membership }));
+        });
+    }
+
+    pub fn departure(&self, group: &str) -> Option<Departure> {
+        self.groups.lock().groups.get(group)?.departure.as_deref().cloned()
+    }
+
     pub fn mark_changed(&self, name: &str) {
         self.update_group(name, &mut |group, now| group.changed = Some(now));
     }
@@ -158,6 +200,11 @@ impl Recorder {
 impl Session {
     /// Notes a request of a member. True if it is the first.
     pub fn member(&self, group: &str, member: &str, request: MemberRequest) -> bool {
+        if matches!(request, MemberRequest::Leave) {
+            let mut leaver = self.recorder.member(group, member).map(Box::new);
+            self.recorder.update_group(group, &mut |group, _| group.leaver = leaver.take());
+            return false;
+        }
         let Recorder { groups, budget, clock, .. } = &*self.recorder;
         let (wall, now, key) = (clock.wall(), clock.monotonic(), member_key(group, member));
         self.connection.traffic.lock().membership = Some((Arc::clone(&key.0), now));
@@ -170,7 +217,10 @@ impl Session {
                 first_request: wall,
                 last_request: wall,
                 assigned: Timestamp::NONE,
+                first_assigned: None,
                 session_timeout: None,
+                rebalance_timeout: None,
+                is_joining: false,
                 closed: Arc::clone(&self.connection.closed),
             };
             (key.clone(), membership)
@@ -179,13 +229,18 @@ impl Session {
             membership.last_request = wall;
             membership.closed = Arc::clone(&self.connection.closed);
             match request {
-                MemberRequest::Join { session_timeout } => {
-                    membership.session_timeout = Some(session_timeout);
+                MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting } => {
+                    membership.session_timeout = session_timeout;
+                    membership.rebalance_timeout = Some(rebalance_timeout);
+                    membership.is_joining = is_waiting;
                     // The group can be stable before this member has asked for its new partitions.
                     membership.assigned = wall;
                 }
-                MemberRequest::Assignment => membership.assigned = wall,
-                MemberRequest::Other => {}
+                MemberRequest::Assignment => {
+                    membership.assigned = wall;
+                    membership.first_assigned.get_or_insert(wall);
+                }
+                MemberRequest::Leave | MemberRequest::Other => {}
             }
         });
         is_new

@@ -7,11 +7,11 @@ use std::fmt;
 use ottla_groups::Quoted;
 
 use super::counts::Counts;
-use super::readers::Readers;
+use super::readers::{self, Readers};
 use super::records::Records;
 use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::{plural, unread};
-use crate::types::{Sort as _, SortedMap, SortedSet};
+use crate::types::{Sort as _, SortedSet};
 
 /// Of a member with more partitions, a node may know only some reads.
 const MANY_PARTITIONS: usize = 1000;
@@ -97,9 +97,7 @@ pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> 
             _ if group.commit(partition).is_some() => true,
             // Its start offset is its position.
             _ if group.kind == "share" => false,
-            readers => {
-                readers.is_some_and(|it| it.has_position(group, member.contact.unwrap_or_default()))
-            }
+            readers => readers.is_some_and(|it| it.has_position(group, member)),
         }
     };
     for member in &group.members {
@@ -122,14 +120,7 @@ pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> 
 /// Where the group has no commit, gives it one at the offset where its member began. Java commits that
 /// itself, but most clients commit nothing for the records that `auto.offset.reset=latest` skips.
 pub fn without_skipped(mut group: Group, nodes: &State) -> Group {
-    let mut starts = SortedMap::new();
-    for ((_, partition), readers) in &Readers::all(nodes) {
-        if let Some(start) = readers.start(&group).filter(|_| group.commit(partition).is_none()) {
-            let lowest = starts.entry((*partition).clone()).or_insert(start);
-            *lowest = start.min(*lowest);
-        }
-    }
-    for (partition, offset) in starts {
+    for (partition, offset) in readers::starts(&group, &Readers::all(nodes)) {
         group.commits.push(Commit { partition, offset, completed: 0 });
     }
     group.commits.order_by(|a, b| a.partition.cmp(&b.partition));
@@ -143,7 +134,12 @@ pub fn is_committed(
     counts: &Counts,
 ) -> Result<(), String> {
     if partitions.is_empty() {
-        return Err("it reads no topic that exists".to_owned());
+        let reason = if group.members.is_empty() {
+            "it has no members and no commits"
+        } else {
+            "it reads no topic that exists"
+        };
+        return Err(reason.to_owned());
     }
     let mut lag = 0;
     let mut first = None;
@@ -156,6 +152,16 @@ pub fn is_committed(
     }
     let cause = first.unwrap_or_else(|| pending(counts));
     if lag == 0 { Ok(()) } else { Err(format!("it has {}{cause}", unread(lag))) }
+}
+
+/// The first partition with records that the group has not committed.
+pub fn first_unread<'a>(
+    group: &Group,
+    partitions: &'a [PartitionName],
+    counts: &Counts,
+) -> Option<&'a PartitionName> {
+    let count = |it: &PartitionName| counts.get(&(it.clone(), group.offset(it)));
+    partitions.iter().find(|it| count(it).is_some_and(|it| it.first_record.is_some()))
 }
 
 /// The end of a reason, if records do not count yet.

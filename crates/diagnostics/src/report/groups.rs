@@ -1,8 +1,11 @@
 //! Describes a group of any type that this node coordinates.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::state::{Commit, Contact, Group, Member, PartitionName};
+use ottla_groups::ChangeCause;
+
+use super::state::{Commit, Contact, Departure, Exit, Group, Member, PartitionName};
 use crate::Diagnostics;
 use crate::broker::BrokerParts;
 use crate::broker::faults::recent::cut;
@@ -18,6 +21,7 @@ use crate::protocol::messages::{
     streams_group_describe_response as streams,
 };
 use crate::protocol::{ErrorCode, Str};
+use crate::recorder::Membership;
 use crate::types::{Offset, Sort as _};
 
 /// The group without its commits; `None` if it does not exist. The members of a classic group have no
@@ -49,16 +53,35 @@ pub async fn describe(
     for member in &mut group.members {
         member.assigned.retain(|it| image.partition(&it.0, it.1).is_some());
         let membership = recorder.member(name, &member.id);
-        member.contact = membership.map(|it| Contact {
-            first_request: it.first_request.0,
-            last_request: it.last_request.0,
-            assigned: it.assigned.0,
-            session_timeout_ms: it.session_timeout.and_then(|it| it.as_millis().try_into().ok()),
-            closed: it.closed.get().map(|time| time.0),
-        });
+        member.contact = membership.as_ref().map(contact);
+        member.is_awaited |=
+            group.state == "PreparingRebalance" && membership.is_some_and(|it| !it.is_joining);
     }
+    group.departure = recorder.departure(name).map(|it| Departure {
+        client_id: it.client_id.to_string(),
+        exit: match it.cause {
+            ChangeCause::TooSlow => Exit::TooSlow,
+            ChangeCause::SessionExpired => Exit::SessionExpired,
+            ChangeCause::Joined | ChangeCause::Left => Exit::Left,
+        },
+        time: it.time.0,
+        contact: it.membership.as_ref().map(contact),
+    });
     group.now = parts.clock.wall().0;
     Ok(Some(group))
+}
+
+fn contact(member: &Membership) -> Contact {
+    let millis = |time: Duration| time.as_millis().try_into().ok();
+    Contact {
+        first_request: member.first_request.0,
+        last_request: member.last_request.0,
+        first_assigned: member.first_assigned.map(|it| it.0),
+        assigned: member.assigned.0,
+        rebalance_timeout_ms: member.rebalance_timeout.and_then(millis),
+        session_timeout_ms: member.session_timeout.and_then(millis),
+        closed: member.closed.get().map(|it| it.0),
+    }
 }
 
 fn group(kind: &str, state: &str, members: Vec<Member>) -> Group {
@@ -84,6 +107,7 @@ fn of_consumers(described: &consumer::DescribedGroup) -> Group {
         let topics = (!has_pattern).then_some(&it.subscribed_topic_names[..]);
         let mut member = member(&it.member_id, &it.client_id, topics);
         member.is_static = it.instance_id.is_some();
+        member.is_awaited = (0..described.assignment_epoch).contains(&it.member_epoch);
         for topic in &it.assignment.topic_partitions {
             assign(&mut member, &topic.topic_name, &topic.partitions);
         }
@@ -108,6 +132,7 @@ fn of_streams(described: &streams::DescribedGroup) -> Group {
     let subtopologies = subtopologies.unwrap_or_default();
     let members = described.members.iter().map(|it| {
         let mut member = member(&it.member_id, &it.client_id, None);
+        member.is_awaited = (0..described.assignment_epoch).contains(&it.member_epoch);
         for tasks in &it.assignment.active_tasks {
             let found = subtopologies.iter().find(|it| it.subtopology_id == tasks.subtopology_id);
             let Some(subtopology) = found else { continue };

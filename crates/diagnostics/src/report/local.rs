@@ -218,6 +218,10 @@ fn add_readers(
                 partition: PartitionName(name.topic.to_string(), name.partition),
                 group: asked.group.to_string(),
                 time: asked.time.0,
+                number: asked.number,
+                last_time: asked.last_time.0,
+                is_closed: connection.closed.get().is_some(),
+                is_librdkafka: traffic.is_librdkafka,
             });
         }
         for (name, _, reads) in traffic.reads.iter().filter(|it| is_wanted(&it.0.topic)) {
@@ -228,6 +232,8 @@ fn add_readers(
                 is_recent: reads.last_fetch >= since,
                 began_with_lookup: reads.began_with_lookup,
                 positioned: reads.positioned.0,
+                lookup_number: traffic.lookup_number,
+                first_fetch: reads.fetched.map(|_| reads.first_fetch.0),
                 fetched: reads.fetched.map(|(from, to)| (from.0, to.0)),
             });
         }

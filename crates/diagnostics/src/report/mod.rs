@@ -9,6 +9,7 @@
 //!
 //! A wait asks again and again, because its condition spans coordinators and leaders that can move.
 
+mod causes;
 mod condition;
 mod counts;
 pub mod groups;
@@ -88,7 +89,14 @@ impl Inspector<'_> {
         let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
         let addresses = endpoints.map(|it| format!("{}:{}", it.host, it.port));
         let addresses = Vec::from_iter(addresses.collect::<SortedSet<_>>());
-        let facts = text::Facts { state, counts, addresses, focus, partitions_of: &partitions_of };
+        let facts = text::Facts {
+            state,
+            counts,
+            addresses,
+            focus,
+            since: self.since,
+            partitions_of: &partitions_of,
+        };
         Some(facts.lines().join("\n"))
     }
 

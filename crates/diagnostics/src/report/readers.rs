@@ -1,23 +1,27 @@
 //! Which fetches are those of a group. `[P]`
 //!
-//! A fetch names only a client id, and many clients have the same by default. But a consumer first asks
-//! for its group's offset, so those requests tell how many of the fetching connections belong to others.
+//! A fetch names only a client id, and many clients have the same by default. But a member without a
+//! commit is assigned, asks for its group's offset, looks up an offset and fetches, in this order. So a
+//! connection that has fetched too soon is another's, and so is one for each other group that has asked.
 //!
-//! | a member without a commit knows where it begins if | case |
-//! |---|---|
-//! | more connections fetch than other groups have asked, and one began after the assignment | the usual one |
-//! | its group has asked since its join, a read has begun since, and a second has passed | it is paused, or keeps the partition over a rebalance |
-//! | the same after eight seconds, if no more connections read than other groups have asked | another has asked and does not read |
-//! | more connections fetch than other groups have asked, one began after its join, and a second has passed | it seeks by itself, and keeps the partition |
+//! | a member without a commit knows where it begins if | after | case |
+//! |---|---|---|
+//! | all these steps were seen since its assignment | | the usual one |
+//! | a fetch has begun since then, and Java has made the client id of the group's name | | nobody else has that id |
+//! | it has asked since its join, and a read has begun since | 1 s | it is paused, or keeps the partition over a rebalance |
+//! | it has not asked, and a fetch has begun since its first assignment | 1 s | it seeks by itself |
+//! | one of the last two, but the read can be another's | 8 s | another group has asked and does not read, or the client has read before |
 
-use super::state::{Contact, Group, OffsetFetch, PartitionName, Read, State};
+use super::state::{Group, Member, OffsetFetch, PartitionName, Read, State};
 use crate::broker::faults::recent::cut;
-use crate::types::{SortedMap, SortedSet};
+use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Time for a consumer that polls to look up its offsets.
 const LOOKUP_MS: i64 = 1000;
-/// The same if all reads so far can be those of other groups.
+/// The same if all reads so far can be those of others.
 const AMBIGUOUS_MS: i64 = 8000;
+/// librdkafka pauses so long before it applies `auto.offset.reset`, so an earlier lookup is another's.
+const LIBRDKAFKA_PAUSE_MS: i64 = 100;
 
 /// What the connections with one client id have asked of one partition.
 #[derive(Default)]
@@ -41,31 +45,76 @@ impl<'a> Readers<'a> {
     }
 
     /// The table of this module.
-    pub fn has_position(&self, group: &Group, member: Contact) -> bool {
+    pub fn has_position(&self, group: &Group, member: &Member) -> bool {
+        let contact = member.contact.unwrap_or_default();
+        let first_assigned = contact.first_assigned.unwrap_or(contact.first_request);
+        let has_passed = |time: i64, delay| group.now - time.max(contact.assigned) >= delay;
         let fetches_since =
             |time| self.has_fetches_of(group) && self.fetching().any(|it| it.positioned >= time);
-        let is_ambiguous = self.reads.len() <= self.other_groups(group);
-        let delay = if is_ambiguous { AMBIGUOUS_MS } else { LOOKUP_MS };
-        let has_passed = |time: i64| group.now - time.max(member.assigned) >= delay;
-        let asked = self.asked(group).filter(|time| *time >= member.first_request).min();
-        fetches_since(member.assigned)
-            || asked.is_some_and(|time| {
-                has_passed(time) && self.reads.iter().any(|it| it.positioned >= time)
-            })
-            || has_passed(member.assigned) && fetches_since(member.first_request)
+        if has_generated_id(group, member) && fetches_since(contact.assigned) {
+            return true;
+        }
+        let Some(asked) = self.told(group, contact.first_request).map(|it| it.0).min() else {
+            let mut fetches = self.fetching().filter_map(|it| first_fetch(it));
+            return self.has_fetches_of(group)
+                && fetches.any(|time| time >= first_assigned && has_passed(time, LOOKUP_MS))
+                || fetches_since(first_assigned) && has_passed(0, AMBIGUOUS_MS);
+        };
+        let others = self.other_groups(group);
+        let of_groups = self.not_before(self.offset_fetches.iter().map(|it| it.time).min());
+        let own = self.not_before(self.asked(group).map(|it| it.time).min());
+        let has_all_steps = self.told(group, contact.assigned).any(|(time, request)| {
+            let pause = if request.is_librdkafka { LIBRDKAFKA_PAUSE_MS } else { 0 };
+            let due = time.saturating_add(pause);
+            // Some clients look up and fetch on different connections.
+            let mut later = own.clone().filter(|it| it.positioned >= due);
+            later.clone().any(|it| has_lookup_after(it, request))
+                && later.any(|it| it.fetched.is_some())
+        });
+        let is_clear =
+            of_groups.clone().count() > others && own.clone().any(|it| it.positioned >= asked);
+        let has_read =
+            fetches_since(first_assigned) || self.reads.iter().any(|it| it.positioned >= asked);
+        has_all_steps && of_groups.filter(|it| it.fetched.is_some()).count() > others
+            || is_clear && has_passed(asked, LOOKUP_MS)
+            || has_read && has_passed(asked, AMBIGUOUS_MS)
     }
 
-    /// Where the group's first consumer began, or a lower offset if that may be another's.
-    pub fn start(&self, group: &Group) -> Option<i64> {
-        let asked = self.asked(group).min()?;
-        let has_lookup = self.reads.iter().any(|it| it.began_with_lookup && it.positioned >= asked);
-        let later = self.reads.iter().filter(|it| has_lookup && it.positioned >= asked);
+    /// Without the connections that have fetched before this time.
+    fn not_before(&self, time: Option<i64>) -> impl Iterator<Item = &'a Read> + Clone {
+        self.reads.iter().copied().filter(move |it| it.fetched.is_none() || first_fetch(it) >= time)
+    }
+
+    /// Without the connections that have closed.
+    fn open(&self) -> Self {
+        Self {
+            reads: self.reads.iter().copied().filter(|it| it.is_open).collect(),
+            offset_fetches: self
+                .offset_fetches
+                .iter()
+                .copied()
+                .filter(|it| !it.is_closed)
+                .collect(),
+        }
+    }
+
+    /// Where a consumer began that has asked at this time, or a lower offset if that may be another's.
+    fn start(&self, asked: i64) -> Option<i64> {
+        let later = self.reads.iter().filter(|it| it.positioned >= asked);
+        later.clone().find(|it| it.began_with_lookup)?;
         later.filter_map(|it| Some(it.fetched?.0)).min()
     }
 
-    /// When connections were told the group's offset.
-    fn asked(&self, group: &Group) -> impl Iterator<Item = i64> {
-        self.offset_fetches.iter().filter(|it| it.group == cut(&group.name)).map(|it| it.time)
+    fn asked(&self, group: &Group) -> impl Iterator<Item = &'a OffsetFetch> {
+        self.offset_fetches.iter().copied().filter(|it| it.group == cut(&group.name))
+    }
+
+    /// When connections were told the group's offset since a time.
+    fn told(&self, group: &Group, since: i64) -> impl Iterator<Item = (i64, &'a OffsetFetch)> {
+        self.asked(group).filter_map(move |it| {
+            let time = [it.time, it.last_time].into_iter().find(|time| *time >= since)?;
+            Some((time, it))
+        })
     }
 
     /// The offsets that the group's consumer has fetched, unless they can be those of another.
@@ -92,6 +141,50 @@ impl<'a> Readers<'a> {
     }
 }
 
+/// An older node tells only `positioned`.
+fn first_fetch(read: &Read) -> Option<i64> {
+    read.fetched.map(|_| read.first_fetch.unwrap_or(read.positioned))
+}
+
+/// Java numbers its requests over all connections, so a lower number is that of another client.
+fn has_lookup_after(read: &Read, request: &OffsetFetch) -> bool {
+    (read.began_with_lookup || first_fetch(read) < Some(read.positioned))
+        && read.lookup_number.zip(request.number).is_none_or(|(lookup, asked)| lookup > asked)
+}
+
+/// Without a `client.id`, Java's consumer is called `consumer-GROUP-NUMBER`.
+fn has_generated_id(group: &Group, member: &Member) -> bool {
+    let parts = member.client_id.strip_prefix("consumer-").and_then(|it| it.rsplit_once('-'));
+    parts.is_some_and(|(name, number)| name == group.name && number.parse::<u32>().is_ok())
+}
+
+/// Where the group began in partitions without a commit: the lowest start of its latest consumer there,
+/// and of earlier ones that are still connected, since these can be at work on a record.
+pub fn starts(group: &Group, all: &AllReaders<'_>) -> Vec<(PartitionName, i64)> {
+    let mut by_partition = SortedMap::<&PartitionName, Vec<_>>::new();
+    for ((_, partition), readers) in all.iter().filter(|it| group.commit(it.0.1).is_none()) {
+        let asked = readers.asked(group).map(|it| (it, readers));
+        by_partition.entry(partition).or_default().extend(asked);
+    }
+    // An owner that has yet to begin may do so lower than all others.
+    for member in group.members.iter().filter(|it| it.closed().is_none()) {
+        for partition in member.assigned.iter().filter(|it| group.commit(it).is_none()) {
+            let readers = all.get(&(&*member.client_id, partition));
+            if !readers.is_some_and(|it| it.open().has_position(group, member)) {
+                by_partition.remove(partition);
+            }
+        }
+    }
+    let starts = by_partition.into_iter().filter_map(|(partition, mut asked)| {
+        asked.order_by_key(|it| it.0.time);
+        let latest = asked.iter().rev().find_map(|(it, readers)| readers.start(it.time))?;
+        let open = asked.iter().filter(|it| !it.0.is_closed);
+        let open = open.filter_map(|(it, readers)| readers.start(it.time));
+        Some((partition.clone(), open.fold(latest, i64::min)))
+    });
+    starts.collect()
+}
+
 /// The offsets that the group's consumer has fetched. Without an owner, that of its last clients.
 pub fn fetched(
     group: &Group,
@@ -99,7 +192,7 @@ pub fn fetched(
     readers: &AllReaders<'_>,
 ) -> Option<(i64, i64)> {
     let of = |id: &str, is_open| readers.get(&(id, partition))?.fetched(group, is_open);
-    match group.members.iter().find(|it| it.assigned.contains(partition)) {
+    match group.owner(partition) {
         _ if group.kind == "share" => None,
         Some(owner) => of(&owner.client_id, Some(owner.closed().is_none())),
         None => group.client_ids.iter().filter_map(|id| of(id, None)).max(),

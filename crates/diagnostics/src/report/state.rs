@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::SortedSet;
 
+/// Longer than the default time between two heartbeats, with any protocol.
+pub const HEARTBEAT_MS: i64 = 6000;
+
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum Query {
     /// All for a report. `group` is described even if it has done nothing.
@@ -103,6 +106,8 @@ pub struct Read {
     /// It was read in the time of the report.
     pub is_recent: bool,
     pub positioned: i64,
+    pub first_fetch: Option<i64>,
+    pub lookup_number: Option<i32>,
     pub began_with_lookup: bool,
     pub fetched: Option<(i64, i64)>,
 }
@@ -115,6 +120,11 @@ pub struct OffsetFetch {
     pub partition: PartitionName,
     pub group: String,
     pub time: i64,
+    pub last_time: i64,
+    /// Java's correlation id.
+    pub number: Option<i32>,
+    pub is_closed: bool,
+    pub is_librdkafka: bool,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -135,6 +145,27 @@ pub struct Group {
     pub client_ids: Vec<String>,
     /// In the order of their partitions.
     pub commits: Vec<Commit>,
+    pub departure: Option<Departure>,
+}
+
+/// The last member that has gone.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Departure {
+    pub client_id: String,
+    pub exit: Exit,
+    pub time: i64,
+    pub contact: Option<Contact>,
+}
+
+/// See [`ottla_groups::ChangeCause`].
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub enum Exit {
+    TooSlow,
+    SessionExpired,
+    #[default]
+    #[serde(other)]
+    Left,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -144,6 +175,8 @@ pub struct Member {
     pub client_id: String,
     /// It has a `group.instance.id`.
     pub is_static: bool,
+    /// It has not done its part in a rebalance.
+    pub is_awaited: bool,
     /// `None` for a pattern that the broker matches, and while a classic group rebalances.
     pub topics: Option<Vec<String>>,
     pub assigned: Vec<PartitionName>,
@@ -157,7 +190,9 @@ pub struct Member {
 pub struct Contact {
     pub first_request: i64,
     pub last_request: i64,
+    pub first_assigned: Option<i64>,
     pub assigned: i64,
+    pub rebalance_timeout_ms: Option<i64>,
     pub session_timeout_ms: Option<i64>,
     pub closed: Option<i64>,
 }
@@ -233,6 +268,10 @@ impl Group {
     pub fn commit(&self, partition: &PartitionName) -> Option<&Commit> {
         let index = self.commits.binary_search_by(|it| it.partition.cmp(partition));
         self.commits.get(index.ok()?)
+    }
+
+    pub fn owner(&self, partition: &PartitionName) -> Option<&Member> {
+        self.members.iter().find(|it| it.assigned.contains(partition))
     }
 
     /// Where its lag begins.

@@ -4,7 +4,8 @@ use super::condition::{is_assigned, is_committed, is_positioned, without_skipped
 use super::counts::Counts;
 use super::records::has_records;
 use super::state::{
-    Commit, Contact, Count, Group, Member, Message, OffsetFetch, Presence, Read, Write,
+    Commit, Contact, Count, Departure, Exit, Group, Member, Message, OffsetFetch, Presence, Read,
+    Write,
 };
 use super::text::Facts;
 use super::*;
@@ -19,9 +20,10 @@ fn group() -> Group {
         id: "m".to_owned(),
         client_id: "app".to_owned(),
         is_static: false,
+        is_awaited: false,
         topics: None,
         assigned: vec![orders(0)],
-        contact: Some(Contact { assigned: 100, ..Contact::default() }),
+        contact: Some(Contact { assigned: 100, first_assigned: Some(100), ..Contact::default() }),
     };
     let name = "billing".to_owned();
     Group { name, state: "Stable".to_owned(), now: 200, members: vec![member], ..Group::default() }
@@ -40,8 +42,29 @@ fn read(client_id: &str, positioned: i64, to: i64) -> Read {
         is_recent: true,
         began_with_lookup: true,
         positioned,
+        first_fetch: Some(positioned),
+        lookup_number: None,
         fetched: Some((0, to)),
     }
+}
+
+fn asked(time: i64) -> OffsetFetch {
+    OffsetFetch {
+        client_id: "app".to_owned(),
+        partition: orders(0),
+        group: group().name,
+        time,
+        last_time: time,
+        ..OffsetFetch::default()
+    }
+}
+
+/// The first of some times at which the member counts as positioned.
+fn positioned_at(offset_fetches: Vec<OffsetFetch>, reads: Vec<Read>) -> Option<i64> {
+    let state = State { reads, offset_fetches, ..State::default() };
+    [300, 2000, 9000]
+        .into_iter()
+        .find(|&now| is_positioned(&Group { now, ..group() }, &group().topics(), &state).is_ok())
 }
 
 /// For orders-0, which ends at 5.
@@ -55,7 +78,7 @@ fn counts(from: i64, records: i64, next: i64) -> Counts {
 fn report(state: State, counts: Counts) -> String {
     let partitions_of = &|topic: &str| vec![PartitionName(topic.to_owned(), 0)];
     let addresses = vec!["localhost:9092".to_owned()];
-    Facts { state, counts, addresses, focus: None, partitions_of }.lines().join("\n")
+    Facts { state, counts, addresses, focus: None, since: 0, partitions_of }.lines().join("\n")
 }
 
 #[test]
@@ -77,7 +100,12 @@ fn a_group_is_assigned_only_with_running_members_that_have_all_partitions() {
 #[test]
 fn a_member_is_positioned_by_a_commit_or_its_own_read_after_the_assignment() {
     let check = |group: Group, reads| {
-        is_positioned(&group, &group.topics(), &State { reads, ..State::default() }).is_ok()
+        is_positioned(
+            &group,
+            &group.topics(),
+            &State { reads, offset_fetches: vec![asked(100)], ..State::default() },
+        )
+        .is_ok()
     };
     assert!(!check(group(), vec![]));
     assert!(check(committed_at(0), vec![]));
@@ -89,12 +117,8 @@ fn a_member_is_positioned_by_a_commit_or_its_own_read_after_the_assignment() {
 #[test]
 fn the_fetches_of_another_group_with_the_same_client_id_do_not_count() {
     let check = |now, asked: &[&str], readers| {
-        let offset_fetches = asked.iter().map(|name| OffsetFetch {
-            client_id: "app".to_owned(),
-            partition: orders(0),
-            group: (*name).to_owned(),
-            time: 101,
-        });
+        let offset_fetches =
+            asked.iter().map(|name| OffsetFetch { group: (*name).to_owned(), ..self::asked(101) });
         let reads = (0..readers).map(|_| read("app", 102, 0)).collect();
         let state = State { reads, offset_fetches: offset_fetches.collect(), ..State::default() };
         is_positioned(&Group { now, ..group() }, &group().topics(), &state).is_ok()
@@ -107,18 +131,110 @@ fn the_fetches_of_another_group_with_the_same_client_id_do_not_count() {
 
 #[test]
 fn records_before_the_first_fetch_need_no_commit() {
-    let reconnected = Read { fetched: Some((5, 5)), began_with_lookup: false, ..read("app", 9, 5) };
-    let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 0, 5) }, reconnected];
-    let asked = OffsetFetch {
-        client_id: "app".to_owned(),
-        partition: orders(0),
-        group: group().name,
-        time: 0,
-    };
-    let state = State { reads, offset_fetches: vec![asked], ..State::default() };
+    let reconnected =
+        Read { fetched: Some((5, 5)), began_with_lookup: false, ..read("app", 109, 5) };
+    let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 100, 5) }, reconnected];
+    let state = State { reads, offset_fetches: vec![asked(100)], ..State::default() };
     let offset = |group| without_skipped(group, &state).offset(&orders(0));
     assert_eq!(offset(group()), 3);
     assert_eq!(offset(committed_at(1)), 1);
+}
+
+#[test]
+fn a_read_out_of_the_order_of_a_members_steps_can_be_anothers() {
+    let at = |time| read("app", time, 0);
+    assert_eq!(positioned_at(vec![asked(110)], vec![at(120)]), Some(300));
+    // Before the assignment, before the group's offset, and while a rule delays that.
+    assert_eq!(positioned_at(vec![], vec![at(50)]), None);
+    assert_eq!(positioned_at(vec![asked(110)], vec![at(105)]), Some(9000));
+    assert_eq!(positioned_at(vec![asked(i64::MAX)], vec![at(120)]), None);
+    let old_reader = Read { first_fetch: Some(50), ..at(120) };
+    assert_eq!(positioned_at(vec![asked(110)], vec![old_reader]), Some(9000));
+    let without_lookup = Read { began_with_lookup: false, ..at(120) };
+    assert_eq!(positioned_at(vec![asked(110)], vec![without_lookup]), Some(2000));
+    for (number, time) in [(3, 2000), (9, 300)] {
+        let java = OffsetFetch { number: Some(7), ..asked(110) };
+        let read = Read { lookup_number: Some(number), ..at(120) };
+        assert_eq!(positioned_at(vec![java], vec![read]), Some(time));
+    }
+    let librdkafka = || vec![OffsetFetch { is_librdkafka: true, ..asked(110) }];
+    assert_eq!(positioned_at(librdkafka(), vec![at(120)]), Some(2000));
+    assert_eq!(positioned_at(librdkafka(), vec![at(120), at(210)]), Some(300));
+}
+
+#[test]
+fn a_member_that_seeks_or_begins_again_is_positioned() {
+    assert_eq!(positioned_at(vec![], vec![read("app", 120, 0)]), Some(2000));
+    let again = Read { first_fetch: Some(20), ..read("app", 120, 0) };
+    assert_eq!(
+        positioned_at(vec![OffsetFetch { last_time: 110, ..asked(10) }], vec![again]),
+        Some(300)
+    );
+    let mut java = group();
+    java.members[0].client_id = "consumer-billing-1".to_owned();
+    let state = State { reads: vec![read("consumer-billing-1", 120, 0)], ..State::default() };
+    assert_eq!(is_positioned(&java, &java.topics(), &state), Ok(()));
+}
+
+#[test]
+fn the_start_of_an_earlier_consumer_counts_only_while_it_is_connected() {
+    let offset = |group, is_closed: bool, has_begun: bool| {
+        let mut reads =
+            vec![Read { is_open: !is_closed, fetched: Some((1, 2)), ..read("app", 20, 0) }];
+        reads.extend(has_begun.then(|| Read { fetched: Some((3, 3)), ..read("app", 120, 0) }));
+        let offset_fetches = vec![OffsetFetch { is_closed, ..asked(10) }, asked(110)];
+        without_skipped(group, &State { reads, offset_fetches, ..State::default() })
+            .offset(&orders(0))
+    };
+    assert_eq!(offset(group(), true, true), 3);
+    assert_eq!(offset(Group { members: Vec::new(), ..group() }, true, true), 3);
+    assert_eq!(offset(group(), false, true), 1);
+    assert_eq!(offset(group(), true, false), 0);
+}
+
+#[test]
+fn a_report_names_the_member_that_blocks_a_rebalance_or_keeps_a_partition() {
+    let with = |state: &str, is_awaited| {
+        let mut group = Group { state: state.to_owned(), ..committed_at(2) };
+        group.members[0].is_awaited = is_awaited;
+        let contact = Some(Contact { first_request: 5000, ..Contact::default() });
+        group.members.insert(0, Member { contact, ..Member::default() });
+        report(
+            State { reads: vec![read("app", 0, 5)], groups: vec![group], ..State::default() },
+            counts(2, 3, 5),
+        )
+    };
+    let text = with("PreparingRebalance", true);
+    assert!(text.contains("waits for member \"m\"") && !text.contains("was fetched"), "{text}");
+    assert!(with("Stable", false).contains("member \"m\" (client \"app\"), which joined 5.0 s"));
+}
+
+#[test]
+fn the_poll_interval_is_blamed_only_with_evidence() {
+    let is_blamed = |exit, time, closed| {
+        let contact =
+            Some(Contact { rebalance_timeout_ms: Some(6000), closed, ..Contact::default() });
+        let departure = Some(Departure { exit, time, contact, ..Departure::default() });
+        let group = Group { now: 20_000, departure, ..Group::default() };
+        causes::of(&group, None, 0).unwrap().contains("max.poll.interval.ms")
+    };
+    assert!(is_blamed(Exit::TooSlow, 7000, Some(7001)));
+    assert!(is_blamed(Exit::Left, 7000, None));
+    assert!(is_blamed(Exit::Left, 7000, Some(15_000)));
+    assert!(!is_blamed(Exit::Left, 7000, Some(7001)));
+    assert!(!is_blamed(Exit::Left, 2000, None));
+
+    let is_silent = |last_request, interval, closed| {
+        let mut group = Group { now: 20_000, ..group() };
+        let rebalance_timeout_ms = Some(interval);
+        group.members[0].contact =
+            Some(Contact { last_request, rebalance_timeout_ms, closed, ..Contact::default() });
+        causes::of(&group, None, 0).is_some()
+    };
+    assert!(is_silent(7000, 6000, None));
+    assert!(!is_silent(15_000, 6000, None));
+    assert!(!is_silent(7000, 300_000, None));
+    assert!(!is_silent(7000, 6000, Some(7001)));
 }
 
 #[test]

@@ -8,11 +8,11 @@ use std::fmt::Display;
 use indexmap::IndexMap;
 use ottla_groups::Quoted;
 
-use super::Condition;
 use super::counts::Counts;
 use super::order::{self, Topics};
 use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
+use super::{Condition, causes};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Maximum number of hints, of refusals and of warnings.
@@ -32,6 +32,7 @@ pub struct Facts<'a> {
     /// Those that the brokers advertise.
     pub addresses: Vec<String>,
     pub focus: Option<&'a Condition>,
+    pub since: i64,
     pub partitions_of: PartitionsOf<'a>,
 }
 
@@ -81,6 +82,11 @@ impl Facts<'_> {
         for (group, lags) in groups.iter().take(MAX_GROUPS) {
             lines.push(self.group(group, lags));
             let behind = Vec::from_iter(lags.iter().filter(|it| it.1 != Some(0)));
+            // A group that has done its work and ended needs no explanation.
+            if !group.members.is_empty() || !behind.is_empty() || lags.is_empty() {
+                let cause = causes::of(group, behind.first().map(|it| &it.0), self.since);
+                lines.extend(cause.map(|it| format!("  {it}")));
+            }
             let shown = behind.iter().take(MAX_DETAILS);
             lines.extend(shown.map(|(partition, _)| self.position(group, partition, &readers)));
             lines.extend(more(behind.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
@@ -272,8 +278,10 @@ impl Facts<'_> {
         line.extend(fetched.map(|(_, to)| format!(", fetched up to {to}")));
         let Some(count) = self.count(group, partition) else { return line + ", end unknown." };
         line += &format!(", end {}, {}.", count.log_end, unread(count.lag(commit)));
-        let is_assigned = group.members.iter().any(|it| it.assigned.contains(partition));
+        let is_assigned = group.owner(partition).is_some();
         match (count.first_record, fetched) {
+            // The line about the rebalance has the likelier cause.
+            _ if group.members.iter().any(|it| it.is_awaited) => {}
             (Some(first), Some((from, to))) if (from..to).contains(&first) => {
                 line += &format!(" Offset {first} was fetched and not committed.");
             }

@@ -7,8 +7,8 @@ use ottla_groups::Quoted;
 
 use super::condition::{self, Condition};
 use super::counts::Counter;
-use super::state::{Group, Query, State};
-use super::{Inspector, coordinator_of, partitions};
+use super::state::{Group, PartitionName, Query, State};
+use super::{Inspector, causes, coordinator_of, partitions};
 use crate::Diagnostics;
 use crate::broker::authorizer::ResourceType;
 use crate::cluster::ClusterImage;
@@ -100,7 +100,8 @@ impl Inspector<'_> {
         let partitions = Vec::from_iter(topics.iter().flat_map(|it| partitions(&image, it)));
 
         if let Some(members) = members {
-            condition::is_assigned(&group, members, &partitions)?;
+            condition::is_assigned(&group, members, &partitions)
+                .map_err(|reason| self.explain(reason, &group, None))?;
             if let Some(topic) = topics.iter().find(|it| image.topic(it).is_none()) {
                 return Err(format!("its topic {} does not exist", Quoted(topic)).into());
             }
@@ -115,7 +116,7 @@ impl Inspector<'_> {
         }
         // While it rebalances, a new member's topics are not known.
         if condition.topic().is_none() && !matches!(&*group.state, "Stable" | "Empty") {
-            return Err(format!("it is in the state {}", group.state).into());
+            return Err(self.explain(format!("it is in the state {}", group.state), &group, None));
         }
         let nodes = match partitions.iter().filter(|it| group.commit(it).is_some()).count() {
             // Without any commit, the records that it has skipped are likely the awaited ones.
@@ -127,7 +128,17 @@ impl Inspector<'_> {
         // The ends are read after the offsets, or a record in between could be overlooked.
         let ranges = partitions.iter().map(|it| (it.clone(), group.offset(it))).collect();
         let counts = counter.count(self, &image, ranges, &[]).await;
-        Ok(condition::is_committed(&group, &partitions, &counts)?)
+        condition::is_committed(&group, &partitions, &counts).map_err(|reason| {
+            self.explain(reason, &group, condition::first_unread(&group, &partitions, &counts))
+        })
+    }
+
+    /// Adds the member that is the likely cause.
+    fn explain(&self, reason: String, group: &Group, unread: Option<&PartitionName>) -> Unmet {
+        Unmet::NotYet(match causes::of(group, unread, self.since) {
+            Some(cause) => format!("{reason}. {}", cause.trim_end_matches('.')),
+            None => reason,
+        })
     }
 
     /// Asks not only the leaders: any node can coordinate another group with the same client id.

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_groups::Kind;
 use ottla_groups::consumer::{Heartbeat, TopicFilter};
@@ -36,9 +37,23 @@ async fn beat(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
+    let change = match request.member_epoch {
+        ..0 => Some(MemberRequest::Leave),
+        0 => Some(MemberRequest::Join {
+            session_timeout: None,
+            rebalance_timeout: Duration::from_millis(
+                request.rebalance_timeout_ms.try_into().unwrap_or_default(),
+            ),
+            is_waiting: false,
+        }),
+        _ => None,
+    };
     let command = translate(context, request)?;
     let group = command.group.clone();
     let member = command.heartbeat.member.clone();
+    if let Some(request) = change {
+        context.emit(|| Event::MemberSeen { group: &group, member: &member, request });
+    }
     let repetition = command.heartbeat.is_join().then(|| command.clone());
     let answer = context.submit_to_group(&group, command).await??;
     let response = match repetition.filter(|_| answer.is_provisional) {

@@ -27,15 +27,17 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let member = request.member_id.clone();
     let group = Arc::from(&request.group_id);
     let join = translate(context, request);
-    let noted = MemberRequest::Join { session_timeout: join.session_timeout };
-    context.emit(|| Event::MemberSeen { group: &group, member: &member, request: noted });
+    let (session_timeout, rebalance_timeout) = (Some(join.session_timeout), join.rebalance_timeout);
+    let noted = |is_waiting| MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting };
+    context.emit(|| Event::MemberSeen { group: &group, member: &member, request: noted(true) });
     match context.submit_to_group(&group, join).await {
         Ok(joined) => {
             // The member may have got its id only now, and its session begins again.
             context.emit(|| Event::MemberSeen {
                 group: &group,
                 member: &joined.member,
-                request: noted,
+                // A join also fails when a retry takes its place.
+                request: noted(!joined.error.is_ok()),
             });
             answer(context.api_version, joined)
         }

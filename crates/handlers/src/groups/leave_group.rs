@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::RequestContext;
+use crate::broker::events::{Event, MemberRequest};
 use crate::coordinator::group::command::{Leave, Leaver};
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
@@ -25,6 +26,10 @@ pub async fn handle(
     } else {
         request.members
     };
+    // Only a tool removes several.
+    if let [MemberIdentity { member_id: member, .. }] = &members[..] {
+        context.emit(|| Event::MemberSeen { group: &group, member, request: MemberRequest::Leave });
+    }
     let leavers = members.iter().map(|member| Leaver {
         member: Arc::from(&member.member_id),
         instance: member.group_instance_id.as_ref().map(Arc::from),
