@@ -8,11 +8,11 @@ use std::fmt::Display;
 use indexmap::IndexMap;
 use ottla_groups::Quoted;
 
-use super::Condition;
 use super::counts::Counts;
 use super::order::{self, Topics};
 use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
+use super::{Condition, causes};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Maximum number of hints, of refusals and of warnings.
@@ -32,6 +32,7 @@ pub struct Facts<'a> {
     /// Those that the brokers advertise.
     pub addresses: Vec<String>,
     pub focus: Option<&'a Condition>,
+    pub since: i64,
     pub partitions_of: PartitionsOf<'a>,
 }
 
@@ -81,6 +82,11 @@ impl Facts<'_> {
         for (group, lags) in groups.iter().take(MAX_GROUPS) {
             lines.push(self.group(group, lags));
             let behind = Vec::from_iter(lags.iter().filter(|it| it.1 != Some(0)));
+            // A group that has done its work and ended needs no explanation.
+            if !group.members.is_empty() || !behind.is_empty() || lags.is_empty() {
+                let cause = causes::of(group, behind.first().map(|it| &it.0), self.since);
+                lines.extend(cause.map(|it| format!("  {it}")));
+            }
             let shown = behind.iter().take(MAX_DETAILS);
             lines.extend(shown.map(|(partition, _)| self.position(group, partition, &readers)));
             lines.extend(more(behind.len(), MAX_DETAILS, "partition").map(|it| format!("  {it}")));
@@ -243,10 +249,10 @@ impl Facts<'_> {
                     Some(commit) => format!("{partition} at {}", commit.offset),
                     None => format!("{partition} empty"),
                 });
-                format!("lag 0 ({})", list(positions.collect()))
+                format!("no unread records ({})", list(positions.collect()))
             }
-            Some(lag) => format!("lag {lag}"),
-            None => "lag unknown".to_owned(),
+            Some(lag) => unread(lag),
+            None => "unread records unknown".to_owned(),
         });
         let mut missing = group.topics();
         missing.retain(|it| (self.partitions_of)(it).is_empty());
@@ -271,9 +277,11 @@ impl Facts<'_> {
         };
         line.extend(fetched.map(|(_, to)| format!(", fetched up to {to}")));
         let Some(count) = self.count(group, partition) else { return line + ", end unknown." };
-        line += &format!(", end {}, lag {}.", count.log_end, count.lag(commit));
-        let is_assigned = group.members.iter().any(|it| it.assigned.contains(partition));
+        line += &format!(", end {}, {}.", count.log_end, unread(count.lag(commit)));
+        let is_assigned = group.owner(partition).is_some();
         match (count.first_record, fetched) {
+            // The line about the rebalance has the likelier cause.
+            _ if group.members.iter().any(|it| it.is_awaited) => {}
             (Some(first), Some((from, to))) if (from..to).contains(&first) => {
                 line += &format!(" Offset {first} was fetched and not committed.");
             }
@@ -300,6 +308,11 @@ fn transaction(Transaction { id, age_ms, partitions }: &Transaction) -> String {
 pub fn plural(count: &dyn Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// Not "lag", which everywhere else counts markers and aborted records, too.
+pub fn unread(count: i64) -> String {
+    plural(&count, "unread record")
 }
 
 fn more(count: usize, shown: usize, noun: &str) -> Option<String> {
