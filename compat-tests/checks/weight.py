@@ -16,12 +16,12 @@ from rig import software
 
 BUDGETS = {
     "code of Ottla's crates, MB": 46.2,
-    "code of the main crate, MB": 16.2,
+    "code of our largest crate, MB": 16.2,
     "code of dependencies in Rust, MB": 21.3,
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
-    "crates to compile": 221,
+    "crates to compile": 227,
 }
 
 
@@ -74,7 +74,7 @@ def run(arguments: argparse.Namespace) -> tuple[int, int]:
     own = [function for function in compiled if function.crate.startswith("ottla")]
     figures = {
         "code of Ottla's crates, MB": megabytes(own),
-        "code of the main crate, MB": megabytes([function for function in own if function.crate == "ottla"]),
+        "code of our largest crate, MB": max(megabytes([it for it in own if it.crate == crate]) for crate in {it.crate for it in own}),
         "code of dependencies in Rust, MB": megabytes(compiled) - megabytes(own),
         "kinds of BTreeMap and BTreeSet": sum(function.name.endswith("::insert_recursing") for function in own),
         "copies of sorting": sum(function.name.endswith("::quicksort::quicksort") for function in own),

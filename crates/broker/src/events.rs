@@ -65,9 +65,7 @@ impl Origin<'_> {
 
 pub enum Event<'a> {
     /// The header of a request has been read.
-    Received,
-    /// Follows for ListOffsets and OffsetFetch.
-    LookupReceived {
+    Received {
         correlation_id: i32,
     },
     /// Its response is ready, or its connection has closed. Only with failures on demand.

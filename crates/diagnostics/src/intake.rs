@@ -30,7 +30,7 @@ impl Observer for Diagnostics {
             _ if !origin.is_of_client() => return,
             Event::Ended { summary, took } => {
                 if let Some(session) = self.session(origin) {
-                    if origin.api == Api::OffsetFetch {
+                    if matches!(origin.api, Api::OffsetFetch) {
                         session.end_offset_fetch();
                     }
                     session.end_request(origin, summary, took);
@@ -95,6 +95,10 @@ impl MismatchObserver for Diagnostics {
     }
 }
 
+fn is_java(connection: &ConnectionInfo) -> bool {
+    connection.software.get().is_some_and(|it| it.name == "apache-kafka-java")
+}
+
 /// Its bindings put their own names in its place.
 fn is_librdkafka(connection: &ConnectionInfo) -> bool {
     connection.software.get().is_some_and(|it| {
@@ -136,19 +140,14 @@ impl Diagnostics {
     fn with_hints(&self, hints: &Hints, origin: &Origin<'_>, event: &Event<'_>) {
         let now = origin.received;
         match *event {
-            Event::Received => {
-                let is_directed = evidence::needs_advertised_address(origin.api);
-                if self.session(origin).is_some_and(|it| it.request(now, is_directed)) {
+            Event::Received { correlation_id } => {
+                let Some(session) = self.session(origin) else { return };
+                if session.request(now, evidence::needs_advertised_address(origin.api)) {
                     evidence::of_arrival(hints, origin);
                 }
-            }
-            Event::LookupReceived { correlation_id } => {
-                let is_java = origin
-                    .connection
-                    .software
-                    .get()
-                    .is_some_and(|it| it.name == "apache-kafka-java");
-                if is_java && let Some(session) = self.session(origin) {
+                if matches!(origin.api, Api::ListOffsets | Api::OffsetFetch)
+                    && is_java(origin.connection)
+                {
                     session.number_lookup(correlation_id);
                 }
             }
@@ -178,7 +177,11 @@ impl Diagnostics {
                     is_librdkafka(origin.connection),
                     origin.broker.faults.is_some(),
                 );
-                for it in offsets.iter().filter(|it| !it.pending) {
+                let image = Arc::clone(&origin.broker.image.borrow());
+                for it in offsets
+                    .iter()
+                    .filter(|it| !it.pending && image.partition(&it.topic, it.partition).is_some())
+                {
                     session
                         .offset_fetch(&group, &TopicPartition::new(it.topic.clone(), it.partition));
                     // One request can name more than the budget holds.

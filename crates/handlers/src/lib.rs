@@ -197,7 +197,7 @@ pub fn handle(
     };
     let mut call = Call::new(Arc::clone(parts), connection, header, received);
     if parts.is_observed {
-        call.context().emit(|| Event::Received);
+        call.context().emit(|| Event::Received { correlation_id: call.header.correlation_id });
     }
     let is_intercepted = parts.faults.is_some() && faults::prepare(&mut call);
     if call.parts.quotas.has_any()

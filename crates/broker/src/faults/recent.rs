@@ -98,6 +98,7 @@ impl Summary {
             if topic.len() <= MAX_NAME_BYTES { Arc::clone(topic) } else { cut(topic).into() };
         let bytes = Self::NAME_OVERHEAD + name.len();
         match self.first_topic {
+            _ if name.is_empty() => return,
             None => self.first_topic = Some(name),
             Some(_) if self.takes(&name) => self.other_topics.push(name),
             Some(_) => return,

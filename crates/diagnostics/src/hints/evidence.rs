@@ -18,13 +18,13 @@ use crate::partition::{LogOffsetSnapshot, PartitionError, Readable};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::recorder::observations::{Client, Ends, Kafka3, Limit, Observation};
+use crate::recorder::observations::{
+    Client, EXPLAINED_PARTITIONS, Ends, Kafka3, Limit, Observation,
+};
 use crate::recorder::{Blocked, Session};
 use crate::records::append_plan::ValidateError;
 use crate::types::{BrokerId, Offset, TopicPartition};
 
-/// So many partitions of a request are enough to explain a consumer.
-const MAX_PARTITIONS: usize = 100;
 /// Time between two reports of the same wait.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -54,7 +54,7 @@ pub fn of_event(hints: &Hints, origin: &Origin<'_>, event: &Event<'_>) {
         }),
         Event::CommitsFetched { group, offsets } => {
             let (client, group) = (client(origin), Arc::from(cut(group)));
-            for it in offsets.iter().filter(|it| !it.pending).take(MAX_PARTITIONS) {
+            for it in offsets.iter().filter(|it| !it.pending).take(EXPLAINED_PARTITIONS) {
                 hints.report(Observation::ToldCommit {
                     client: client.clone(),
                     group: Arc::clone(&group),
@@ -194,7 +194,7 @@ pub fn of_committed_fetch(
     let now = origin.broker.clock.monotonic();
     let mut blocked = session.blocked.lock();
     let before = std::mem::take(&mut *blocked);
-    for (_, entry) in fetch.session.slots().take(MAX_PARTITIONS) {
+    for (_, entry) in fetch.session.slots().take(EXPLAINED_PARTITIONS) {
         let (Some(partition), offset) = (&entry.state.partition, entry.wanted.fetch_offset) else {
             continue;
         };

@@ -10,6 +10,10 @@ use crate::types::TopicPartition;
 /// What an allocation costs besides its contents, with the counts of an `Arc`.
 pub const OVERHEAD: usize = 32;
 
+/// What a running test or a consumer will come back to is not idle for so long after its last event.
+/// That is twice the default `max.poll.interval.ms`.
+pub const IN_USE: Duration = Duration::from_secs(600);
+
 /// Is told when an entry was last used, and its size. Returns whether it stays.
 pub type Keep<'a> = &'a mut dyn FnMut(Duration, usize) -> bool;
 
@@ -71,7 +75,12 @@ impl Budget {
         }
     }
 
+    /// The rest is for what others add during the sweep.
     #[inline]
+    pub fn needs_sweep(&self) -> bool {
+        self.used.load(Relaxed) > self.limit - (self.limit >> 4)
+    }
+
     pub fn is_used_up(&self) -> bool {
         self.used.load(Relaxed) > self.limit
     }

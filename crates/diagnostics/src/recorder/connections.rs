@@ -7,7 +7,7 @@ use indexmap::{Equivalent, IndexMap};
 use parking_lot::Mutex;
 
 use super::Recorder;
-use super::budget::{Keep, OVERHEAD, Weigh};
+use super::budget::{IN_USE, Keep, OVERHEAD, Weigh};
 use super::samples::{Key, Measure};
 use super::table::Table;
 use super::writes::Writes;
@@ -62,6 +62,8 @@ pub struct Traffic {
     /// An index of `writes`, which saves most producers the hash.
     last_write: usize,
     next_refresh: Duration,
+    /// Then a read that seems to be its first of a partition need not be.
+    has_lost_reads: bool,
     /// The number of sweeps at its last arrival.
     arrived: Option<u32>,
 }
@@ -144,13 +146,18 @@ impl Connections {
     pub fn retain(&mut self, keep: Keep<'_>) {
         for connection in self.open.values().chain(self.closed.iter().map(|it| &it.1)) {
             let traffic = &mut *connection.traffic.lock();
-            let mut keep_or_note = |used, bytes| {
-                let stays = keep(used, bytes);
+            let lasts = if connection.closed.get().is_none() { IN_USE } else { Duration::ZERO };
+            let mut keep_or_note = |used, lasts, bytes| {
+                let stays = keep(used + lasts, bytes);
                 self.forgotten = self.forgotten.max((!stays).then_some(used));
                 stays
             };
-            traffic.writes.retain(&mut keep_or_note);
-            traffic.reads.retain(&mut keep_or_note);
+            traffic.writes.retain(&mut |used, bytes| keep_or_note(used, Duration::ZERO, bytes));
+            traffic.reads.retain(&mut |used, bytes| {
+                let stays = keep_or_note(used, lasts, bytes);
+                traffic.has_lost_reads |= !stays;
+                stays
+            });
             // A consumer asks only once, and waits need that as long as it is a member.
             if let Some((group, time)) = &traffic.membership {
                 for (_, used, _) in
@@ -159,7 +166,7 @@ impl Connections {
                     *used = (*used).max(*time);
                 }
             }
-            traffic.offset_fetches.retain(keep);
+            traffic.offset_fetches.retain(&mut |used, bytes| keep(used + lasts, bytes));
         }
         // Its entries are older than its end, so they have gone first.
         self.closed.retain(|(ended, connection)| keep(*ended, connection.weigh()));
@@ -181,6 +188,7 @@ impl Recorder {
             membership: None,
             last_write: 0,
             next_refresh: Duration::ZERO,
+            has_lost_reads: false,
             arrived: None,
         };
         let connection = Arc::new(Connection {
@@ -271,7 +279,7 @@ impl Session {
     pub fn read(&self, partition: &TopicPartition, fetched: Option<(Offset, Offset)>) -> bool {
         let traffic = &mut *self.connection.traffic.lock();
         let (positioned, budget) = (traffic.last_request, &self.recorder.budget);
-        let began_with_lookup = fetched.is_none();
+        let began_with_lookup = fetched.is_none() && !traffic.has_lost_reads;
         let new = Reads {
             positioned,
             began_with_lookup,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Recorder;
-use super::budget::{Keep, Weigh};
+use super::budget::{IN_USE, Keep, Weigh};
 use crate::broker::authorizer::ResourceType;
 use crate::types::Timestamp;
 
@@ -103,7 +103,7 @@ pub(super) struct Findings {
 impl Findings {
     pub fn retain(&mut self, keep: Keep<'_>) {
         for list in [&mut self.hints, &mut self.refusals] {
-            list.retain(|(used, finding)| keep(*used, finding.weigh()));
+            list.retain(|(used, finding)| keep(*used + IN_USE, finding.weigh()));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_groups::{ChangeCause, MemberChange};
 
-use super::budget::{Keep, OVERHEAD, Weigh};
+use super::budget::{IN_USE, Keep, OVERHEAD, Weigh};
 use super::samples::{STEP, WINDOW};
 use super::table::Table;
 use super::{Recorder, Session};
@@ -16,6 +16,8 @@ use crate::types::{Sort as _, SortedSet, Timestamp};
 
 /// Readers get so many notices of a group.
 const NOTICES: usize = 100;
+/// The default session timeout of members that do not name their own.
+const USUAL_SESSION: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
@@ -88,7 +90,11 @@ impl Weigh for Membership {
 impl Groups {
     pub fn retain(&mut self, keep: Keep<'_>) {
         self.groups.retain(keep);
-        self.members.retain(keep);
+        // Its group can wait for it until its session ends.
+        self.members.retain_lasting(keep, |(_, id), it| match id.is_empty() {
+            true => Duration::ZERO,
+            false => it.session_timeout.unwrap_or(USUAL_SESSION).min(IN_USE),
+        });
     }
 }
 

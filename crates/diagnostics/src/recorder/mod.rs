@@ -3,6 +3,9 @@
 //! It has one rule: when the budget is used up, what was idle longest goes. So each entry has a size and
 //! the time of its last use, whatever it is about. A list whose readers get only its end keeps no more.
 //!
+//! Some facts are told once and needed later: where an open connection began to read, who a member is, and
+//! the hints and requests of the running test. Their use lasts beyond their event.
+//!
 //! Each connection has its own record and lock, so that Produce and Fetch of different clients do not
 //! wait for each other.
 
@@ -72,7 +75,7 @@ impl Recorder {
     /// Call it after adding something, without a lock of the recorder.
     #[inline]
     pub fn make_room(&self) {
-        if self.budget.is_used_up() {
+        if self.budget.needs_sweep() {
             self.sweep();
         }
     }
@@ -81,9 +84,13 @@ impl Recorder {
     /// use that is always current would need a lock for each request.
     #[cold]
     fn sweep(&self) {
-        // Others that add wait here, or they could outrun this thread.
-        let _alone = self.sweeping.lock();
-        if !self.budget.is_used_up() {
+        // Other threads go on, unless they outrun this one.
+        let turn = if self.budget.is_used_up() {
+            Some(self.sweeping.lock())
+        } else {
+            self.sweeping.try_lock()
+        };
+        if turn.is_none() || !self.budget.needs_sweep() {
             return;
         }
         let charged = self.budget.used();

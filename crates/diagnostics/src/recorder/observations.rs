@@ -18,6 +18,8 @@ use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 pub const START_WINDOW: Duration = Duration::from_secs(30);
 /// Room for three of the default `max.poll.interval.ms`.
 pub const REBALANCE_WINDOW: Duration = Duration::from_secs(20 * 60);
+/// So many partitions of a request are enough to explain a consumer.
+pub const EXPLAINED_PARTITIONS: usize = 100;
 /// Rules read at most so many observations of a subject, which limits their time.
 const LOOK_BACK: usize = 256;
 
@@ -314,6 +316,17 @@ impl Recorder {
             return hint;
         }
         let Some(subject) = new.subject() else { return hint };
+        // Rules explain a reader by a few partitions whose commits it was told. Tools look up thousands.
+        let needs_commit = match &new {
+            Observation::ToldEnd { .. } => true,
+            Observation::Began { partition, .. } => {
+                partition.partition >= EXPLAINED_PARTITIONS as i32
+            }
+            _ => false,
+        };
+        if needs_commit && all.of(&subject).is_empty() {
+            return hint;
+        }
         let empty = || (subject.clone(), List::with_capacity(1));
         let index = all.subjects.find_or_add(&subject, &self.budget, empty);
         all.subjects.update(index, now, &self.budget, |list| {

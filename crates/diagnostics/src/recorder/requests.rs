@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::budget::{Budget, Keep, Weigh as _};
+use super::budget::{Budget, IN_USE, Keep, Weigh as _};
 use super::{Recorder, Session};
 use crate::broker::events::Origin;
 use crate::broker::faults::recent::{EndedRequest, RecentRequest, RequestList, Summary};
@@ -15,7 +15,9 @@ use crate::types::{Sort as _, Timestamp};
 
 /// Readers get so many.
 pub(super) const LISTED: u64 = 10_000;
-/// Older ones are removed after so many requests, because that takes the locks of all lists.
+/// The latest so many are taken for those of the running test.
+const OF_ONE_TEST: u64 = 2000;
+/// Those that are not listed are removed after so many requests, because that takes the locks of all lists.
 const TRIM_INTERVAL: u64 = 256;
 /// Each connection adds to one of so many lists, so that they rarely wait for each other.
 const LISTS: usize = 16;
@@ -36,9 +38,12 @@ struct Entry {
 
 impl Requests {
     pub fn retain(&self, keep: Keep<'_>) {
+        let older = self.last_id.load(SeqCst).saturating_sub(OF_ONE_TEST);
         for list in &self.lists {
             let list = &mut *list.lock();
-            list.retain(|it| keep(it.ended, it.bytes));
+            list.retain(|it| {
+                keep(if it.request.id > older { it.ended + IN_USE } else { it.ended }, it.bytes)
+            });
             list.shrink_to(2 * list.len());
         }
     }

@@ -63,8 +63,10 @@ const KINDS: [fn(&Session, &Arc<str>); 12] = [
     |it, name| {
         let client = Client::new(name, [10, 0, 0, 1].into());
         let partition = TopicPartition::new("t", 0);
-        it.recorder
-            .observe(Observation::ToldEnd { client, partition, offset: Offset(1) }, |_, _, _| None);
+        it.recorder.observe(
+            Observation::ToldCommit { client, group: name.clone(), partition, offset: None },
+            |_, _, _| None,
+        );
     },
 ];
 
@@ -77,7 +79,7 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
         steady.write(&"idle".into(), "app", 1, clock.monotonic());
         steady.offset_fetch(&busy, &partition);
         for number in 0..1000 {
-            clock.advance(TICK);
+            clock.advance(budget::IN_USE);
             steady.write(&busy, "app", 1, clock.monotonic());
             steady.member(&busy, "member", MemberRequest::Other);
             flood.request(clock.monotonic(), false);
@@ -91,6 +93,34 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
         assert_eq!(Vec::from_iter(writes), [("busy", 1000)], "kind {kind}");
         assert!(traffic.offset_fetches.get(&partition).is_some());
     }
+}
+
+#[test]
+fn short_connections_do_not_displace_what_a_running_test_needs() {
+    let (recorder, clock) = recorder(SMALL);
+    let (paused, partition) = (recorder.open("app", true), TopicPartition::new("t", 0));
+    paused.offset_fetch(&"group".into(), &partition);
+    paused.read(&partition, None);
+    paused.read(&partition, Some((Offset(3), Offset(5))));
+    recorder.open("killed", true).member("group", "dead", MemberRequest::Other);
+    recorder.add_refusal(Finding::new("kind", None, String::new()));
+    list_request(&recorder, 0);
+    let known_after = |pause| {
+        clock.advance(pause);
+        (0..1000).for_each(|_| _ = recorder.open("tool", true).read(&partition, None));
+        paused.read(&partition, None);
+        let traffic = paused.connection.traffic.lock();
+        [
+            traffic.reads.get(&partition).unwrap().began_with_lookup,
+            traffic.offset_fetches.get(&partition).is_some(),
+            recorder.member("group", "dead").is_some(),
+            !recorder.refusals(Timestamp(0)).is_empty(),
+            !recorder.after(0).is_empty(),
+        ]
+    };
+    assert_eq!(known_after(Duration::from_secs(30)), [true; 5]);
+    // A later lookup must not pass for the forgotten start, or a wait would skip records.
+    assert_eq!(known_after(budget::IN_USE), [false; 5]);
 }
 
 #[test]
