@@ -271,9 +271,7 @@ impl Partition {
             is_damaged: state.log.marks().is_damaged(),
             held_back: state.log.marks().held_back(),
             is_leader: leader.is_some(),
-            committed_end: leader
-                .filter(|replicas| replicas.epoch_start() <= state.high_watermark)
-                .map(|_| state.high_watermark),
+            committed_end: state.committed_end(),
             replicas: of_leader(Replicas::assigned),
             in_sync: of_leader(Replicas::in_sync),
             min_in_sync: leader.map_or(0, |all| all.effective_min_in_sync(min_in_sync)),

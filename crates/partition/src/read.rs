@@ -177,6 +177,10 @@ impl PartitionState {
         }
     }
 
+    pub(super) fn committed_end(&self) -> Option<Offset> {
+        (self.leader().ok()?.epoch_start() <= self.high_watermark).then_some(self.high_watermark)
+    }
+
     pub(super) fn check_readable(
         &self,
         epoch: LeaderEpoch,
@@ -242,6 +246,12 @@ impl Partition {
     /// The present offsets.
     pub fn offsets(&self) -> LogOffsetSnapshot {
         self.state.lock().offsets()
+    }
+
+    /// The same, if this broker leads and knows how far its predecessors have committed.
+    pub fn leader_offsets(&self) -> Option<LogOffsetSnapshot> {
+        let state = self.state.lock();
+        state.committed_end().map(|_| state.offsets())
     }
 
     /// The producers with state in this partition, by id.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::fetch_queue::FetchQueue;
 use super::waiters::Isolation;
 use super::{CacheMisses, Limits, Partition, PartitionError};
-use crate::log::{AbortedTransaction, FileSlice, ListedBatch};
+use crate::log::{AbortedSet, FileSlice, ListedBatch};
 use crate::sys::page_cache::CacheMiss;
 use crate::types::{LeaderEpoch, Offset};
 
@@ -16,16 +16,13 @@ pub struct BatchList {
     pub slice: FileSlice,
     /// In order, and at least one.
     pub batches: Vec<ListedBatch>,
-    aborted: Vec<AbortedTransaction>,
+    aborted: AbortedSet,
 }
 
 impl BatchList {
     /// True for the records of an aborted transaction, if the reader's isolation hides those.
     pub fn is_aborted(&self, batch: &ListedBatch) -> bool {
-        self.aborted.iter().any(|aborted| {
-            batch.transactional == Some(aborted.producer_id)
-                && (aborted.first_offset..=aborted.last_offset).contains(&batch.last_offset)
-        })
+        batch.transactional.is_some_and(|it| self.aborted.contains(it, batch.last_offset))
     }
 }
 
@@ -116,7 +113,7 @@ impl Partition {
             }
             aborted = self.find_aborted(&state, (from, end), misses)?;
         }
-        Ok(aborted.map(|aborted| BatchList { slice, batches, aborted }))
+        Ok(aborted.map(AbortedSet::new).map(|aborted| BatchList { slice, batches, aborted }))
     }
 
     /// The readable batches from `from` to the end of their segment, and whether no others follow.

@@ -9,6 +9,7 @@ use super::Inspector;
 use super::state::{Count, PartitionName, Query};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
+use crate::log::AbortedSet;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, Position, Reader};
 use crate::records::batch::batches;
@@ -86,10 +87,7 @@ pub async fn count_here(parts: &BrokerParts, ranges: Vec<(PartitionName, i64)>) 
         let mut counts = Vec::new();
         for (name, from) in ranges {
             let Ok(partition) = partitions.get(&name.0, name.1) else { continue };
-            if partition.figures().committed_end.is_none() {
-                continue;
-            }
-            let offsets = partition.offsets();
+            let Some(offsets) = partition.leader_offsets() else { continue };
             let mut count = Count {
                 partition: name,
                 from,
@@ -124,6 +122,7 @@ fn read_on(partition: &Partition, count: &mut Count, max_bytes: usize) -> Option
     let read = partition.read(&reader, &position, Limits { max_bytes, at_least_one: true }).ok()?;
     let slice = read.slice?;
     let bytes = slice.read().ok()?;
+    let aborted = AbortedSet::new(read.aborted);
     for batch in batches(&bytes) {
         let header = *batch.ok()?.header();
         let last = header.last_offset();
@@ -132,10 +131,8 @@ fn read_on(partition: &Partition, count: &mut Count, max_bytes: usize) -> Option
         let records =
             if header.record_count < 0 { offsets } else { offsets.min(header.record_count.into()) };
         let is_aborted = header.attributes.is_transactional()
-            && read.aborted.iter().any(|it| {
-                it.producer_id == header.producer_id
-                    && (it.first_offset..it.last_offset).contains(&last)
-            });
+            && !header.attributes.is_control()
+            && aborted.contains(header.producer_id, last);
         if is_aborted {
             count.aborted += records;
         } else if !header.attributes.is_control() && records > 0 {

@@ -306,7 +306,7 @@ impl Log {
             checkpoints.ensure_recovery_point()?;
         }
         self.active.seal()?;
-        self.active.set_open_end(self.producers.get().first_undecided_offset().is_some());
+        self.active.set_open_since(self.producers.get().first_undecided_offset());
         let new = Segment::create(&self.folder, base, now)?;
         let old = std::mem::replace(&mut self.active, new);
         tracing::debug!(dir = %self.folder.path.display(), %base, "rolled a new segment");

@@ -112,7 +112,7 @@ pub use self::time_search::{
 };
 use self::truncation::DeletedSegment;
 pub(crate) use self::truncation::REMOVAL_RETRY_MS;
-pub use self::txn_index::AbortedTransaction;
+pub use self::txn_index::{AbortedSet, AbortedTransaction};
 use crate::sys::clock::Clock;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicId};
 

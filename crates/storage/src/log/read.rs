@@ -223,11 +223,17 @@ impl Log {
         }
         let mut aborted = Vec::new();
         // An abort is in the index of the segment with its marker. That can be any later one, up to
-        // the first at whose end no transaction is open.
+        // the first at whose end no transaction from before `upper` is open.
         let (mut is_relevant, mut is_continued) = (true, from < self.local_start_offset());
+        // Local segments need not know which transactions of remote ones are open.
+        let is_local = !is_continued && self.local_gap_end().is_none_or(|end| from >= end);
         for (segment, end) in self.segments_from(from) {
-            let goes_on =
-                is_relevant && segment.base() != self.active.base() && segment.has_open_end(end);
+            if is_local && !is_relevant {
+                break;
+            }
+            let goes_on = is_relevant
+                && segment.base() != self.active.base()
+                && segment.open_since(end).is_some_and(|first| first < upper);
             let has_aborts = !segment.aborted().is_empty();
             if segment.trust() == Trust::Unchecked && (has_aborts || is_continued || goes_on) {
                 unchecked.get_or_insert(segment.base());

@@ -15,7 +15,7 @@ use super::files::{FileSlot, Folder};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
 use crate::sys::removal::Order;
-use crate::types::{Offset, ProducerId};
+use crate::types::{Offset, ProducerId, Sort as _};
 
 /// Length of an entry.
 pub const ENTRY_LEN: usize = 34;
@@ -72,6 +72,26 @@ impl AbortedTransaction {
     }
 }
 
+/// The aborted transactions of a read, which can have as many of them as it has batches.
+#[derive(Debug)]
+pub struct AbortedSet(Vec<AbortedTransaction>);
+
+impl AbortedSet {
+    /// Takes them in any order.
+    pub fn new(mut all: Vec<AbortedTransaction>) -> Self {
+        all.order_by_key(|it| (it.producer_id, it.last_offset));
+        Self(all)
+    }
+
+    /// True if the offset is in an aborted transaction of the producer, or is its marker.
+    pub fn contains(&self, producer: ProducerId, offset: Offset) -> bool {
+        // The transactions of one producer do not overlap.
+        let next =
+            self.0.partition_point(|it| (it.producer_id, it.last_offset) < (producer, offset));
+        self.0.get(next).is_some_and(|it| it.producer_id == producer && it.first_offset <= offset)
+    }
+}
+
 fn damaged(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("transaction index: {what}"))
 }
@@ -80,6 +100,7 @@ fn damaged(what: &str) -> io::Error {
 #[derive(Debug)]
 pub struct TransactionIndex {
     slot: FileSlot,
+    base: Offset,
     /// Size of the complete entries in the file.
     len: u64,
     /// Entries were removed, which a power failure would bring back without a sync.
@@ -89,7 +110,7 @@ pub struct TransactionIndex {
 impl TransactionIndex {
     /// The index of the segment at `base`, its file `len` bytes long (0 when missing).
     pub fn new(folder: &Arc<Folder>, base: Offset, len: u64) -> Self {
-        Self { slot: FileSlot::new(folder, base, FileKind::TxnIndex), len, was_cut: false }
+        Self { slot: FileSlot::new(folder, base, FileKind::TxnIndex), base, len, was_cut: false }
     }
 
     /// The file.
@@ -113,7 +134,7 @@ impl TransactionIndex {
             return Err(damaged("an entry is cut off"));
         }
         let mut sound = true;
-        self.walk(OnMiss::Wait, |_, entry| {
+        self.walk(0, OnMiss::Wait, |_, entry| {
             sound &= entry.last_offset >= base;
             sound
         })?;
@@ -123,7 +144,7 @@ impl TransactionIndex {
     /// All entries.
     pub fn entries(&self) -> io::Result<Vec<AbortedTransaction>> {
         let mut entries = Vec::new();
-        self.walk(OnMiss::Wait, |_, entry| {
+        self.walk(0, OnMiss::Wait, |_, entry| {
             entries.push(*entry);
             true
         })?;
@@ -151,7 +172,7 @@ impl TransactionIndex {
         into: &mut Vec<AbortedTransaction>,
     ) -> io::Result<bool> {
         let mut complete = false;
-        self.walk(on_miss, |_, entry| {
+        self.walk(self.start_for(from, on_miss)?, on_miss, |_, entry| {
             if entry.last_offset >= from && entry.first_offset < upper {
                 into.push(*entry);
             }
@@ -161,10 +182,27 @@ impl TransactionIndex {
         Ok(complete)
     }
 
+    /// A position at most a page before the first entry that ends at `from` or later.
+    fn start_for(&self, from: Offset, on_miss: OnMiss) -> io::Result<u64> {
+        let (mut low, mut high) = (0, self.len / ENTRY_LEN as u64);
+        while from > self.base && high - low > PAGE as u64 {
+            let middle = low + (high - low) / 2;
+            let mut bytes = [0; ENTRY_LEN];
+            on_miss.read_exact_at(&self.slot.existing()?, &mut bytes, middle * ENTRY_LEN as u64)?;
+            // An entry before the segment is damaged, and must not hide those before it.
+            if (self.base + 1..from).contains(&AbortedTransaction::read(&bytes)?.last_offset) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low * ENTRY_LEN as u64)
+    }
+
     /// Removes the first entry that ends at `offset` or later, and all after it.
     pub fn truncate_to(&mut self, offset: Offset) -> io::Result<()> {
         let mut kept = self.len;
-        self.walk(OnMiss::Wait, |position, entry| {
+        self.walk(0, OnMiss::Wait, |position, entry| {
             let before = entry.last_offset < offset;
             if !before {
                 kept = position;
@@ -192,9 +230,10 @@ impl TransactionIndex {
         if self.len == 0 && !self.was_cut { Ok(None) } else { self.slot.existing().map(Some) }
     }
 
-    /// Passes the entries with their positions to `more`, until it returns false.
+    /// Passes the entries from `position` on, each with its own, to `more`, until it returns false.
     fn walk(
         &self,
+        mut position: u64,
         on_miss: OnMiss,
         mut more: impl FnMut(u64, &AbortedTransaction) -> bool,
     ) -> io::Result<()> {
@@ -203,7 +242,6 @@ impl TransactionIndex {
         }
         let file = self.slot.existing()?;
         let mut page = [0; PAGE * ENTRY_LEN];
-        let mut position = 0;
         while position < self.len {
             let wanted = usize::try_from(self.len - position).unwrap_or(usize::MAX).min(page.len());
             let bytes = page.get_mut(..wanted).unwrap_or_default();
@@ -262,6 +300,26 @@ mod tests {
         let bytes = disk.bytes(Path::new("/d/00000000000000000000.txnindex"));
         assert_eq!(bytes.len(), ENTRY_LEN);
         assert_eq!(bytes[..10], [0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+    }
+
+    #[test]
+    fn a_search_skips_all_but_a_page_of_the_earlier_entries() {
+        let mut index = TransactionIndex::new(&folder(&MemoryDisk::new()), Offset(0), 0);
+        let entries =
+            Vec::from_iter((0..1000).map(|n| aborted(n % 3, 2 * n, 2 * n + 1, 2 * n + 2)));
+        entries.iter().for_each(|entry| index.append(entry).unwrap());
+        let set = AbortedSet::new(entries.clone());
+        for (number, entry) in entries.iter().enumerate() {
+            for from in [entry.first_offset, entry.last_offset] {
+                let skipped = index.start_for(from, OnMiss::Wait).unwrap() as usize / ENTRY_LEN;
+                assert!(number - skipped <= PAGE);
+                let mut found = Vec::new();
+                index.collect(from, from + 1, OnMiss::Wait, &mut found).unwrap();
+                assert_eq!(found, [*entry]);
+                assert!(set.contains(entry.producer_id, from));
+                assert!(!set.contains(entry.producer_id, from + 2));
+            }
+        }
     }
 
     #[test]

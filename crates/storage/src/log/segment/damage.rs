@@ -27,20 +27,21 @@ impl Segment {
         self.trust = trust;
     }
 
-    /// False if the producer snapshot at `end`, where the next segment begins, shows that no
-    /// transaction goes on there. Waits for the disk the first time.
-    pub fn has_open_end(&self, end: Offset) -> bool {
-        *self.has_open_end.get_or_init(|| {
+    /// The first offset of the transactions that go on at `end`, where the next segment begins; zero
+    /// if the producer snapshot there does not tell. Waits for the disk the first time.
+    pub fn open_since(&self, end: Offset) -> Option<Offset> {
+        *self.open_since.get_or_init(|| {
             let entries = read_snapshot(self.log.folder(), end).ok().flatten();
             // After a missing segment, the snapshot says nothing about the end of this one.
             let entries = entries.filter(|_| self.read_next_offset().is_ok_and(|next| next == end));
-            entries.is_none_or(|all| all.iter().any(|entry| entry.transaction_start.is_some()))
+            let Some(entries) = entries else { return Some(Offset::ZERO) };
+            entries.iter().filter_map(|entry| entry.transaction_start).min()
         })
     }
 
     /// Sets that when the segment is closed.
-    pub fn set_open_end(&mut self, is_open: bool) {
-        self.has_open_end = OnceLock::from(is_open);
+    pub fn set_open_since(&mut self, first: Option<Offset>) {
+        self.open_since = OnceLock::from(first);
     }
 
     /// Its known damage, in order.

@@ -128,8 +128,8 @@ pub struct Segment {
     index_missing: bool,
     index_implausible: bool,
     trust: Trust,
-    /// A transaction may be open at its end; determined on first use.
-    has_open_end: OnceLock<bool>,
+    /// Where the transactions begin that may be open at its end; determined on first use.
+    open_since: OnceLock<Option<Offset>>,
     /// In order. Searches pass over it.
     damage: Box<[Damage]>,
 }
@@ -160,7 +160,7 @@ impl Segment {
                 || index_len / offset_index::ENTRY_LEN > most
                 || time_len / time_index::ENTRY_LEN > most,
             trust: Trust::Unchecked,
-            has_open_end: OnceLock::new(),
+            open_since: OnceLock::new(),
             damage: Box::default(),
         }
     }
