@@ -52,6 +52,14 @@ enum Condition {
         topic: String,
         /// Records of aborted and open transactions do not count.
         count: u64,
+        /// Only the records after this mark of `ottla wait mark`.
+        #[arg(long, value_name = "MARK", allow_hyphen_values = true)]
+        after: Option<String>,
+    },
+    /// Prints where a topic ends now, for `records --after`.
+    Mark {
+        /// The name of the topic, which need not exist yet.
+        topic: String,
     },
 }
 
@@ -74,9 +82,10 @@ pub fn wait(arguments: WaitArguments, err: &mut dyn Write) -> u8 {
         Condition::Committed { group, topic } => {
             ("/wait/committed", Fields { group: Some(group), topic, ..none })
         }
-        Condition::Records { topic, count } => {
-            ("/wait/records", Fields { topic: Some(topic), count: Some(count), ..none })
+        Condition::Records { topic, count, after } => {
+            ("/wait/records", Fields { topic: Some(topic), count: Some(count), after, ..none })
         }
+        Condition::Mark { topic } => ("/wait/mark", Fields { topic: Some(topic), ..none }),
     };
     let mut report = None;
     let call = async {
@@ -85,7 +94,7 @@ pub fn wait(arguments: WaitArguments, err: &mut dyn Write) -> u8 {
         client.timeout += REPORT_TIME;
         match client.call_route(Method::GET, &fields.url(path), None).await {
             Err(CallError::Refused(StatusCode::GATEWAY_TIMEOUT, text)) => report = Some(text),
-            other => drop(other?),
+            other => print(other?["mark"].as_str().unwrap_or_default(), &mut std::io::stdout())?,
         }
         Ok(())
     };

@@ -30,7 +30,16 @@ async fn waits_and_reports_cover_all_nodes() {
     assert!(text.starts_with("Timed out after 0 s waiting until topic \"orders\" has 10 records"));
     assert!(text.contains("\nTopic \"orders\": 9 records written by"), "{text}");
 
+    let mark = kafka.mark("orders").unwrap();
+    tool("verifiable-producer --repeating-keys 9").await.unwrap();
+    assert!(kafka.wait_blocking(Wait::for_commit("billing").after(&mark)).is_err());
+
+    // The mark outlives the node that has made it.
     kafka.stop_node(1);
-    kafka.wait(Wait::for_records("orders", 9)).await.unwrap();
+    kafka.wait(Wait::for_records("orders", 18)).await.unwrap();
+    let new = |count| Wait::for_records("orders", count).after(&mark);
+    kafka.wait(new(9)).await.unwrap();
+    let text = kafka.wait_blocking(new(10).timeout(Duration::ZERO)).unwrap_err().to_string();
+    assert!(text.contains("has 10 new records: it has 9."), "{text}");
     assert!(kafka.report().contains("Node 1 does not respond"));
 }

@@ -12,7 +12,7 @@ use super::responses::Refusal;
 use super::slots::Slot;
 use super::{HttpState, access, hints};
 use crate::broker::authorizer::Operation;
-use crate::diagnostics::report::records::Records;
+use crate::diagnostics::report::records::{Mark, Records};
 use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
 use crate::types::BrokerId;
 
@@ -33,6 +33,14 @@ pub struct Fields {
     pub topic: Option<String>,
     pub members: Option<usize>,
     pub count: Option<u64>,
+    pub after: Option<String>,
+}
+
+enum Route {
+    Report,
+    /// Of one topic, or of all.
+    Mark(Option<String>),
+    Wait(Condition),
 }
 
 fn invalid(reason: impl Into<String>) -> Refusal {
@@ -62,14 +70,19 @@ impl Fields {
         format!("{path}?{}", serde_urlencoded::to_string(self).unwrap_or_default())
     }
 
-    /// Takes the fields of the route's condition; a report has none.
-    fn take_condition(&mut self, path: &str) -> Result<Option<Condition>, Refusal> {
+    /// Takes the fields that only some routes have.
+    fn take_route(&mut self, path: &str) -> Result<Route, Refusal> {
         let required = |field: &mut Option<String>, name| {
             field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
         };
         let condition = match path.strip_prefix("/wait").unwrap_or(path) {
             // GET /report [since] [without]: the report as `text`; it does not wait for the nodes in `without`, such as `2,3`
-            "/report" if path == "/report" => return Ok(None),
+            "/report" if path == "/report" => return Ok(Route::Report),
+            // GET /wait/mark [topic] [timeout_ms]: where a topic ends, as `mark`; without a topic, the `marks` of all that have had records
+            "/mark" => {
+                self.timeout_ms = None;
+                return Ok(Route::Mark(self.topic.take()));
+            }
             // GET /wait/assigned group [members] [topic] [timeout_ms] [since]: waits until a group has its partitions
             "/assigned" => Condition::Assigned {
                 group: required(&mut self.group, "group")?,
@@ -81,15 +94,18 @@ impl Fields {
                 group: required(&mut self.group, "group")?,
                 topic: self.topic.take(),
             },
-            // GET /wait/records topic count [timeout_ms] [since]: waits until a topic has so many records
-            "/records" => Condition::Records(Records {
-                topic: required(&mut self.topic, "topic")?,
-                count: self.count.take().ok_or_else(|| Refusal::missing("count"))?,
-            }),
+            // GET /wait/records topic count [after] [timeout_ms] [since]: waits until a topic has so many records, in all or after a mark
+            "/records" => {
+                let topic = required(&mut self.topic, "topic")?;
+                let count = self.count.take().ok_or_else(|| Refusal::missing("count"))?;
+                let after = self.after.take().map(|it| Mark::parse(&it, &topic));
+                let after = after.transpose().map_err(invalid)?;
+                Condition::Records(Records { topic, count, after })
+            }
             _ => return Err(Refusal::not_found("The waits are assigned, committed and records.")),
         };
         self.timeout_ms = None;
-        Ok(Some(condition))
+        Ok(Route::Wait(condition))
     }
 }
 
@@ -106,7 +122,7 @@ pub(super) async fn respond(
     let parts = &*broker.parts;
     let mut fields = Fields::parse(request).map_err(invalid)?;
     let timeout = fields.timeout();
-    let condition = fields.take_condition(request.uri.path())?;
+    let route = fields.take_route(request.uri.path())?;
     let without = fields.without.take().unwrap_or_default();
     let absent: Result<_, _> =
         without.split_terminator(',').map(|it| it.parse().map(BrokerId)).collect();
@@ -117,23 +133,38 @@ pub(super) async fn respond(
             parts.allows(user.principal(), user.address.ip(), Operation::Describe, kind, name)
         },
         sees_warnings: access::require_super_user(broker, &user).is_ok(),
-        since: fields.since.take().unwrap_or(0),
+        since: fields.since.take_if(|_| !matches!(route, Route::Mark(_))).unwrap_or(0),
         absent: absent.map_err(|_| invalid("The field without has node ids, such as 2,3."))?,
     };
     if fields != Fields::default() {
         return Err(invalid(format!("This route does not take {}.", fields.url(""))));
     }
-    let Some(condition) = condition else {
-        let forbidden = || {
-            Refusal::new(StatusCode::FORBIDDEN, "A report needs the right Describe on the cluster.")
-        };
-        return Ok(json!({ "text": inspector.report(None).await.ok_or_else(forbidden)? }));
+    if !matches!(route, Route::Report) {
+        slot.lock().hold_for(timeout).map_err(|limit| {
+            let reason = format!("This node has {limit} waits in progress, and takes no more.");
+            Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)
+        })?;
+    }
+    let result = match route {
+        Route::Wait(condition) => inspector.wait(&condition, timeout).await.map(|()| json!({})),
+        Route::Mark(Some(topic)) => {
+            inspector.mark(&topic, timeout).await.map(|it| json!({ "mark": it.to_string() }))
+        }
+        Route::Mark(None) => {
+            let marks = inspector.marks(timeout).await;
+            Ok(json!({ "marks": Vec::from_iter(marks.iter().map(Mark::to_string)) }))
+        }
+        Route::Report => {
+            let forbidden = || {
+                Refusal::new(
+                    StatusCode::FORBIDDEN,
+                    "A report needs the right Describe on the cluster.",
+                )
+            };
+            Ok(json!({ "text": inspector.report(None).await.ok_or_else(forbidden)? }))
+        }
     };
-    slot.lock().hold_for(timeout).map_err(|limit| {
-        let reason = format!("This node has {limit} waits in progress, and takes no more.");
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)
-    })?;
-    inspector.wait(&condition, timeout).await.map(|()| json!({})).map_err(|failure| {
+    result.map_err(|failure| {
         let status = match failure {
             WaitFailure::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
             WaitFailure::NeedsHints => StatusCode::CONFLICT,

@@ -125,6 +125,11 @@ impl TestCluster {
         self.reporter().text()
     }
 
+    /// As [`TestBroker::mark`](super::TestBroker::mark).
+    pub fn mark(&self, topic: &str) -> Result<String, WaitError> {
+        self.reporter().mark(topic)
+    }
+
     /// As [`TestBroker::wait`](super::TestBroker::wait).
     pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
         self.reporter().wait(wait).await

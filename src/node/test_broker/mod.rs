@@ -81,6 +81,11 @@ impl TestBroker {
         self.thread.report.text()
     }
 
+    /// Where a topic ends now, for [`Wait::after`]. The topic need not exist yet.
+    pub fn mark(&self, topic: &str) -> Result<String, WaitError> {
+        self.thread.report.mark(topic)
+    }
+
     /// Waits for a condition, on any async runtime. The error of a timeout has the report.
     pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
         self.thread.report.wait(wait).await

@@ -13,14 +13,35 @@ use super::{Wait, WaitError};
 use crate::broker::{Broadcast, BrokerParts};
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::recorder::Recorder;
-use crate::diagnostics::report::Inspector;
+use crate::diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
 use crate::logging::RecentWarnings;
 use crate::types::Timestamp;
 
 const NOT_RUNNING: &str = "The broker does not run.";
 
-/// Gets the text of a report or of a timeout, or `None` for a condition that is met.
-type Callback = Box<dyn FnOnce(Option<String>) + Send>;
+/// Gets a report, a mark, or no text for a condition that is met.
+type Callback = Box<dyn FnOnce(Result<String, String>) + Send>;
+
+enum Task {
+    Report,
+    Mark(String),
+    Wait(Wait),
+}
+
+impl Task {
+    async fn run(self, inspector: &Inspector<'_>) -> Result<String, String> {
+        let result = match self {
+            Self::Report => Ok(inspector.report(None).await.unwrap_or_default()),
+            Self::Mark(topic) => {
+                inspector.mark(&topic, DEFAULT_TIMEOUT).await.map(|it| it.to_string())
+            }
+            Self::Wait(it) => {
+                inspector.wait(&it.condition()?, it.timeout).await.map(|()| String::new())
+            }
+        };
+        result.map_err(|it| it.to_string())
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct Report {
@@ -53,7 +74,7 @@ impl Report {
     }
 
     pub fn text(&self) -> String {
-        self.inspect_blocking(None).unwrap_or_default()
+        self.inspect_blocking(Task::Report).unwrap_or_else(|last_words| last_words)
     }
 
     /// Call it on the test's thread.
@@ -67,24 +88,27 @@ impl Report {
 
     pub async fn wait(&self, wait: Wait) -> Result<(), WaitError> {
         let (sender, result) = oneshot::channel();
-        self.inspect(Some(wait), Box::new(|text| drop(sender.send(text))));
-        let failure = result.await.unwrap_or_else(|_| Some(self.last_words()));
-        failure.map(WaitError).map_or(Ok(()), Err)
+        self.inspect(Task::Wait(wait), Box::new(|text| drop(sender.send(text))));
+        result.await.unwrap_or_else(|_| Err(self.last_words())).map(drop).map_err(WaitError)
     }
 
     pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
-        self.inspect_blocking(Some(wait)).map(WaitError).map_or(Ok(()), Err)
+        self.inspect_blocking(Task::Wait(wait)).map(drop).map_err(WaitError)
+    }
+
+    pub fn mark(&self, topic: &str) -> Result<String, WaitError> {
+        self.inspect_blocking(Task::Mark(topic.to_owned())).map_err(WaitError)
     }
 
     /// With a channel of the standard library, which may block inside a runtime, too.
-    fn inspect_blocking(&self, wait: Option<Wait>) -> Option<String> {
+    fn inspect_blocking(&self, task: Task) -> Result<String, String> {
         let (sender, result) = mpsc::channel();
-        self.inspect(wait, Box::new(move |text| drop(sender.send(text))));
-        result.recv().unwrap_or_else(|_| Some(self.last_words()))
+        self.inspect(task, Box::new(move |text| drop(sender.send(text))));
+        result.recv().unwrap_or_else(|_| Err(self.last_words()))
     }
 
-    /// Waits, or else makes a report. `done` is dropped without a call if the node has ended.
-    fn inspect(&self, wait: Option<Wait>, done: Callback) {
+    /// `done` is dropped without a call if the node has ended.
+    fn inspect(&self, task: Task, done: Callback) {
         let Some((parts, runtime)) = self.node.get() else { return };
         let Some(parts) = parts.upgrade() else { return };
         runtime.spawn(async move {
@@ -96,12 +120,7 @@ impl Report {
                 since: 0,
                 absent: Vec::new(),
             };
-            done(match wait {
-                Some(it) => {
-                    inspector.wait(&it.condition, it.timeout).await.err().map(|it| it.to_string())
-                }
-                None => inspector.report(None).await,
-            });
+            done(task.run(&inspector).await);
         });
     }
 

@@ -3,14 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::diagnostics::report::records::Records;
+use crate::diagnostics::report::records::{Mark, Records};
 use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT};
 
 /// A condition for [`TestBroker::wait`](super::TestBroker::wait), with a timeout of 30 s.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Wait {
-    pub(super) condition: Condition,
+    condition: Condition,
+    after: Option<String>,
     pub(super) timeout: Duration,
 }
 
@@ -28,7 +29,7 @@ impl Wait {
 
     /// Until the topic has at least so many records that a consumer with `read_committed` gets.
     pub fn for_records(topic: &str, count: u64) -> Self {
-        Self::new(Condition::Records(Records { topic: topic.to_owned(), count }))
+        Self::new(Condition::Records(Records { topic: topic.to_owned(), count, after: None }))
     }
 
     /// Looks at this topic, instead of those of the group.
@@ -42,17 +43,33 @@ impl Wait {
         self
     }
 
+    /// Counts only the records after a [mark](super::TestBroker::mark) of the topic. Other waits
+    /// than [`Self::for_records`] fail with it.
+    pub fn after(self, mark: &str) -> Self {
+        Self { after: Some(mark.to_owned()), ..self }
+    }
+
     /// Fails after this time.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
+    pub(super) fn condition(&self) -> Result<Condition, String> {
+        let mut condition = self.condition.clone();
+        match (&mut condition, &self.after) {
+            (_, None) => {}
+            (Condition::Records(it), Some(mark)) => it.after = Some(Mark::parse(mark, &it.topic)?),
+            _ => return Err("Only the wait for records takes a mark.".to_owned()),
+        }
+        Ok(condition)
+    }
+
     fn new(condition: Condition) -> Self {
-        Self { condition, timeout: DEFAULT_TIMEOUT }
+        Self { condition, after: None, timeout: DEFAULT_TIMEOUT }
     }
 }
 
-/// A wait has timed out, or no node runs. Its text has the reason and the broker's report.
+/// A wait has timed out, its mark does not fit, or no node runs. Its text has the reason and the broker's report.
 #[derive(Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct WaitError(pub(super) String);

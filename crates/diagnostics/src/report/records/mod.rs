@@ -1,9 +1,12 @@
 //! The wait for a number of records in a topic.
 
+mod mark;
+
 use std::fmt;
 
 use ottla_groups::Quoted;
 
+pub use self::mark::Mark;
 use super::condition::{no_leader, pending};
 use super::counts::{Counter, Counts};
 use super::state::PartitionName;
@@ -11,16 +14,20 @@ use super::text::plural;
 use super::wait::Unmet;
 use super::{Inspector, partitions};
 use crate::cluster::ClusterImage;
+use crate::types::SortedSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
     pub topic: String,
     pub count: u64,
+    /// Without it, all records count.
+    pub after: Option<Mark>,
 }
 
 impl fmt::Display for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "topic {} has {}", Quoted(&self.topic), plural(&self.count, "record"))
+        let noun = if self.after.is_some() { "new record" } else { "record" };
+        write!(f, "topic {} has {}", Quoted(&self.topic), plural(&self.count, noun))
     }
 }
 
@@ -32,7 +39,8 @@ impl Records {
         counter: &mut Counter,
     ) -> Result<(), Unmet> {
         let partitions = partitions(image, &self.topic);
-        let ranges = partitions.iter().map(|it| (it.clone(), 0)).collect();
+        let start = |index| self.after.as_ref().map_or(0, |it| it.start(image, index));
+        let ranges = partitions.iter().cloned().zip((0..).map(start)).collect();
         let counts = counter.count(inspector, image, ranges, &[]).await;
         let is_counting = counts.values().any(|it| !it.is_complete() && it.next > it.from);
         let unmet = if is_counting { Unmet::Counting } else { Unmet::NotYet };
@@ -47,7 +55,8 @@ pub fn has_records(
     counts: &Counts,
 ) -> Result<(), String> {
     let records = counts.values().map(|it| it.records.unsigned_abs()).sum::<u64>();
-    match partitions.iter().find(|it| !counts.contains_key(&((*it).clone(), 0))) {
+    let counted: SortedSet<_> = counts.keys().map(|it| &it.0).collect();
+    match partitions.iter().find(|it| !counted.contains(it)) {
         _ if records >= wanted => Ok(()),
         Some(partition) => Err(no_leader(partition)),
         None if counts.values().all(|it| it.is_complete()) => {
