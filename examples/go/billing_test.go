@@ -12,7 +12,7 @@ func TestAnOrderIsBilled(t *testing.T) {
 	client := startBilling(t, kafka.Addrs())
 	kafka.WaitForAssignment(t, "billing")
 	client.Produce(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("book")}, nil)
-	kafka.WaitForRecords(t, "invoices", 1)
+	kafka.WaitForRecords(t, "invoices", 1, ottlatest.WaitInThisTest())
 	kafka.WaitForCommit(t, "billing")
 }
 

@@ -10,15 +10,15 @@ from confluent_kafka import Consumer, Producer  # type: ignore[import-not-found,
 
 @contextmanager
 def running_billing(servers: str) -> Iterator[None]:
-    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing", "auto.commit.interval.ms": 100})
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing", "enable.auto.commit": False})
     consumer.subscribe(["sales"])
-    with writing_invoices(servers, consumer):
+    with writing_invoices(servers, consumer, commits=True):
         yield
 
 
 @contextmanager
-def writing_invoices(servers: str, consumer: Consumer) -> Iterator[None]:
-    """Runs the consumer in a thread, and closes it at the end."""
+def writing_invoices(servers: str, consumer: Consumer, *, commits: bool = False) -> Iterator[None]:
+    """Runs the consumer in a thread, and closes it at the end. With `commits`, it commits each sale when its invoice is stored."""
     producer = Producer({"bootstrap.servers": servers})
     stop = Event()
 
@@ -28,6 +28,8 @@ def writing_invoices(servers: str, consumer: Consumer) -> Iterator[None]:
             if sale is not None and not sale.error():
                 producer.produce("invoices", sale.value())
                 producer.flush(30)
+                if commits:
+                    consumer.commit(message=sale, asynchronous=False)
 
     with closing(consumer), ThreadPoolExecutor() as pool:
         running = pool.submit(run)

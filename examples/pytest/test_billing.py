@@ -12,5 +12,5 @@ def test_a_sale_is_billed():
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
         producer.produce("sales", "book")
         producer.flush(30)
-        kafka.wait_for_records("invoices", 1)
+        kafka.wait_for_records("invoices", 1, in_this_test=True)
         kafka.wait_for_commit("billing")

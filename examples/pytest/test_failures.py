@@ -31,11 +31,11 @@ def test_rebalance_before_commit(ottla, ottla_faults, naive):
     send(ottla, "payments", "first")
     consumer.subscribe(["payments"], on_revoke=commit)
     with writing_invoices(ottla, consumer):
-        ottla_faults.wait_for_records("invoices", 1)
+        ottla_faults.wait_for_records("invoices", 1, in_this_test=True)
         ottla_faults.rebalance("billing")
         ottla_faults.wait_for_assignment("billing")
         send(ottla, "payments", "second")
-        ottla_faults.wait_for_records("invoices", 2)
+        ottla_faults.wait_for_records("invoices", 2, in_this_test=True)
     assert read(ottla, "invoices") == ["first", "second"]
 
 

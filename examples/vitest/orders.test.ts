@@ -25,6 +25,7 @@ test("an order is billed", { timeout: 60_000 }, async () => {
   const producer = kafka.producer();
   await producer.connect();
   await producer.send({ topic: "orders", messages: [{ value: "book" }] });
+  // KafkaJS commits a record only after eachMessage has returned.
   await ottla.waitForCommit("billing");
   expect(billed).toEqual(["book"]);
   await Promise.all([producer.disconnect(), consumer.disconnect()]);

@@ -47,6 +47,12 @@ func (b *Broker) Reset(t testing.TB) {
 	b.mustCall(t, http.MethodPost, "actions/reset", fields{}, nil)
 }
 
+// ResetKeepingTopics is the reset for clients that stay alive: all topics keep their ids and offsets, and lose only their records.
+func (b *Broker) ResetKeepingTopics(t testing.TB) {
+	t.Helper()
+	b.mustCall(t, http.MethodPost, "actions/reset", fields{"keep_topics": true}, nil)
+}
+
 // MoveLeader makes another in-sync replica the leader, and returns its id.
 func (c *Cluster) MoveLeader(t testing.TB, topic string, partition int) int {
 	t.Helper()

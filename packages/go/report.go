@@ -41,13 +41,16 @@ type attachment struct {
 	since       *window
 	finalReport atomic.Pointer[string] // from just before Close
 	isReported  atomic.Bool            // by the timeout of a wait
+	marks       []string               // where the topics ended when the test began
+	marksError  error                  // fails only a wait that needs them
 }
 
-// Attach logs what the broker saw if t fails, since the previous attached test ended.
+// Attach logs what the broker saw if t fails, since the previous attached test ended. It is also the start for [WaitInThisTest].
 // Call it first in each test that uses a broker from [New]. [Start] does it for its own test.
 func (b *Broker) Attach(t testing.TB) {
 	t.Helper()
 	test := &attachment{since: b.window.Load()}
+	test.marks, test.marksError = b.markAll()
 	if _, isAttached := b.attached.LoadOrStore(t.Name(), test); isAttached {
 		return
 	}
@@ -78,7 +81,7 @@ func (b *Broker) attachmentOf(t testing.TB) *attachment {
 	if test, isAttached := b.attached.Load(t.Name()); isAttached {
 		return test.(*attachment)
 	}
-	return &attachment{since: b.window.Load()}
+	return &attachment{since: b.window.Load(), marksError: errors.New("call Attach first, also in a subtest")}
 }
 
 // Hints returns the hints that the report of t would have, oldest first.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 )
@@ -19,8 +20,9 @@ const (
 type WaitOption func(*waitRequest)
 
 type waitRequest struct {
-	query   url.Values
-	timeout time.Duration
+	query      url.Values
+	timeout    time.Duration
+	inThisTest bool
 }
 
 // WaitTimeout replaces the default of 30 s, after which a wait fails the test with the report.
@@ -36,6 +38,33 @@ func WaitMembers(count int) WaitOption {
 // WaitTopic makes [Broker.WaitForAssignment] or [Broker.WaitForCommit] wait for all partitions of this topic.
 func WaitTopic(name string) WaitOption {
 	return func(request *waitRequest) { request.query.Add("topic", name) }
+}
+
+// WaitInThisTest makes [Broker.WaitForRecords] count only the records since the test called [Broker.Attach] or [Start].
+func WaitInThisTest() WaitOption {
+	return func(request *waitRequest) { request.inThisTest = true }
+}
+
+// WaitAfter makes [Broker.WaitForRecords] count only the records after a [Broker.Mark].
+func WaitAfter(mark string) WaitOption {
+	return func(request *waitRequest) { request.query.Add("after", mark) }
+}
+
+// Mark returns where the topic ends now, for [WaitAfter]. It need not exist yet.
+func (b *Broker) Mark(t testing.TB, topic string) string {
+	t.Helper()
+	var response struct{ Mark string }
+	if _, err := b.get(b.base(), "/wait/mark?topic="+url.QueryEscape(topic), callTimeout, &response); err != nil {
+		t.Fatalf("ottla: %v", err)
+	}
+	return response.Mark
+}
+
+// markAll lets the broker wait briefly for new leaders. Then it responds with the marks that it has.
+func (b *Broker) markAll() ([]string, error) {
+	var response struct{ Marks []string }
+	_, err := b.get(b.base(), "/wait/mark?timeout_ms=2000", reportTimeout, &response)
+	return response.Marks, err
 }
 
 // WaitForAssignment waits until the group has its partitions. A record that is sent afterwards arrives also at a consumer that begins at the end.
@@ -62,6 +91,19 @@ func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, optio
 	request := waitRequest{query: query, timeout: defaultWaitTimeout}
 	for _, option := range options {
 		option(&request)
+	}
+	if request.inThisTest {
+		if condition != "records" || query.Has("after") {
+			t.Fatalf("ottla: WaitInThisTest applies only to WaitForRecords without WaitAfter")
+		}
+		if test.marksError != nil {
+			t.Fatalf("ottla: the start of this test was not marked: %v", test.marksError)
+		}
+		for _, mark := range test.marks {
+			if strings.HasPrefix(mark, query.Get("topic")+":") {
+				request.query.Set("after", mark)
+			}
+		}
 	}
 	request.query.Set("timeout_ms", fmt.Sprint(request.timeout.Milliseconds()))
 	request.query.Set("since", fmt.Sprint(test.since.sinceMs))

@@ -31,3 +31,30 @@ func TestATimeoutShowsTheReportOnce(t *testing.T) {
 	})
 	equal(t, logged, "")
 }
+
+func TestEarlierTestsDoNotCount(t *testing.T) {
+	broker := Start(t, topics)
+	for _, name := range []string{"first", "second"} {
+		t.Run(name, func(t *testing.T) {
+			failsWith(t, "call Attach", func(t testing.TB) { broker.WaitForRecords(t, "orders", 1, WaitInThisTest()) })
+			broker.Attach(t)
+			mark := broker.Mark(t, "orders")
+			produce(t, broker)
+			for _, option := range []WaitOption{WaitInThisTest(), WaitAfter(mark)} {
+				broker.WaitForRecords(t, "orders", 1, option)
+				failsWith(t, "it has 1", func(t testing.TB) { broker.WaitForRecords(t, "orders", 2, option, WaitTimeout(0)) })
+			}
+		})
+	}
+	broker.WaitForRecords(t, "orders", 2, WaitInThisTest())
+	failsWith(t, "applies only", func(t testing.TB) { broker.WaitForCommit(t, "billing", WaitInThisTest()) })
+}
+
+func TestAResetCanKeepTopics(t *testing.T) {
+	broker := Start(t, topics)
+	produce(t, broker)
+	mark := broker.Mark(t, "orders")
+	broker.ResetKeepingTopics(t)
+	equal(t, broker.Mark(t, "orders"), mark)
+	failsWith(t, "it has 0", func(t testing.TB) { broker.WaitForRecords(t, "orders", 1, WaitTimeout(0)) })
+}

@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from test_reports import CLUSTER, SASL, SECURED, needs_cluster, produce
 
 PARTITIONS = 3
-TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "shared", "transfers", "orders")]
+TOPICS = [f"{name}:{PARTITIONS}" for name in ("classic", "consumer", "shared", "transfers", "orders", "reused")]
 
 
 @pytest.fixture(scope="module", params=["one_node", pytest.param("paused_node", marks=needs_cluster)])
@@ -121,6 +121,63 @@ def test_markers_and_aborted_records_do_not_count(broker: ottla.Broker) -> None:
         broker.wait_for_commit("audit")
 
 
+def assert_count(broker: ottla.Faults, topic: str, count: int, **options: Any) -> None:
+    broker.wait_for_records(topic, count, **options)
+    with pytest.raises(TimeoutError, match=rf"it has {count}\."):
+        broker.wait_for_records(topic, count + 1, timeout=0.1, **options)
+
+
+@pytest.mark.parametrize("timestamp", [0, 1, 2], ids=["now", "old", "old_again"])
+def test_earlier_tests_do_not_count(broker: ottla.Broker, timestamp: int) -> None:
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
+    for partition in range(PARTITIONS):
+        producer.produce("reused", "book", partition=partition, timestamp=timestamp)
+    assert producer.flush(90) == 0
+    assert_count(broker, "reused", PARTITIONS, in_this_test=True)
+
+
+@pytest.fixture
+def sent_in_the_set_up(ottla_faults: ottla.Broker) -> None:
+    assert produce(ottla_faults.bootstrap_servers, "prepared")
+
+
+@pytest.mark.usefixtures("sent_in_the_set_up")
+@pytest.mark.parametrize("_round", range(2))
+def test_a_test_begins_with_the_fixture(ottla_faults: ottla.Broker, _round: int) -> None:
+    assert_count(ottla_faults, "prepared", 1, in_this_test=True)
+    with pytest.raises(ottla.FaultError, match="not known"):
+        ottla.Faults(ottla_faults.url).wait_for_records("prepared", 1, in_this_test=True)
+
+
+@pytest.mark.parametrize("keep_topics", [False, True])
+def test_a_mark_holds_after_a_reset(keep_topics: bool) -> None:
+    with ottla.broker_with_faults() as own:
+        before_the_topic = own.mark("orders")
+        assert produce(own.bootstrap_servers, "orders")
+        assert_count(own, "orders", 1, after=before_the_topic)
+        mark = own.mark("orders")
+        own.reset(keep_topics=keep_topics)
+        assert (own.mark("orders") == mark) == keep_topics
+        assert produce(own.bootstrap_servers, "orders")
+        assert_count(own, "orders", 1, after=mark)
+        assert_count(own, "orders", 1, in_this_test=True)
+        for wrong in "", own.mark("other"), mark + "x", mark + ".-1":
+            with pytest.raises(ottla.FaultError, match="is not a mark"):
+                own.wait_for_records("orders", 1, after=wrong)
+
+
+@needs_cluster
+def test_a_paused_node_spoils_only_the_marks_of_its_topics() -> None:
+    with ottla.cluster(topics=["single:3:1", "orders:3"]) as cluster:
+        assert produce(cluster.bootstrap_servers, "orders")
+        cluster.pause_node(1)
+        cluster.mark("orders")  # It waits for the new leaders.
+        cluster._begin_test()
+        assert_count(cluster, "orders", 0, in_this_test=True)
+        with pytest.raises(ottla.FaultError, match="No leader of single-"):
+            cluster.wait_for_records("single", 1, in_this_test=True)
+
+
 def test_the_commands_wait_and_report(broker: ottla.Broker) -> None:
     url = f"--url={broker.url}"
     with consuming({"bootstrap.servers": broker.bootstrap_servers, "group.id": "billing"}, "orders", Queue()):
@@ -128,7 +185,8 @@ def test_the_commands_wait_and_report(broker: ottla.Broker) -> None:
         assert produce(broker.bootstrap_servers, "orders")
         assert command("wait", "records", "orders", "1", url).returncode == 0
         assert command("wait", "committed", "billing", url).returncode == 0
-    late = command("wait", "records", "orders", "2", "--timeout=1", url)
+    mark = command("wait", "mark", "orders", url).stdout.strip()
+    late = command("wait", "records", "orders", "1", "--after", mark, "--timeout=1", url)
     assert late.returncode == 1 and "Timed out" in late.stderr
     for report in late.stderr, command("report", url).stdout, ottla.Faults(broker.url).report(), broker.report():
         assert 'Topic "orders": 1 record written' in report
@@ -152,7 +210,8 @@ def test_a_secured_broker_tells_a_stranger_nothing(start: Any) -> None:
         assert produce(secured.bootstrap_servers, "salaries", **SASL)
         secured.wait_for_records("salaries", 1)
         assert "salaries" in command("report", f"--url={secured.url}", "--user=admin", OTTLA_FAULTS_PASSWORD="secret").stdout
-        calls = {"report": [], "wait_for_records": ["salaries", 1], "wait_for_commit": ["payroll"], "wait_for_assignment": ["payroll"]}
+        assert ottla.Faults(secured.url, login=("stranger", "other"))._request("GET", "/wait/mark") == {"marks": []}
+        calls = {"report": [], "mark": ["salaries"], "wait_for_records": ["salaries", 1], "wait_for_commit": ["payroll"], "wait_for_assignment": ["payroll"]}
         for login, status in (None, 401), (("admin", "wrong"), 401), (("stranger", "other"), 403):
             for method, arguments in calls.items():
                 with pytest.raises(ottla.FaultError) as refusal:

@@ -2,7 +2,7 @@ import { type Call, type Credentials, ignoreDeath, send } from "./control";
 import { type Hint, Journal, type WaitOptions } from "./journal";
 import type { BrokerProcess } from "./process";
 import { Rule, type Scope } from "./rule";
-import { watchBroker } from "./watch";
+import { markOfTest, watchBroker } from "./watch";
 
 /** A request of a client. */
 export interface RecentRequest {
@@ -103,9 +103,24 @@ export class Broker {
     return this.#journal.wait("committed", { group }, options);
   }
 
-  /** Waits until the topic has at least so many records that a consumer with read_committed would get. */
-  waitForRecords(topic: string, count: number, options?: WaitOptions): Promise<void> {
-    return this.#journal.wait("records", { topic, count }, options);
+  /**
+   * Waits until the topic has at least so many records that a consumer with read_committed would get.
+   * With `inThisTest`, which needs the set-up for reports, only those count that came since the test began; with `after`, those after a `mark`.
+   */
+  async waitForRecords(topic: string, count: number, options?: WaitOptions & { inThisTest?: boolean; after?: string }): Promise<void> {
+    if (options?.inThisTest === undefined) {
+      return this.#journal.wait("records", { topic, count }, options);
+    }
+    const { inThisTest, ...others } = options;
+    if (inThisTest && others.after !== undefined) {
+      throw new TypeError("Pass either inThisTest or after");
+    }
+    return this.#journal.wait("records", { topic, count, after: inThisTest ? markOfTest(this.#journal, topic) : undefined }, others);
+  }
+
+  /** Where the topic ends now, for `waitForRecords`. It need not exist yet. */
+  mark(topic: string): Promise<string> {
+    return this.#journal.mark(topic);
   }
 
   /** Responds with an error instead of carrying out the request. */
@@ -172,9 +187,12 @@ export class Broker {
     await this.call("POST", "actions/run-compaction", { topic });
   }
 
-  /** Deletes all records, groups, rules and recent requests. Only the topics at start remain. */
-  async reset(): Promise<void> {
-    await this.call("POST", "actions/reset", {});
+  /**
+   * Deletes all records, groups, rules and recent requests. Only the topics at start remain.
+   * Clients that stay alive need `keepTopics`: all topics then keep their ids and offsets, and lose only their records.
+   */
+  async reset(options: { keepTopics?: boolean } = {}): Promise<void> {
+    await this.call("POST", "actions/reset", options);
   }
 
   async #addRule(fields: object): Promise<Rule> {

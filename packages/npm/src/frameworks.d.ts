@@ -5,7 +5,7 @@ declare module "vitest" {
     task: { result?: { state: string; errors?: { message: string }[] } };
     onTestFinished(handler: () => Promise<void>): void;
   }
-  export function beforeEach(hook: (context: Context) => void): void;
+  export function beforeEach(hook: (context: Context) => Promise<void>): void;
 }
 
 declare module "jest-environment-node" {

@@ -4,11 +4,11 @@ import { TestEnvironment } from "jest-environment-node";
 import { watchTest } from "./watch";
 
 export default class OttlaEnvironment extends TestEnvironment {
-  readonly #ends = new WeakMap<object, ReturnType<typeof watchTest>>();
+  readonly #ends = new WeakMap<object, Awaited<ReturnType<typeof watchTest>>>();
 
   async handleTestEvent({ name, test }: { name: string; test?: { errors: unknown[] } }): Promise<void> {
     if (test && name === "test_started") {
-      this.#ends.set(test, watchTest(this.global));
+      this.#ends.set(test, await watchTest(this.global));
     } else if (test && name === "test_done") {
       const report = await this.#ends.get(test)?.(test.errors.length > 0, test.errors.flat());
       if (report) {

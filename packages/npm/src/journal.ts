@@ -70,6 +70,15 @@ export class Journal {
     return [...new Map(hints.map((hint) => [hint.text, hint])).values()].sort((a, b) => a.timeMs - b.timeMs);
   }
 
+  async mark(topic: string): Promise<string> {
+    return (await this.#get<{ mark: string }>(this.#base, `/wait/mark?${new URLSearchParams({ topic })}`, DEFAULT_WAIT_MS + WAIT_MARGIN_MS)).mark;
+  }
+
+  /** The broker waits briefly for new leaders, and then responds with the marks that it has. */
+  async markAll(): Promise<string[]> {
+    return (await this.#get<{ marks: string[] }>(this.#base, "/wait/mark?timeout_ms=2000", REPORT_TIMEOUT_MS)).marks;
+  }
+
   /** The broker refuses an option that the condition does not have. */
   async wait(condition: string, subject: object, options: WaitOptions = {}): Promise<void> {
     if (typeof options !== "object") {

@@ -3,8 +3,8 @@
 import { beforeEach, type TestContext } from "node:test";
 import { watchTest } from "./watch";
 
-beforeEach((context) => {
+beforeEach(async (context) => {
   const t = context as TestContext & { passed?: boolean; error?: unknown };
-  const end = watchTest();
+  const end = await watchTest();
   t.after(async () => (await end(t.passed === false, [t.error])).match(/.+/g)?.forEach((line) => t.diagnostic(line)));
 });

@@ -3,8 +3,8 @@
 import { beforeEach } from "vitest";
 import { watchTest } from "./watch.js";
 
-beforeEach(({ task, onTestFinished }) => {
-  const end = watchTest();
+beforeEach(async ({ task, onTestFinished }) => {
+  const end = await watchTest();
   onTestFinished(async () => {
     const report = await end(task.result?.state === "fail", task.result?.errors);
     const error = task.result?.errors?.at(-1);

@@ -4,6 +4,8 @@ import type { Journal, Window } from "./journal";
 
 interface Test {
   windows: Map<Journal, Window>;
+  /** Where the topics ended when it began. An error fails only a wait that needs them. */
+  marks: Map<Journal, string[] | Error>;
   reportsOfStopped: Map<Journal, string>;
 }
 
@@ -28,10 +30,30 @@ export function watchBroker(journal: Journal): () => Promise<void> {
   };
 }
 
+/** Undefined if all records of the topic are newer than the running test. */
+export function markOfTest(journal: Journal, topic: string): string | undefined {
+  const found = [...registry().tests].map((test) => {
+    const marks = test.marks.get(journal) ?? [];
+    if (!Array.isArray(marks)) {
+      throw new Error(`The start of this test was not marked: ${marks.message}`);
+    }
+    return marks.find((mark) => mark.startsWith(`${topic}:`));
+  });
+  if (found.length === 0) {
+    throw new Error("The start of this test is not known: set up ottla/vitest, ottla/jest or ottla/node-test, or use mark() and { after }");
+  }
+  // Nothing tells which of the running tests has called.
+  if (new Set(found).size > 1) {
+    throw new Error("Concurrent or nested tests began at different offsets of this topic: use mark() and { after }");
+  }
+  return found[0];
+}
+
 /** Call the result at the test's end. It resolves to the report, which is empty unless the test has failed, or if its errors have it already. */
-export function watchTest(scope?: object): (hasFailed: boolean, errors?: unknown[]) => Promise<string> {
+export async function watchTest(scope?: object): Promise<(hasFailed: boolean, errors?: unknown[]) => Promise<string>> {
   const { journals, tests } = registry(scope);
-  const test: Test = { windows: new Map([...journals].map((journal) => [journal, journal.window])), reportsOfStopped: new Map() };
+  const test: Test = { windows: new Map([...journals].map((journal) => [journal, journal.window])), marks: new Map(), reportsOfStopped: new Map() };
+  await Promise.all([...journals].map(async (journal) => test.marks.set(journal, await journal.markAll().catch((error: Error) => error))));
   tests.add(test);
   return async (hasFailed, errors = []) => {
     const reports = await Promise.all([...(hasFailed ? journals : [])].map(async (each) => [each, await each.report(test.windows.get(each))] as const));

@@ -41,7 +41,10 @@ module.exports = (test, beforeAll, afterEach) => {
     assert.fail("failure 4");
   });
 
-  test("waiting", () => shared.waitForRecords("orders", 2, { timeoutMs: 0 }));
+  test("waiting", () => {
+    tool(shared, "console-producer", "--topic", "orders");
+    return shared.waitForRecords("orders", 2, { inThisTest: true, timeoutMs: 0 });
+  });
 
   test("killed", () => {
     shared.child.kill("SIGKILL");

@@ -144,3 +144,15 @@ test("waits and reports need no failures on demand", async () => {
   await broker.stop();
   assert.equal(await broker.report(), "The broker has stopped.");
 });
+
+test("a mark leaves out earlier records, and a reset can keep topics", async () => {
+  await using broker = await startBroker({ topics: ["orders"] });
+  produce(broker);
+  const after = await broker.mark("orders");
+  await assert.rejects(broker.waitForRecords("orders", 1, { after, timeoutMs: 0 }), /it has 0/);
+  await broker.reset({ keepTopics: true });
+  assert.equal(await broker.mark("orders"), after);
+  await assert.rejects(broker.waitForRecords("orders", 1, { timeoutMs: 0 }), /it has 0/);
+  produce(broker);
+  await broker.waitForRecords("orders", 1, { after });
+});

@@ -82,19 +82,19 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
     const expected = [/client/i, /^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /client/i, /Refused.*own/, /^The broker has died \(SIGKILL\)/];
     assert.equal(reports.length, expected.length, output);
     expected.forEach((pattern, index) => assert.match(reports[index], pattern, output));
-    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*Timed out after.*failure 5/s);
+    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*Timed out after.*2 new records: it has 1.*failure 5/s);
     assert.doesNotMatch(output, /Refused: .*unseen|ECONN/);
   });
 }
 
 test("all nodes report, also to a test during which another has ended", NEEDS_CLUSTER, async () => {
   await using cluster = await startCluster({ topics: ["keyed:1:3:compact"] });
-  const end = watchTest();
+  const end = await watchTest();
   for (const node of [1, 2]) {
     await cluster.moveLeader("keyed", 0, node);
     refuse(cluster);
   }
-  assert.equal(await watchTest()(false), "");
+  assert.equal(await (await watchTest())(false), "");
   await cluster.killNode(1);
   const report = await end(true);
   assert.match(report, REFUSAL);
@@ -102,12 +102,25 @@ test("all nodes report, also to a test during which another has ended", NEEDS_CL
   assert.equal(report.match(/keyed.* \(refusals\)$/gm)?.length, 1, report);
 });
 
+test("a wait does not guess when its test began", async () => {
+  await using broker = await startBroker({ topics: ["keyed"] });
+  const wait = () => broker.waitForRecords("keyed", 1, { inThisTest: true });
+  await assert.rejects(wait(), /not known/);
+  const endFirst = await watchTest();
+  spawnSync(OTTLA_BINARY, ["console-producer", "--bootstrap-server", broker.bootstrapServers, "--topic", "keyed"], { input: "book\n" });
+  const endSecond = await watchTest();
+  await assert.rejects(wait(), /Concurrent/);
+  await endSecond(false);
+  await wait();
+  await endFirst(false);
+});
+
 const token = [{ alg: "none" }, { sub: "admin", iat: 1, exp: 9999999999 }].map((part) => `${Buffer.from(JSON.stringify(part)).toString("base64url")}.`).join("");
 
 for (const credentials of [{}, { login: { username: "admin", password: "secret" } }, { token }]) {
   const [kind] = Object.keys(credentials);
   test(`a secured broker with ${kind ?? "no credentials"}`, async () => {
-    const end = watchTest();
+    const end = await watchTest();
     await using broker = await startBroker({ topics: ["keyed:1:1:compact"], settings: SECURED, ...credentials });
     refuse(broker, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", `sasl.jaas.config=${PLAIN};`);
     assert.match(await end(true), kind ? REFUSAL : /keyed.* \(refusals\)$/m);

@@ -16,6 +16,9 @@ from .faults import FaultError, Faults, Hint, _parse
 
 LAST_LINES = 15
 HINTS_TIMEOUT_SECONDS = 2
+# The broker waits for new leaders, and then responds with the marks that it has.
+MARKS_PATH = "/wait/mark?timeout_ms=2000"
+MARKS_TIMEOUT_SECONDS = 5
 # The sockets of a process close a moment before it has an exit status.
 EXIT_SECONDS = 1
 WINDOWS_TICK_SECONDS = 0.016
@@ -31,6 +34,9 @@ class Journal:
     def __init__(self, process: subprocess.Popen[bytes], stderr: IO[bytes], started: dict[str, Any], control: Faults | None, nodes: list[Faults]) -> None:
         self.title = f"Ottla at {started['bootstrap_servers']}"
         self.final_report: str | None = None
+        # Where the topics ended when the test began. All records of a broker that a test starts are its own.
+        self.marks: list[str] | Exception | None = None if watched is None else []
+        self._is_marked = False
         self._process = process
         self._stderr = stderr
         self._control = control
@@ -63,7 +69,17 @@ class Journal:
             except AttributeError:  # Before Python 3.11, or a frozen exception.
                 logging.getLogger("ottla").warning(note)
 
+    def begin_test(self) -> None:
+        """Only the first call in a test counts. An error is kept for the waits that need the marks."""
+        if not self._is_marked and self.final_report is None:
+            self._is_marked = True
+            try:
+                self.marks = self._require_control()._request("GET", MARKS_PATH, timeout=MARKS_TIMEOUT_SECONDS)["marks"]
+            except Exception as error:  # noqa: BLE001 (also what a test's mocks raise)
+                self.marks = error
+
     def advance(self) -> None:
+        self.marks, self._is_marked = None, False
         if sys.platform == "win32":
             # Our clock can be a tick behind the broker's, and the window would then include the end of the previous test.
             sleep(WINDOWS_TICK_SECONDS)

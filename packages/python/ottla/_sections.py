@@ -1,4 +1,4 @@
-"""A plugin for pytest that adds what the brokers saw to the report of a failing test."""
+"""A plugin for pytest that tells brokers when a test begins, and adds what they saw to its report if it fails."""
 
 from collections.abc import Generator
 from typing import Any
@@ -6,11 +6,21 @@ from typing import Any
 import pytest  # type: ignore[import-not-found, unused-ignore]
 
 from . import _journal
+from .faults import Broker
 
 
 def pytest_configure() -> None:
     if _journal.watched is None:
         _journal.watched = []
+
+
+@pytest.hookimpl(tryfirst=True)  # type: ignore[untyped-decorator, unused-ignore]
+def pytest_runtest_call(item: Any) -> None:
+    """For a project's own fixtures. A test without a broker among its fixtures sends no request."""
+    for value in (getattr(item, "funcargs", None) or {}).values():
+        # `isinstance` would make a lazy proxy load its object.
+        if issubclass(type(value), Broker):
+            value._begin_test()
 
 
 # The outermost wrapper, so that an expected failure is no failure any more.

@@ -220,9 +220,12 @@ class Faults:
         """Makes a node the leader, by default any other in-sync replica; returns its id."""
         return int(self._act("move-leader", topic=topic, partition=partition, node=node)["leader"])
 
-    def reset(self) -> None:
-        """Deletes all records, groups, rules and recent requests. Only the topics at start remain."""
-        self._act("reset")
+    def reset(self, *, keep_topics: bool = False) -> None:
+        """Deletes all records, groups, rules and recent requests. Only the topics at start remain.
+
+        Clients that stay alive need `keep_topics`: all topics then keep their ids and offsets, and lose only their records."""
+        # Older brokers refuse the field.
+        self._act("reset", **({"keep_topics": True} if keep_topics else {}))
 
     def wait_for_assignment(self, group: str, members: int = 1, topic: str | None = None, timeout: float = 30) -> None:
         """Waits until the group has so many members and its partitions, or all of `topic`. Its consumers must be polling, as in another thread.
@@ -237,10 +240,21 @@ class Faults:
         __tracebackhide__ = True
         self._wait("committed", timeout, group=group, topic=topic)
 
-    def wait_for_records(self, topic: str, count: int, timeout: float = 30) -> None:
-        """Waits until the topic has at least so many records that a consumer with read_committed would get."""
+    def wait_for_records(self, topic: str, count: int, timeout: float = 30, *, in_this_test: bool = False, after: str | None = None) -> None:
+        """Waits until the topic has at least so many records that a consumer with read_committed would get.
+
+        With `in_this_test`, only those count that came since pytest began the test; with `after`, those after a `mark`."""
         __tracebackhide__ = True
-        self._wait("records", timeout, topic=topic, count=count)
+        if in_this_test and after is not None:
+            raise TypeError("Pass either in_this_test or after")
+        self._wait("records", timeout, topic=topic, count=count, after=self._mark_of_test(topic) if in_this_test else after)
+
+    def mark(self, topic: str) -> str:
+        """Where the topic ends now, for `wait_for_records`. It need not exist yet."""
+        return str(self._request("GET", f"/wait/mark?{urlencode({'topic': topic})}")["mark"])
+
+    def _mark_of_test(self, topic: str) -> str | None:
+        raise FaultError(f"The start of this test is not known: call mark({topic!r}) there, and pass it as `after`")
 
     def report(self) -> str:
         """What the broker saw, for people: hints, refusals, clients, topics, groups, open transactions and warnings."""
@@ -310,6 +324,17 @@ class Broker(Faults):
     def report(self) -> str:
         """What a failing test would show now. It covers the same time as `hints`."""
         return super().report() if self._journal is None else self._journal.report()
+
+    def _begin_test(self) -> None:
+        if self._journal is not None:
+            self._journal.begin_test()
+
+    def _mark_of_test(self, topic: str) -> str | None:
+        if self._journal is None or (marks := self._journal.marks) is None:
+            return super()._mark_of_test(topic)
+        if isinstance(marks, Exception):
+            raise FaultError(f"The start of this test was not marked: {marks}") from marks
+        return next((mark for mark in marks if mark.startswith(f"{topic}:")), None)
 
     def _wait(self, condition: str, timeout: float, **fields: object) -> None:
         __tracebackhide__ = True

@@ -64,6 +64,7 @@ def ottla_faults(ottla: str) -> Iterator[Broker]:
     if not (broker := _brokers.get(ottla)):
         raise RuntimeError("The fixture `ottla` is overridden: override `ottla_faults` too, with ottla.broker_with_faults().")
     broker.clear_requests()
+    broker._begin_test()
     yield broker
     with suppress(ConnectionError):  # A broker that has died has no rules.
         broker.clear_rules()
@@ -74,4 +75,5 @@ def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
     _add_sections(pytestconfig.pluginmanager)
     with cluster(**_options(pytestconfig)) as nodes:
+        nodes._begin_test()
         yield nodes

@@ -17,7 +17,7 @@ import java.util.Map;
 /** Calls the HTTP routes of a broker, never through a proxy. {@code authorization} is that header, or null. */
 record ControlClient(String url, String authorization) {
     /** Longer than the broker waits for an action, so that its error arrives first. */
-    private static final int TIMEOUT_MS = 90_000;
+    static final int TIMEOUT_MS = 90_000;
 
     /** {@code path} is below /faults/. */
     JsonObject call(String method, String path, Map<String, Object> fields) {

@@ -73,6 +73,11 @@ public interface Faults {
         act("reset", Map.of());
     }
 
+    /** The reset for clients that stay alive: all topics keep their ids and offsets, and lose only their records. */
+    default void resetKeepingTopics() {
+        act("reset", Map.of("keep_topics", true));
+    }
+
     /** Makes another in-sync replica the leader; returns its id. */
     default int moveLeader(String topic, int partition) {
         return act("move-leader", Map.of("topic", topic, "partition", partition)).getInt("leader");

@@ -25,6 +25,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     private final boolean isCluster;
     private final String authorization;
     private final TestWindow window;
+    private final TestMarks marks = new TestMarks();
     /** Null until the broker is closed. */
     private volatile String finalReport;
 
@@ -102,12 +103,36 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         window.await("records?topic=" + encode(topic) + "&count=" + count, timeout);
     }
 
-    /** For test frameworks: lets paused and killed nodes run again, and forgets the recent requests. */
+    @Override
+    public void awaitRecordsInThisTest(String topic, long count, Duration timeout) throws InterruptedException {
+        Optional<String> mark = marks.ofTest(topic);
+        if (mark.isPresent()) {
+            awaitRecordsAfter(topic, count, mark.get(), timeout);
+        } else {
+            awaitRecords(topic, count, timeout);
+        }
+    }
+
+    @Override
+    public String mark(String topic) {
+        return window.client().send("GET", "/wait/mark?topic=" + encode(topic), null, ControlClient.TIMEOUT_MS).getString("mark");
+    }
+
+    @Override
+    public void awaitRecordsAfter(String topic, long count, String mark, Duration timeout) throws InterruptedException {
+        window.await("records?topic=" + encode(topic) + "&count=" + count + "&after=" + encode(mark), timeout);
+    }
+
+    /** For test frameworks: lets paused and killed nodes run again, forgets the recent requests, and marks where the topics end. */
     public void beforeTest() {
         window.hold();
-        if (!hasFaults()) {
-            return;
+        if (hasFaults()) {
+            restore();
         }
+        marks.beginTest(window::client);
+    }
+
+    private void restore() {
         if (isCluster) {
             List<Node> nodes = nodes();
             nodes.stream().filter(node -> node.state().equals("paused")).forEach(node -> resumeNode(node.id()));
@@ -141,6 +166,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 throw error;
             }
         } finally {
+            marks.endTest();
             beginWindow();
         }
     }

@@ -104,7 +104,7 @@ final class TestWindow {
     }
 
     /** Either address covers the whole cluster, but only {@code control} also responds while the first node is down. */
-    private ControlClient client() {
+    ControlClient client() {
         String address = process.addresses().getString("control", process.nodes().get(0).getString("http"));
         if (address == null) {
             throw new IllegalStateException("The broker has no HTTP listener: set ottla.http.listener.");

@@ -40,4 +40,28 @@ public interface Waits {
     }
 
     void awaitRecords(String topic, long count, Duration timeout) throws InterruptedException;
+
+    /** Counts only the records since the test began, with its {@code @BeforeEach}. It needs the JUnit extension or an annotation for Spring. */
+    default void awaitRecordsInThisTest(String topic, long count) throws InterruptedException {
+        awaitRecordsInThisTest(topic, count, DEFAULT_TIMEOUT);
+    }
+
+    // This and the other bodies that throw keep a project's own implementations compiling.
+    default void awaitRecordsInThisTest(String topic, long count, Duration timeout) throws InterruptedException {
+        throw new UnsupportedOperationException();
+    }
+
+    /** Where the topic ends now, for {@link #awaitRecordsAfter}. It need not exist yet. */
+    default String mark(String topic) {
+        throw new UnsupportedOperationException();
+    }
+
+    /** Counts only the records after a {@link #mark}. */
+    default void awaitRecordsAfter(String topic, long count, String mark) throws InterruptedException {
+        awaitRecordsAfter(topic, count, mark, DEFAULT_TIMEOUT);
+    }
+
+    default void awaitRecordsAfter(String topic, long count, String mark, Duration timeout) throws InterruptedException {
+        throw new UnsupportedOperationException();
+    }
 }

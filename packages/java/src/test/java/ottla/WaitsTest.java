@@ -2,6 +2,7 @@ package ottla;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
@@ -13,6 +14,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -51,6 +53,28 @@ class WaitsTest {
         }
     }
 
+    @RepeatedTest(2)
+    void earlierTestsDoNotCount() throws Exception {
+        String mark = OTTLA.mark("reused");
+        send(OTTLA.bootstrapServers(), "reused");
+        assertTimeoutPreemptively(Duration.ofMinutes(1), () -> OTTLA.awaitRecordsInThisTest("reused", 1));
+        OTTLA.awaitRecordsAfter("reused", 1, mark);
+        assertThrows(AssertionError.class, () -> OTTLA.awaitRecordsInThisTest("reused", 2, Duration.ZERO));
+        assertThrows(AssertionError.class, () -> OTTLA.awaitRecordsAfter("reused", 2, mark, Duration.ZERO));
+    }
+
+    @Test
+    void aResetCanKeepTopics() throws Exception {
+        try (var broker = OttlaBroker.builder().start()) {
+            send(broker.bootstrapServers(), "orders");
+            String mark = broker.mark("orders");
+            broker.resetKeepingTopics();
+            assertEquals(mark, broker.mark("orders"));
+            assertThrows(AssertionError.class, () -> broker.awaitRecords("orders", 1, Duration.ZERO));
+            assertThrows(IllegalStateException.class, () -> broker.awaitRecordsInThisTest("orders", 1));
+        }
+    }
+
     @Test
     void aTimeoutHasTheReportOfEachBrokerOnce() {
         try (var broker = OttlaBroker.builder().start();
@@ -75,6 +99,12 @@ class WaitsTest {
     void anInterruptEndsAWait() {
         Thread.currentThread().interrupt();
         assertThrows(InterruptedException.class, () -> OTTLA.awaitAssignment("absent"));
+    }
+
+    private static void send(String servers, String topic) throws Exception {
+        try (var producer = new KafkaProducer<>(Map.<String, Object>of("bootstrap.servers", servers), new StringSerializer(), new StringSerializer())) {
+            producer.send(new ProducerRecord<>(topic, "book")).get();
+        }
     }
 
     private static void assertTimesOut(Executable wait) {

@@ -94,6 +94,21 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
         broker().awaitRecords(topic, count, timeout);
     }
 
+    @Override
+    public void awaitRecordsInThisTest(String topic, long count, Duration timeout) throws InterruptedException {
+        broker().awaitRecordsInThisTest(topic, count, timeout);
+    }
+
+    @Override
+    public String mark(String topic) {
+        return broker().mark(topic);
+    }
+
+    @Override
+    public void awaitRecordsAfter(String topic, long count, String mark, Duration timeout) throws InterruptedException {
+        broker().awaitRecordsAfter(topic, count, mark, timeout);
+    }
+
     /** See {@link OttlaBroker#schemaRegistryUrl}. */
     public String schemaRegistryUrl() {
         return broker().schemaRegistryUrl();
