@@ -35,7 +35,7 @@ const ACTIONS: [(&str, &[&str]); 7] = [
     ("run-retention", &["topic"]),
     ("run-compaction", &["topic"]),
     ("move-leader", &["topic", "partition", "node"]),
-    ("reset", &[]),
+    ("reset", &["keep_topics"]),
 ];
 
 /// True for the paths of this API.
@@ -240,6 +240,9 @@ async fn act(faults: &Faults, name: &str, body: &[u8]) -> Result<Value, FaultErr
                 fields.index("partition")?.ok_or_else(|| format::missing("partition"))?;
             let leader = faults.move_leader(topic, partition, fields.index("node")?).await?;
             json!({ "leader": leader })
+        }
+        "reset" if fields.flag("keep_topics")? => {
+            faults.reset_keeping_topics().await.map(|()| json!({}))?
         }
         "reset" => faults.reset().await.map(|()| json!({}))?,
         _ => return Err(no_such_action()),

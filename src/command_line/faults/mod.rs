@@ -98,7 +98,11 @@ enum Command {
     /// Compact now.
     RunCompaction(AnyTopic),
     /// Delete all records, groups, rules and recent requests. Only the topics at start and schemas remain.
-    Reset,
+    Reset {
+        /// Keep the topics, their end offsets and groups with members, so that running clients go on.
+        #[arg(long)]
+        keep_topics: bool,
+    },
     /// Give a partition another leader, and print its id.
     MoveLeader {
         /// The name of the topic.
@@ -271,7 +275,9 @@ impl Call {
             }
             Command::RunRetention(it) => action("run-retention", json!({"topic": it.topic})),
             Command::RunCompaction(it) => action("run-compaction", json!({"topic": it.topic})),
-            Command::Reset => action("reset", json!({})),
+            // Older brokers refuse the field.
+            Command::Reset { keep_topics: false } => action("reset", json!({})),
+            Command::Reset { keep_topics: true } => action("reset", json!({ "keep_topics": true })),
             Command::MoveLeader { topic, partition, node } => {
                 let body = json!({"topic": topic, "partition": partition, "node": node});
                 Self { shown: Shown::Field("leader"), ..action("move-leader", body) }

@@ -62,6 +62,11 @@ impl Fields {
         self.text(name)?.ok_or_else(|| missing(name))
     }
 
+    /// False if it is missing.
+    pub fn flag(&self, name: &str) -> Result<bool, FaultError> {
+        Ok(self.get(name, "true or false", Value::as_bool)?.unwrap_or(false))
+    }
+
     /// An API or an error, which can also be given by its number.
     fn name(&self, name: &str) -> Result<String, FaultError> {
         let read =

@@ -5,6 +5,7 @@
 
 pub mod actions;
 pub mod apis;
+pub mod emptied;
 mod handle;
 pub mod json;
 pub mod names;
@@ -33,6 +34,7 @@ use crate::sys::watch;
 pub struct FaultState {
     rules: Mutex<RuleSet>,
     is_armed: AtomicBool,
+    emptied: emptied::Emptied,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -52,7 +54,13 @@ impl FaultState {
                 false => warn!("{line}"),
             }
             let stopping = watch::Sender::new(false);
-            Arc::new(Self { rules: Mutex::default(), is_armed: false.into(), recent, stopping })
+            Arc::new(Self {
+                rules: Mutex::default(),
+                is_armed: false.into(),
+                emptied: emptied::Emptied::default(),
+                recent,
+                stopping,
+            })
         })
     }
 

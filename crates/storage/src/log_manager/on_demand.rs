@@ -51,6 +51,19 @@ impl LogStore {
         Err("the broker's log output has the reason".to_owned())
     }
 
+    /// Deletes all committed records of a log, also of a compacted one. Retention removes their files.
+    pub fn empty_now(&self, name: &TopicPartition) -> Result<(), String> {
+        self.try_with_log(name, |log| log.delete_records_before(log.marks().high_watermark()))
+    }
+
+    /// Writes the log starts, so that deleted records do not return after a crash.
+    pub fn write_log_starts_now(&self) -> Result<(), String> {
+        let is_closed = self.maintenance.lock();
+        let mut directories = self.online().filter(|_| !*is_closed);
+        let written = directories.try_for_each(|it| it.attempt(|| it.write_log_starts()));
+        written.map_err(|error| error.to_string())
+    }
+
     /// Removes the directories of deleted logs without waiting for `file.delete.delay.ms`.
     pub fn remove_deleted_now(&self) {
         let is_closed = self.maintenance.lock();

@@ -62,7 +62,7 @@ pub async fn expire_member(
 
 /// Releases the records of members of a share group, as the end of their connections does. The leaders
 /// of partitions hold the locks, and hear nothing from the coordinator.
-async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]) {
+pub(super) async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]) {
     let list = ListSharePartitions { group: group.into() };
     if !matches!(submit(parts, &parts.groups, group, list).await, Ok(Some(Ok(_)))) {
         return;

@@ -1,4 +1,4 @@
-//! Retention and compaction on demand, for the replicas on this node.
+//! Retention, compaction and deletion on demand, for the replicas on this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use ottla_groups::Quoted;
 use serde::Serialize;
 
-use super::topics::{find_topic, is_internal};
+use super::keep_topics::{StepError, StepResult};
+use super::topics::{find_topic, is_internal, survives_reset};
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, in_time};
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource};
@@ -16,7 +17,7 @@ use crate::other_replicas::OtherReplicas;
 use crate::partition::Partition;
 use crate::sys::clock::{sleep, within};
 use crate::sys::tasks::blocking;
-use crate::types::{Sort as _, TopicPartition};
+use crate::types::{Offset, Sort as _, TopicPartition};
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
 const MIN_AGE: Duration = Duration::from_millis(2);
@@ -78,6 +79,39 @@ pub async fn run_compaction(
         maintain(parts, topic, &is_compacted, compact).await
     })
     .await
+}
+
+/// Empties the partitions that this node leads, and waits until their followers have done so.
+pub(super) async fn delete_all_records(parts: &BrokerParts) -> StepResult {
+    let config = parts.config.current();
+    let mut led = parts.partitions.online();
+    led.retain(|replica| {
+        let topic = &replica.name().topic;
+        replica.is_leader() && !is_internal(topic) && !survives_reset(&config, topic)
+    });
+    within(PEER_TIMEOUT, committed(&led)).await.ok_or(StepError::Retry)?;
+    let names: Vec<_> = led.iter().map(|replica| replica.name().clone()).collect();
+    let empty = move |store: &LogStore| names.iter().try_for_each(|name| store.empty_now(name));
+    // A log that was deleted or went offline meanwhile is not listed again.
+    on_disk(parts, empty).await.map_err(|_| StepError::Retry)?;
+    for replica in led {
+        let start = replica.offsets().log_start;
+        // The followers of a new topic may not have fetched yet.
+        if start > Offset::ZERO {
+            replica.deleted(start).await.map_err(|_| StepError::Retry)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn on_disk(
+    parts: &BrokerParts,
+    work: impl FnOnce(&LogStore) -> Result<(), String> + Send + 'static,
+) -> StepResult {
+    let store = Arc::clone(&parts.log_store);
+    let done = blocking(move || work(&store)).await.map_err(|_| StepError::Retry)?;
+    let node = parts.node_id;
+    done.map_err(|reason| StepError::Failed(format!("It failed on node {node}: {reason}.")))
 }
 
 type Work = Box<dyn Fn(&LogStore, &TopicPartition) -> Result<(), String> + Send>;

@@ -5,12 +5,15 @@
 //! client sees its effect. The caller checks that failures on demand are enabled.
 
 mod coordinators;
+mod keep_topics;
+mod leftovers;
 mod logs;
 mod topics;
 
 use std::time::Duration;
 
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
+pub use self::keep_topics::{RESET_TAG, reset_keeping_topics, respond_to_reset};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
 pub use self::topics::{move_leader, reset};
 use super::FaultError;

@@ -81,7 +81,7 @@ pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
 /// |---|---|
 /// | the registry's | serializers cache ids and do not register again, so each id must stay readable |
 /// | tiered storage's | it is the only list of the objects that the deleted topics have in the store |
-fn survives_reset(config: &Config, topic: &str) -> bool {
+pub(super) fn survives_reset(config: &Config, topic: &str) -> bool {
     [DEFAULT_SCHEMAS_TOPIC, REMOTE_METADATA_TOPIC].contains(&topic)
         || topic == config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)
 }
@@ -107,6 +107,29 @@ async fn replace_topics(
     wanted.retain(|topic| {
         !survives_reset(&config, &topic.name) || image.topic(&topic.name).is_none()
     });
+    create_topics(parts, wanted, created).await
+}
+
+/// Creates those of the topics at start that a test has deleted.
+pub(super) async fn restore_topics_at_start(parts: &BrokerParts) -> Result<(), FaultError> {
+    loop {
+        check_active(parts).await?;
+        let (config, image) = (parts.config.current(), parts.controller.image());
+        let mut wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
+        wanted.retain(|topic| image.topic(&topic.name).is_none());
+        match create_topics(parts, wanted, &mut HashSet::default()).await {
+            Ok(()) => return Ok(()),
+            Err(error) if error.code == ErrorCode::TopicAlreadyExists => sleep(RETRY_DELAY).await,
+            Err(error) => check_retriable(&error).await?,
+        }
+    }
+}
+
+async fn create_topics(
+    parts: &BrokerParts,
+    wanted: Vec<CreateTopic>,
+    created: &mut HashSet<TopicId>,
+) -> Result<(), ApiError> {
     if wanted.is_empty() {
         return Ok(());
     }
@@ -118,7 +141,7 @@ async fn replace_topics(
             // The broker has started without it, too.
             Err(error)
                 if error.code == ErrorCode::InvalidReplicationFactor
-                    && !config.has_quorum_settings() => {}
+                    && !parts.config.current().has_quorum_settings() => {}
             Err(error) => return Err(error),
         }
     }

@@ -69,9 +69,22 @@ impl Faults {
     /// Deletes all topics, groups and transactions of the cluster and creates the topics at start
     /// again. If that succeeds, it also removes the rules and recent requests of this broker.
     /// The schemas of a registry stay, since serializers cache their ids.
+    ///
+    /// Create all clients anew afterwards, or use [`Self::reset_keeping_topics`].
     pub async fn reset(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand");
         self.run(actions::reset(&self.broker()?)).await?;
+        self.clear_rules();
+        self.clear_requests();
+        Ok(())
+    }
+
+    /// A reset for clients that stay alive. Topics lose their records, and their offsets go on. Open
+    /// transactions are aborted, and groups without connected members are deleted. Rules, recent
+    /// requests and schemas are treated as by [`Self::reset`].
+    pub async fn reset_keeping_topics(&self) -> Result<(), FaultError> {
+        info!("Resetting the cluster on demand, keeping its topics");
+        self.run(actions::reset_keeping_topics(&self.broker()?)).await?;
         self.clear_rules();
         self.clear_requests();
         Ok(())

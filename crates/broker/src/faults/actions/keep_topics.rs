@@ -1,0 +1,173 @@
+//! The reset that clients survive: all that they cache stays valid. That is the ids, epochs and end
+//! offsets of topics, the sequence numbers and epochs of producers, and the generations of groups.
+//!
+//! The active controller takes all brokers through each [`Step`] before it begins the next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tracing::info;
+
+use super::topics::restore_topics_at_start;
+use super::{FaultError, TIMEOUT, applied, in_time, leftovers, logs};
+use crate::BrokerParts;
+use crate::cluster::ClusterImage;
+use crate::faults::emptied;
+use crate::log_manager::LogStore;
+use crate::network::client::NodeClients;
+use crate::protocol::RawTaggedField;
+use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use crate::protocol::messages::requests::DescribeCluster;
+use crate::sys::clock::{sleep, within};
+use crate::types::{BrokerId, Offset};
+
+/// The tagged field of DescribeCluster with an [`Order`] or its [`StepResult`] as JSON.
+pub const RESET_TAG: u32 = 10_010;
+
+/// Pause before a reset begins again, because a broker or a leader is missing.
+const RESTART_DELAY: Duration = Duration::from_millis(50);
+
+/// Each can be repeated.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+enum Step {
+    /// Deletes nothing, so a broker that refuses resets does so in time.
+    Begin,
+    /// Before the next two, since their end writes markers and commits.
+    Transactions,
+    Groups,
+    Records,
+    /// Followers have their new log starts only now.
+    Finish,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+struct Order {
+    step: Step,
+    /// The broker must know these metadata, or it could overlook a partition that it leads.
+    metadata_offset: i64,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) enum StepError {
+    /// A leader is moving or loading, or a broker does not respond.
+    Retry,
+    Failed(String),
+}
+
+pub(super) type StepResult = Result<(), StepError>;
+
+/// Deletes all records, open transactions, and groups without connected members.
+pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+    let cause =
+        "a broker does not respond, or a partition has no leader or too few replicas in sync";
+    // Steps wait for replication, so they must not share connections with other requests.
+    let transport = Arc::clone(parts.other_brokers.transport());
+    let clients = Arc::new(NodeClients::new(transport, "ottla-faults".to_owned(), TIMEOUT));
+    in_time(cause, async {
+        loop {
+            restore_topics_at_start(parts).await?;
+            match all_steps(parts, &clients).await {
+                Ok(()) => break,
+                Err(StepError::Retry) => sleep(RESTART_DELAY).await,
+                Err(StepError::Failed(reason)) => return Err(FaultError::Conflict(reason)),
+            }
+        }
+        info!("Emptied all topics on demand");
+        Ok(())
+    })
+    .await
+}
+
+async fn all_steps(parts: &Arc<BrokerParts>, clients: &Arc<NodeClients>) -> StepResult {
+    let image = parts.controller.image();
+    for step in [Step::Begin, Step::Transactions, Step::Groups, Step::Records, Step::Finish] {
+        if !keeps_leaders(&image, &parts.controller.image()) {
+            return Err(StepError::Retry);
+        }
+        let order = Order { step, metadata_offset: image.offset.0 };
+        let mut brokers = JoinSet::new();
+        for broker in image.unfenced_brokers() {
+            brokers.spawn(send(Arc::clone(parts), Arc::clone(clients), broker.id, order));
+        }
+        brokers.join_all().await.into_iter().collect::<StepResult>()?;
+    }
+    Ok(())
+}
+
+/// True if each partition has had one leader all the time, so that no step has missed it.
+fn keeps_leaders(before: &ClusterImage, now: &ClusterImage) -> bool {
+    before.topics.values().all(|topic| {
+        let partitions = now.topic_by_id(topic.id).into_iter().flat_map(|it| &it.partitions);
+        partitions
+            .zip(&topic.partitions)
+            .all(|(now, before)| now.leader.is_some() && now.leader_epoch == before.leader_epoch)
+    })
+}
+
+async fn send(
+    parts: Arc<BrokerParts>,
+    clients: Arc<NodeClients>,
+    broker: BrokerId,
+    order: Order,
+) -> StepResult {
+    if broker == parts.node_id {
+        return carry_out(&parts, order).await;
+    }
+    let image = parts.controller.image();
+    let endpoint = parts.other_brokers.endpoint(&image, broker).ok_or(StepError::Retry)?;
+    let unknown_tagged_fields = Vec::from_iter(field(&order));
+    let request = DescribeCluster { unknown_tagged_fields, ..Default::default() };
+    applied(&parts, Offset(order.metadata_offset)).await;
+    let mut images = parts.image.subscribe();
+    let is_fenced = |image: &Arc<ClusterImage>| image.broker(broker).is_none_or(|it| it.fenced);
+    // A paused broker closes no connection.
+    let response: Option<DescribeClusterResponse> = tokio::select! {
+        biased;
+        response = clients.call((&endpoint.host, endpoint.port), &request) => response.ok(),
+        () = async { drop(images.wait_for(is_fenced).await) } => None,
+    };
+    let fields = response.ok_or(StepError::Retry)?.unknown_tagged_fields;
+    let result = fields.iter().find(|it| it.tag == RESET_TAG);
+    result.and_then(|it| serde_json::from_slice(&it.data).ok()).unwrap_or_else(|| {
+        Err(StepError::Failed(format!(
+            "Node {broker} refuses the reset. It needs ottla.faults.enable=true, and this version."
+        )))
+    })
+}
+
+/// Carries out a step for another node. The caller checks that it has the right of brokers.
+pub async fn respond_to_reset(
+    parts: &Arc<BrokerParts>,
+    order: &RawTaggedField,
+) -> Option<RawTaggedField> {
+    let order = serde_json::from_slice(&order.data).ok()?;
+    let mut stopping = parts.faults.as_ref()?.stopping.subscribe();
+    let result = tokio::select! {
+        biased;
+        () = async { drop(stopping.wait_for(|stopping| *stopping).await) } => None,
+        result = within(TIMEOUT, Box::pin(carry_out(parts, order))) => result,
+    };
+    field(&result.unwrap_or(Err(StepError::Retry)))
+}
+
+async fn carry_out(parts: &Arc<BrokerParts>, order: Order) -> StepResult {
+    applied(parts, Offset(order.metadata_offset)).await;
+    match order.step {
+        // Consumers fetch while the log starts move, and where these end is not known yet.
+        Step::Begin => emptied::mark(parts, |_| Offset(i64::MAX)),
+        Step::Transactions => leftovers::end_transactions(parts).await?,
+        Step::Groups => leftovers::delete_abandoned_groups(parts).await?,
+        Step::Records => logs::delete_all_records(parts).await?,
+        Step::Finish => {
+            emptied::mark(parts, |replica| replica.offsets().log_start);
+            logs::on_disk(parts, LogStore::write_log_starts_now).await?;
+        }
+    }
+    Ok(())
+}
+
+fn field(value: &impl Serialize) -> Option<RawTaggedField> {
+    Some(RawTaggedField { tag: RESET_TAG, data: serde_json::to_vec(value).ok()?.into() })
+}

@@ -1,0 +1,119 @@
+//! Ends what a test has left at the coordinators of this node, and spares what live clients use.
+
+use std::sync::Arc;
+
+use ottla_groups::Kind;
+
+use super::RETRY_DELAY;
+use super::coordinators::end_share_sessions;
+use super::keep_topics::{StepError, StepResult};
+use crate::BrokerParts;
+use crate::cluster::ClusterImage;
+use crate::coordinator::group::command::{Delete, ExpireMembers, List, ListMembers};
+use crate::coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
+use crate::coordinator::transaction::command::{
+    self as transaction, Describe, Filter, InitProducerId, TimeOut,
+};
+use crate::coordinator::transaction::state::NO_TIMEOUT;
+use crate::coordinator::transaction::state::TransactionState::{
+    Ongoing, PrepareAbort, PrepareCommit,
+};
+use crate::protocol::ErrorCode;
+use crate::sys::clock::sleep;
+
+/// A transaction gets so long from its start to end by itself, because an abort fences its producer.
+const GRACE_MS: i64 = 1000;
+
+/// A coordinator fails while it moves, loads, or lacks replicas.
+impl From<ErrorCode> for StepError {
+    fn from(_: ErrorCode) -> Self {
+        Self::Retry
+    }
+}
+
+/// Returns when the transactions that are open now have their markers.
+pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
+    let (coordinator, image) = (&parts.transactions, Arc::clone(&parts.image.borrow()));
+    let open = [Ongoing, PrepareCommit, PrepareAbort];
+    let list = || transaction::List(Filter { states: Some(open.to_vec()), ..Filter::default() });
+    for listed in coordinator.submit_to_all(&image, list).await?.into_iter().flatten() {
+        let id = listed.transactional_id;
+        let mut started = None;
+        while let Some(now) = coordinator.submit(&image, &id, Describe(id.clone())).await?
+            && open.contains(&now.state)
+            && now.started == *started.get_or_insert(now.started)
+        {
+            if now.state == Ongoing && parts.clock.wall().0 - now.started.0 >= GRACE_MS {
+                // The next turn shows whether it has worked.
+                let _ = match now.timeout_ms {
+                    NO_TIMEOUT => coordinator.submit(&image, &id, successor(&id)).await?,
+                    _ => coordinator.submit(&image, &id, TimeOut(id.clone())).await?,
+                };
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+    Ok(())
+}
+
+/// A two-phase commit never times out, but a new producer aborts it.
+fn successor(id: &Arc<str>) -> InitProducerId {
+    InitProducerId {
+        transactional_id: id.clone(),
+        timeout_ms: 1,
+        two_phase_commit: false,
+        keep_prepared: false,
+        expected: None,
+    }
+}
+
+/// Removes the members whose connections have closed, and then the groups without members.
+pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepResult {
+    let (groups, image) = (&parts.groups, Arc::clone(&parts.image.borrow()));
+    for listed in groups.submit_to_all(&image, || List).await?.into_iter().flatten() {
+        let group = listed.group;
+        let members = groups.submit(&image, &group, ListMembers(group.clone())).await?;
+        let (gone, live): (Vec<_>, Vec<_>) = (members.into_iter().flatten().map(|it| it.id))
+            .partition(|_| false);
+        if !gone.is_empty() {
+            let ids = Vec::from_iter(gone.iter().map(ToString::to_string));
+            let expire = ExpireMembers { group: group.clone(), members: gone };
+            check(groups.submit(&image, &group, expire).await?)?;
+            end_share_sessions(parts, &group, &ids).await;
+        }
+        if live.is_empty() {
+            if listed.kind == Kind::Share {
+                // In a task of its own, since the group waits for its end even if the reset gives up.
+                let deletion = delete_share_state(parts.clone(), image.clone(), group.clone());
+                tokio::spawn(deletion).await.map_err(|_| StepError::Retry)??;
+            }
+            check(groups.submit(&image, &group, Delete(group.clone())).await?)?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_share_state(
+    parts: Arc<BrokerParts>,
+    image: Arc<ClusterImage>,
+    group: Arc<str>,
+) -> StepResult {
+    let delete = DeleteShareOffsets { group: group.clone(), topics: None };
+    let change = match parts.groups.submit(&image, &group, delete).await? {
+        Ok(change) if change.operations.is_empty() => return Ok(()),
+        Ok(change) => change,
+        Err(error) => return check(error.code),
+    };
+    let outcomes = parts.share_state.execute_all(change.operations.clone()).await;
+    let changed = ShareStateChanged { group: group.clone(), changed: change.completed(&outcomes) };
+    parts.groups.submit(&image, &group, changed).await?.map_err(|error| error.code)?;
+    outcomes.iter().all(Result::is_ok).then_some(()).ok_or(StepError::Retry)
+}
+
+/// Meanwhile, a client may have deleted the group or joined it.
+fn check(error: ErrorCode) -> StepResult {
+    match error {
+        ErrorCode::None | ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup => Ok(()),
+        _ => Err(StepError::Retry),
+    }
+}

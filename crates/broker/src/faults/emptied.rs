@@ -1,0 +1,50 @@
+//! Lets consumers pass over the records that a reset has deleted.
+//!
+//! A consumer can be behind at a reset, or come back to an old commit. `OFFSET_OUT_OF_RANGE` would send
+//! it to the end with `auto.offset.reset=latest`, past the first records of the next test. So it sees
+//! a gap instead, as after compaction.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::BrokerParts;
+use crate::partition::Partition;
+use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::sys::hash::HashMap;
+use crate::types::{Offset, TopicId};
+
+/// Up to where the last reset has emptied each replica of this node.
+#[derive(Debug, Default)]
+pub(super) struct Emptied(Mutex<HashMap<(TopicId, i32), Offset>>);
+
+/// Replaces what is known of the previous reset.
+pub(super) fn mark(parts: &BrokerParts, end: fn(&Partition) -> Offset) {
+    let Some(faults) = &parts.faults else { return };
+    let replicas = parts.partitions.online();
+    let ends = replicas.iter().filter_map(|it| Some((key(parts, it)?, end(it)))).collect();
+    *faults.emptied.0.lock() = ends;
+}
+
+/// Where a consumer goes on, if a reset has deleted `offset`. `None` once more has been deleted in
+/// another way: a test that does so wants the error.
+#[cold]
+pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Option<Offset> {
+    let faults = parts.faults.as_ref()?;
+    let key = key(parts, partition)?;
+    let emptied = *faults.emptied.0.lock().get(&key)?;
+    let start = partition.offsets().log_start;
+    ((Offset::ZERO..start).contains(&offset) && start <= emptied).then_some(start)
+}
+
+/// A batch without records, which moves a consumer to the `end` of a gap that no record follows yet.
+/// One that reads until its position is the end of the log would wait for ever without it.
+pub fn gap_batch(end: Offset) -> Bytes {
+    let options = BatchOptions { base_offset: end + -1, ..BatchOptions::default() };
+    // Only compression can fail.
+    BatchBuilder::new(options).build().unwrap_or_default()
+}
+
+fn key(parts: &BrokerParts, partition: &Partition) -> Option<(TopicId, i32)> {
+    let name = partition.name();
+    Some((parts.image.borrow().topic(&name.topic)?.id, name.partition))
+}
