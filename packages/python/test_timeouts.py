@@ -64,7 +64,7 @@ CAUSES = {
     "test_wrong_address": [r"No client has connected to 127\.0\.0\.1:\d+"],
     "test_consumer_not_started": ['Topic "payments": 1 record written by "shop". No consumer has read it'],
     "test_wrong_topic": ['Topic "purchases": 1 record written by "shop". No consumer has read it', 'Topic "orders": no records written. Read by "biller"'],
-    "test_consumer_stuck": ['Group "billing": Stable, 1 member .* lag 3', "invoices-0: committed 2, .* Offset 2 was fetched and not committed"],
+    "test_consumer_stuck": ['Group "billing": Stable, 1 member .* 3 unread records', "invoices-0: committed 2, .* Offset 2 was fetched and not committed"],
     "test_transaction_not_committed": ['Open transaction "bank", .* in transfers-0: .* only after a commit'],
 }
 
