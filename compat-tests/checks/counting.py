@@ -9,11 +9,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from rig import software, wire
-from rig.steps import require, run_steps
-
 from checks.guards import NO_TIMERS, dump_instructions
 from checks.recorder import SharedBroker
+from rig import software, wire
+from rig.steps import require, run_steps
 
 TRANSACTIONAL = 0x10
 # For ten times the input. Binary searches add a logarithm.

@@ -27,6 +27,7 @@ def broker(request: pytest.FixtureRequest) -> Iterator[ottla.Broker]:
     else:
         with ottla.cluster(**settings) as cluster:
             cluster.pause_node(1)
+            cluster.mark("reused")  # It waits for the new leaders, longer than the start of a test does.
             # A client that began with the paused node would only wait for its own timeout.
             cluster.bootstrap_servers = cluster.nodes()[1].address
             yield cluster
