@@ -1,17 +1,21 @@
 """Resets brokers beside each feature that keeps state, and uses the feature again, also after a restart.
 
-Records, groups and transactions must be gone, and so must the objects of tiered topics. Schemas keep their ids; users, ACLs and quotas stay."""
+Records, groups and transactions must be gone, and so must the objects of tiered topics. Schemas keep their ids; users, ACLs and quotas stay.
+Clients that stay alive must go on after a reset that keeps the topics."""
 
 import argparse
 import contextlib
 import os
+import signal
 import subprocess
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from checks.clients import CONFLUENT, KAFKAJS, clients
 from differential import batches
 from rig import live_groups, software, tiering
 from rig.broker import free_ports
@@ -22,7 +26,11 @@ from rig.security import Security
 from rig.steps import expect, run_steps, select_steps, until
 from rig.tiering import call, equal
 
-SETTINGS = ["ottla.faults.enable=true", "ottla.create.topics=orders:1", "group.initial.rebalance.delay.ms=0", *tiering.SETTINGS]
+SETTINGS = ["ottla.faults.enable=true", "ottla.hints.enable=true", "ottla.create.topics=orders:1", "group.initial.rebalance.delay.ms=0", *tiering.SETTINGS]
+KEEP_TOPICS = "--keep-topics"
+Program = Callable[[], list[Any]]
+JAVA = software.java("LongLived.java", clients("4.4.0"))
+LIBRDKAFKA = software.python("long_lived.py", *CONFLUENT)
 
 
 class ResettableCluster(Cluster):
@@ -50,9 +58,12 @@ class ResettableCluster(Cluster):
             raise RuntimeError(f"{command}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def reset(self) -> None:
+    def reset(self, options: str = "") -> None:
         user = "--user admin" if self.security else ""
-        self.tool(f"faults reset --url 127.0.0.1:{self.http_ports[self.active_controller() - 1]} {user}")
+        self.tool(f"faults reset {options} --url 127.0.0.1:{self.http_ports[self.active_controller() - 1]} {user}")
+
+    def wait(self, condition: str) -> None:
+        self.tool(f"wait {condition} --url 127.0.0.1:{self.http_ports[0]}")
 
     def restart(self) -> None:
         for node in self.nodes:
@@ -80,7 +91,7 @@ def expect_ids_to_last(cluster: ResettableCluster, registries: list[Registry]) -
     for number, schema in enumerate(schemas, 1):
         writer = registries[number % len(registries)].wait_until_ready()
         equal("the new id", writer.require("POST", "/subjects/orders-value/versions", {"schema": schema})["id"], number)
-        cluster.reset()
+        cluster.reset(KEEP_TOPICS if number % 2 else "")
         if number == 2:
             cluster.restart()
         for registry in registries:
@@ -199,12 +210,130 @@ def users_acls_and_quotas_stay(directory: Path, binary: Path) -> None:
     with ResettableCluster(directory, binary, 3, security=security) as cluster:
         cluster.start().tool("acls --add --allow-principal User:client --producer --consumer --topic orders --group readers")
         cluster.tool("configs --alter --user client --add-config producer_byte_rate=5000000")
-        for record in ("before\n", "after\n"):
+        for record, options in (("first\n", KEEP_TOPICS), ("second\n", ""), ("third\n", "")):
             cluster.tool(f"produce orders {client}", record)
             equal("the records", cluster.tool(f"consume orders -n 1 --group readers {client}"), record)
-            cluster.reset()
+            cluster.reset(options)
         expect("producer_byte_rate=5000000", cluster.tool("configs --describe --user client"))
         equal("the topics of a user without rights", cluster.tool(f"topics list --command-config {security.stranger.file(directory)}"), "\n")
+
+
+class Application(contextlib.ExitStack):
+    """A program with a consumer that begins at `latest`, and prints each value. For each line of its input, three producers send that line
+    and their kind. Its arguments are the address, the name of its topic, group and transactional id, and the group protocol."""
+
+    def __init__(self, cluster: ResettableCluster, program: Program, protocol: str) -> None:
+        super().__init__()
+        self.cluster = cluster
+        self.name = protocol
+        self.output = cluster.nodes[0].directory / f"{protocol}.out"
+        with self.output.open("w") as output:
+            command = [*program(), cluster.address, self.name, protocol]
+            self.process = self.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, text=True, start_new_session=True))
+        self.callback(self.send_signal, signal.SIGKILL)
+
+    def send_signal(self, number: int) -> None:
+        """Also to its children: Node is started by a script."""
+        os.killpg(self.process.pid, number)
+
+    def expect(self, test: str, kinds: list[str]) -> None:
+        def received() -> list[str]:
+            return sorted(line for line in self.output.read_text().splitlines() if line.startswith(f"{test} "))
+
+        wanted = sorted(f"{test} {kind}" for kind in kinds)
+        self.cluster.wait(f"records {self.name} {len(wanted)}")
+        self.cluster.wait(f"committed {self.name}")
+        until(f"the {self.name} group has received {wanted}", lambda: received() == wanted, seconds=20, pause=0.01)
+        equal("the records of the topic", sorted(self.cluster.tool(f"consume {self.name} --stop-at-end").splitlines()), wanted)
+
+    def run_test(self, test: str) -> None:
+        self.cluster.wait(f"assigned {self.name}")
+        print(test, file=self.process.stdin, flush=True)
+        self.expect(test, ["plain", "idempotent", "transactional"])
+
+    def reset_while_behind(self, next_test: str | None = None) -> None:
+        """The consumer fetches deleted offsets: with `next_test` after that has written, and else from empty partitions."""
+        keyed = f"console-producer --topic {self.name} --reader-property parse.key=true"
+        keys = list("abcdef")
+        self.send_signal(signal.SIGSTOP)
+        # A fetch that waits already takes the first records.
+        for _ in range(2):
+            self.cluster.tool(keyed, "".join(f"{key}\tunread\n" for key in keys))
+        self.cluster.reset(KEEP_TOPICS)
+        if next_test:
+            self.cluster.tool(keyed, "".join(f"{key}\t{next_test} {key}\n" for key in keys))
+        self.send_signal(signal.SIGCONT)
+        if next_test:
+            self.expect(next_test, keys)
+        else:
+            # Not needed to pass: it lets the consumer meet the batch without records.
+            time.sleep(0.3)
+
+
+def outlive_resets(directory: Path, binary: Path, program: Program, *protocols: str, nodes: int = 1) -> None:
+    topics = "ottla.create.topics=" + ",".join(f"{protocol}:2" for protocol in protocols)
+    with ResettableCluster(directory, binary, nodes, *live_groups.SETTINGS, topics) as cluster:
+        cluster.start()
+        for protocol in protocols:
+            with Application(cluster, program, protocol) as application:
+                for number in range(4):
+                    application.run_test(f"first-{number}")
+                    cluster.reset(KEEP_TOPICS)
+                    application.run_test(f"second-{number}")
+                    application.reset_while_behind(f"third-{number}")
+                    application.reset_while_behind()
+        expect_groups_to_go(cluster)
+        cluster.expect_no_errors()
+
+
+def expect_groups_to_go(cluster: ResettableCluster) -> None:
+    """Their members have not left, but their connections have closed."""
+    cluster.reset(KEEP_TOPICS)
+    equal("the groups", cluster.tool("groups list --json").strip(), "[]")
+
+
+def franz_go_stays_alive(directory: Path, binary: Path) -> None:
+    outlive_resets(directory, binary, software.go("go-long-lived"), "classic")
+
+
+def kafkajs_stays_alive(directory: Path, binary: Path) -> None:
+    outlive_resets(directory, binary, software.node("long_lived.js", *KAFKAJS), "classic")
+
+
+def librdkafka_stays_alive(directory: Path, binary: Path) -> None:
+    outlive_resets(directory, binary, LIBRDKAFKA, "classic", "consumer")
+
+
+def java_stays_alive(directory: Path, binary: Path) -> None:
+    outlive_resets(directory, binary, JAVA, "classic", "consumer", "share")
+
+
+def a_client_of_a_cluster_stays_alive(directory: Path, binary: Path) -> None:
+    outlive_resets(directory, binary, LIBRDKAFKA, "classic", nodes=3)
+
+
+def kept_topics_stay_empty_after_a_crash(directory: Path, binary: Path) -> None:
+    store = directory / "kept-objects"
+    settings = [*live_groups.SETTINGS, f"ottla.remote.storage.url=file://{store}", "ottla.create.topics=orders:1,deleted:1"]
+    for nodes in (1, 3):
+        with ResettableCluster(directory, binary, nodes, *settings) as cluster:
+            cluster.start().tool("configs --alter --group workers --add-config share.auto.offset.reset=earliest")
+            cluster.tool("topics delete deleted")
+            cluster.tool("topics create table --partitions 3 --config cleanup.policy=compact")
+            cluster.tool("console-producer --topic table --reader-property parse.key=true", "".join(f"{key}\told\n" for key in range(20)))
+            cluster.tool("topics create events --config remote.storage.enable=true --config segment.bytes=1048576 --config local.retention.bytes=1")
+            cluster.tool("produce events", f"{'a' * 600_000}\n" * 3)
+            until("the store has objects", lambda: has_files(store))
+            use_groups(cluster, "before\n")
+            open_transaction(cluster)
+            expect_groups_to_go(cluster)
+            expect("payments.*CompleteAbort", cluster.tool("transactions list"))
+            cluster.restart()
+            for topic in ("orders", "deleted", "table", "events"):
+                equal(f"the records of {topic}", cluster.tool(f"consume {topic} --stop-at-end"), "")
+            until("the store is empty", lambda: not has_files(store))
+            use_groups(cluster, "after\n")
+            cluster.expect_no_errors()
 
 
 STEPS = [
@@ -214,6 +343,12 @@ STEPS = [
     tiered_topics_leave_no_objects,
     groups_and_transactions_begin_anew,
     users_acls_and_quotas_stay,
+    franz_go_stays_alive,
+    kafkajs_stays_alive,
+    librdkafka_stays_alive,
+    java_stays_alive,
+    a_client_of_a_cluster_stays_alive,
+    kept_topics_stay_empty_after_a_crash,
 ]
 
 

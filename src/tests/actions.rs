@@ -456,6 +456,37 @@ fn after_a_reset_the_members_of_a_consumer_group_are_told_to_join_again() {
 }
 
 #[test]
+fn a_reset_that_keeps_topics_leaves_a_gap_for_consumers() {
+    let topics = "t:1 retention.ms=1,table:1:1:compact";
+    let settings = [("ottla.create.topics", topics), ("ottla.faults.enable", "true")];
+    let rig = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
+    rig.await_coordinators();
+    rig.append("table", "old");
+    let (before, commit) = (rig.topics(), rig.begin_transaction());
+    rig.run(reset_keeping_topics(rig.parts())).unwrap();
+    assert_eq!(rig.topics(), before);
+    assert_ne!(rig.call(5, &commit).error_code, 0);
+    for (topic, end) in [("t", 2), ("table", 1)] {
+        let behind = rig.fetch(topic, 0);
+        assert_eq!((behind.error_code, behind.log_start_offset), (0, end));
+        assert_eq!(rig.append(topic, "new"), end);
+        assert_eq!(rig.fetch(topic, 0), rig.fetch(topic, end));
+    }
+    // What a test deletes itself is out of range as ever.
+    rig.run(run_retention(rig.parts(), Some("t"))).unwrap();
+    assert_eq!(rig.fetch("t", 2).error_code, ErrorCode::OffsetOutOfRange.code());
+}
+
+#[test]
+fn a_reset_that_keeps_topics_deletes_nothing_if_a_broker_refuses() {
+    let first = Rig::start("t");
+    let _without_faults = first.second();
+    first.append("t", "key");
+    assert!(error(first.run(reset_keeping_topics(first.parts()))).contains("Node 2 refuses"));
+    assert_eq!(first.fetch("t", 0).log_start_offset, 0);
+}
+
+#[test]
 fn a_reset_respects_that_topics_must_not_be_deleted() {
     let settings = [("ottla.create.topics", "t"), ("delete.topic.enable", "false")];
     let rig = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
