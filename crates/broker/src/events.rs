@@ -32,6 +32,9 @@ pub trait Observer: MismatchObserver + Any {
 
     fn group(&self, group: &Arc<str>, event: GroupEvent);
 
+    /// True if the connection of a member's last request is known to have closed.
+    fn has_disconnected(&self, group: &str, member: &str) -> bool;
+
     /// Responds to the observer of another node, which asks in a tagged field of DescribeCluster.
     fn respond<'a>(
         &'a self,

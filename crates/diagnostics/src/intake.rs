@@ -65,6 +65,10 @@ impl Observer for Diagnostics {
         self.recorder.make_room();
     }
 
+    fn has_disconnected(&self, group: &str, member: &str) -> bool {
+        self.recorder.member(group, member).is_some_and(|it| it.closed.get().is_some())
+    }
+
     fn respond<'a>(
         &'a self,
         broker: &'a BrokerParts,

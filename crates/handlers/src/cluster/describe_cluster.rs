@@ -2,6 +2,7 @@
 
 use crate::RequestContext;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::faults::actions::{RESET_TAG, respond_to_reset};
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
@@ -56,7 +57,7 @@ pub async fn handle(
     response
 }
 
-/// What another node asks of this node's observer.
+/// What another node asks of this node's observer, or a step of its reset.
 async fn for_other_node(
     context: &RequestContext<'_>,
     request: &DescribeClusterRequest,
@@ -67,6 +68,9 @@ async fn for_other_node(
     context
         .is_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
         .then_some(())?;
+    if query.tag == RESET_TAG {
+        return respond_to_reset(context.broker, query).await;
+    }
     context.broker.observer.respond(context.broker, query).await
 }
 

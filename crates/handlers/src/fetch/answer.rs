@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::RequestContext;
+use crate::broker::faults::emptied::gap_batch;
 use crate::broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
 use crate::leader_hint::{leader_of, nodes};
 use crate::log::FileSlice;
@@ -90,6 +91,18 @@ pub fn read(
         ..Default::default()
     };
     (found, PartitionAnswer { key: key.clone(), data })
+}
+
+/// Makes a response without records move its consumer past what a reset has deleted.
+#[cold]
+pub fn gap(
+    found: PartitionStatus,
+    mut answer: PartitionAnswer,
+) -> (PartitionStatus, PartitionAnswer) {
+    let batch = gap_batch(found.log_start);
+    let found = PartitionStatus { bytes: batch.len(), ..found };
+    answer.data.records = Some(Records::Bytes(batch));
+    (found, answer)
 }
 
 /// The response to a consumer that should read another replica (KIP-392).

@@ -10,6 +10,7 @@ use crate::access::AuthorizedFetch;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::{missing_error, partition_error};
 use crate::broker::events::Event;
+use crate::broker::faults::emptied::gap_end;
 use crate::broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
 };
@@ -119,7 +120,7 @@ fn read_partition(
     entry.state.remote_error.take_if(|_| first);
     let wanted = entry.wanted;
     let limits = limits(params, &wanted, so_far.bytes);
-    let position = position(params, &wanted);
+    let mut position = position(params, &wanted);
     for _ in 0..2 {
         let partition = match &entry.state.partition {
             Some(partition) => Arc::clone(partition),
@@ -142,7 +143,7 @@ fn read_partition(
             Some(true) => so_far.throttling.limit(context, limits),
             _ => limits,
         };
-        match partition.read_cached(&params.reader, &position, limits, misses) {
+        match read_past_gap(context, params, &partition, &mut position, limits, misses) {
             Ok(None) => return Ok(PartitionRead::Missed(limits.max_bytes)),
             Ok(Some(readable)) => {
                 let offsets = readable.offsets;
@@ -157,6 +158,10 @@ fn read_partition(
                 let (found, answer) = answer::read(&entry.key, readable, params.reader.isolation);
                 if let Some(lags) = lags {
                     so_far.throttling.bytes.add(found.bytes, lags);
+                }
+                if position.fetch_offset != wanted.fetch_offset && !found.undrained {
+                    let (found, answer) = answer::gap(found, answer);
+                    return Ok(PartitionRead::Delayed(found, answer));
                 }
                 return Ok(PartitionRead::Answer(found, answer));
             }
@@ -180,6 +185,29 @@ fn read_partition(
         }
     }
     Err(unknown(&entry.key))
+}
+
+/// Reads at the position. That of a consumer first moves past the records that a reset has deleted.
+#[inline]
+fn read_past_gap(
+    context: &RequestContext<'_>,
+    params: &Params,
+    partition: &Partition,
+    position: &mut Position,
+    limits: Limits,
+    misses: &mut CacheMisses,
+) -> Result<Option<Readable>, PartitionError> {
+    loop {
+        let read = partition.read_cached(&params.reader, position, limits, misses);
+        if matches!(read, Err(PartitionError::OffsetOutOfRange))
+            && params.reader.isolation != Isolation::LogEnd
+            && let Some(end) = gap_end(context.broker, partition, position.fetch_offset)
+        {
+            (position.fetch_offset, position.last_fetched_epoch) = (end, LeaderEpoch::NONE);
+        } else {
+            return read;
+        }
+    }
 }
 
 /// Notes how far a follower or a consumer has come. `is_unseen` if its session has not read the

@@ -74,7 +74,7 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
         let group = listed.group;
         let members = groups.submit(&image, &group, ListMembers(group.clone())).await?;
         let (gone, live): (Vec<_>, Vec<_>) = (members.into_iter().flatten().map(|it| it.id))
-            .partition(|_| false);
+            .partition(|id| parts.observer.has_disconnected(&group, id));
         if !gone.is_empty() {
             let ids = Vec::from_iter(gone.iter().map(ToString::to_string));
             let expire = ExpireMembers { group: group.clone(), members: gone };
