@@ -1,4 +1,4 @@
-"""The wait for records takes at most linear work in the aborts and the segments of a partition. Consumers with read_committed share that code.
+"""The wait for records takes at most linear work in the aborts and the segments of a partition.
 
 Valgrind counts the instructions. The logs are written with raw requests, since only the numbers matter."""
 

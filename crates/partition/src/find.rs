@@ -3,7 +3,7 @@
 use super::role::PartitionState;
 use super::{CacheMisses, Partition, PartitionError};
 use crate::log::damage::Trust;
-use crate::log::{AbortedTransaction, LogSlice, ReadError};
+use crate::log::{AbortSearch, AbortedTransaction, LogSlice, ReadError};
 use crate::sys::page_cache::OnMiss;
 use crate::types::Offset;
 
@@ -42,11 +42,12 @@ impl Partition {
         &self,
         state: &PartitionState,
         range: (Offset, Offset),
+        search: AbortSearch,
         misses: &mut CacheMisses,
     ) -> Result<Option<Vec<AbortedTransaction>>, PartitionError> {
         match state.is_remote(range.0) {
             true => self.find_remote_aborted(state, range, misses),
-            false => self.find_local_aborted(state, range, misses),
+            false => self.find_local_aborted(state, range, search, misses),
         }
     }
 
@@ -55,10 +56,11 @@ impl Partition {
         &self,
         state: &PartitionState,
         range: (Offset, Offset),
+        search: AbortSearch,
         misses: &mut CacheMisses,
     ) -> Result<Option<Vec<AbortedTransaction>>, PartitionError> {
         let mut unchecked = None;
-        let found = state.log.find_aborted(range, misses.on_miss(), &mut unchecked);
+        let found = state.log.find_aborted(range, search, misses.on_miss(), &mut unchecked);
         let miss = match (found, unchecked) {
             (Err(error), _) if unchecked.is_none() || !error.is_new_damage() => {
                 return Err(self.traffic.read_failed(error.into()).into());

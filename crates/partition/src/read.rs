@@ -10,7 +10,8 @@ use super::waiters::{FetchWaiter, Isolation};
 use super::{Partition, PartitionError};
 use crate::log::producers::ProducerEntry;
 use crate::log::{
-    AbortedTransaction, LogSlice, OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset,
+    AbortSearch, AbortedTransaction, LogSlice, OffsetFor, OffsetSpec, TimeSearch,
+    TimestampAndOffset,
 };
 use crate::sys::page_cache::{CacheMisses, OnMiss, run_blocking};
 use crate::types::{BrokerId, LeaderEpoch, Offset, ProducerId, SortedSet};
@@ -311,9 +312,20 @@ impl Partition {
         position: &Position,
         limits: Limits,
     ) -> Result<Readable, PartitionError> {
+        self.read_with(reader, position, limits, AbortSearch::Full)
+    }
+
+    /// As [`Self::read`], for one that only counts records.
+    pub fn read_with(
+        &self,
+        reader: &Reader,
+        position: &Position,
+        limits: Limits,
+        search: AbortSearch,
+    ) -> Result<Readable, PartitionError> {
         let mut misses = CacheMisses::default();
         loop {
-            match self.read_cached(reader, position, limits, &mut misses)? {
+            match self.try_read(reader, position, limits, search, &mut misses)? {
                 Some(readable) => return Ok(readable),
                 None => misses.load(),
             }
@@ -327,6 +339,17 @@ impl Partition {
         reader: &Reader,
         position: &Position,
         limits: Limits,
+        misses: &mut CacheMisses,
+    ) -> Result<Option<Readable>, PartitionError> {
+        self.try_read(reader, position, limits, AbortSearch::Full, misses)
+    }
+
+    fn try_read(
+        &self,
+        reader: &Reader,
+        position: &Position,
+        limits: Limits,
+        search: AbortSearch,
         misses: &mut CacheMisses,
     ) -> Result<Option<Readable>, PartitionError> {
         let mut state = self.state.lock();
@@ -393,7 +416,9 @@ impl Partition {
         };
         let Some(slice) = slice? else { return Ok(None) };
         let aborted = match reader.isolation {
-            Isolation::LastStable => self.find_aborted(&state, (from, slice.end_offset), misses)?,
+            Isolation::LastStable => {
+                self.find_aborted(&state, (from, slice.end_offset), search, misses)?
+            }
             _ => Some(Vec::new()),
         };
         let Some(aborted) = aborted else { return Ok(None) };

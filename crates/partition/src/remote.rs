@@ -14,7 +14,8 @@ use crate::log::Ticket;
 use crate::log::epochs::Epochs;
 use crate::log::tiered::{RemoteState, SegmentUpload};
 use crate::log::{
-    AbortedTransaction, LogConfig, LogSlice, OffsetSpec, TimestampAndOffset, first_record_from,
+    AbortSearch, AbortedTransaction, LogConfig, LogSlice, OffsetSpec, TimestampAndOffset,
+    first_record_from,
 };
 use crate::sys::clock::within;
 use crate::sys::page_cache::run_blocking;
@@ -134,7 +135,9 @@ impl Partition {
         {
             return Ok(Some(aborted));
         }
-        let Some(local) = self.find_local_aborted(state, range, misses)? else { return Ok(None) };
+        let Some(local) = self.find_local_aborted(state, range, AbortSearch::Full, misses)? else {
+            return Ok(None);
+        };
         // The markers before a local gap are in both places.
         aborted.extend(local.into_iter().filter(|it| it.last_offset >= local_start));
         Ok(Some(aborted))

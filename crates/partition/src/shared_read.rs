@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::fetch_queue::FetchQueue;
 use super::waiters::Isolation;
 use super::{CacheMisses, Limits, Partition, PartitionError};
-use crate::log::{AbortedSet, FileSlice, ListedBatch};
+use crate::log::{AbortSearch, AbortedSet, FileSlice, ListedBatch};
 use crate::sys::page_cache::CacheMiss;
 use crate::types::{LeaderEpoch, Offset};
 
@@ -111,7 +111,7 @@ impl Partition {
             if from < state.log.log_start_offset() {
                 return Err(PartitionError::OffsetOutOfRange);
             }
-            aborted = self.find_aborted(&state, (from, end), misses)?;
+            aborted = self.find_aborted(&state, (from, end), AbortSearch::Full, misses)?;
         }
         Ok(aborted.map(AbortedSet::new).map(|aborted| BatchList { slice, batches, aborted }))
     }

@@ -9,7 +9,7 @@ use super::Inspector;
 use super::state::{Count, PartitionName, Query};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
-use crate::log::AbortedSet;
+use crate::log::{AbortSearch, AbortedSet};
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, Position, Reader};
 use crate::records::batch::batches;
@@ -119,7 +119,8 @@ fn read_on(partition: &Partition, count: &mut Count, max_bytes: usize) -> Option
         last_fetched_epoch: LeaderEpoch::NONE,
         log_start: Offset::NONE,
     };
-    let read = partition.read(&reader, &position, Limits { max_bytes, at_least_one: true }).ok()?;
+    let limits = Limits { max_bytes, at_least_one: true };
+    let read = partition.read_with(&reader, &position, limits, AbortSearch::Short).ok()?;
     let slice = read.slice?;
     let bytes = slice.read().ok()?;
     let aborted = AbortedSet::new(read.aborted);

@@ -87,6 +87,16 @@ impl LogSlice {
     }
 }
 
+/// How many later segments are searched for the markers of aborted transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AbortSearch {
+    /// Until an index shows that there are no more, as in Kafka.
+    Full,
+    /// Only while the producer snapshots have an open transaction. A snapshot can lack one, as when it
+    /// was made beside damage, so this must not decide what a consumer gets.
+    Short,
+}
+
 impl Log {
     /// Finds whole batches, beginning with the one that contains `from`, that end before `up_to`
     /// and have at most `max_bytes` together, or one larger batch if `at_least_one_batch` is set.
@@ -213,6 +223,7 @@ impl Log {
     pub fn find_aborted(
         &self,
         (from, upper): (Offset, Offset),
+        search: AbortSearch,
         on_miss: OnMiss,
         unchecked: &mut Option<Offset>,
     ) -> Result<Result<Vec<AbortedTransaction>, CacheMiss>, LogError> {
@@ -226,14 +237,16 @@ impl Log {
         // the first at whose end no transaction from before `upper` is open.
         let (mut is_relevant, mut is_continued) = (true, from < self.local_start_offset());
         // Local segments need not know which transactions of remote ones are open.
-        let is_local = !is_continued && self.local_gap_end().is_none_or(|end| from >= end);
+        let is_short = search == AbortSearch::Short
+            && !is_continued
+            && self.local_gap_end().is_none_or(|end| from >= end);
         for (segment, end) in self.segments_from(from) {
-            if is_local && !is_relevant {
+            if is_short && !is_relevant {
                 break;
             }
             let goes_on = is_relevant
                 && segment.base() != self.active.base()
-                && segment.open_since(end).is_some_and(|first| first < upper);
+                && segment.open_since(end).is_some_and(|first| !is_short || first < upper);
             let has_aborts = !segment.aborted().is_empty();
             if segment.trust() == Trust::Unchecked && (has_aborts || is_continued || goes_on) {
                 unchecked.get_or_insert(segment.base());
@@ -263,7 +276,7 @@ impl Log {
         upper: Offset,
         on_miss: OnMiss,
     ) -> Result<Result<Vec<AbortedTransaction>, CacheMiss>, LogError> {
-        self.find_aborted((from, upper), on_miss, &mut None)
+        self.find_aborted((from, upper), AbortSearch::Full, on_miss, &mut None)
     }
 }
 

@@ -227,11 +227,12 @@ pub(super) fn check(log: &Log, what: &str) {
     assert_eq!(undecided, read.producers.first_undecided_offset(), "{what}");
     let aborted = log.aborted_transactions(Offset(0), log.log_end_offset(), OnMiss::Wait);
     assert_eq!(aborted.unwrap().unwrap(), read.aborted, "{what}");
-    // The search for a short range ends early, and must still find markers in later segments.
+    // A short search ends early, and must still find markers in later segments.
     for at in (log.log_start_offset().0..log.log_end_offset().0).map(Offset) {
         let mut around = read.aborted.clone();
         around.retain(|it| (it.first_offset..=it.last_offset).contains(&at));
-        let found = log.aborted_transactions(at, at + 1, OnMiss::Wait);
+        let found =
+            log.find_aborted((at, at + 1), crate::log::AbortSearch::Short, OnMiss::Wait, &mut None);
         assert_eq!(found.unwrap().unwrap(), around, "{what}, at {at}");
     }
 }
