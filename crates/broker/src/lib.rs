@@ -7,6 +7,7 @@ pub mod authorizer;
 pub mod batcher;
 mod broadcast;
 pub mod down_conversions;
+pub mod ends;
 pub mod entries;
 pub mod error_code;
 pub mod events;

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::ends::ends;
 use crate::broker::{Broadcast, BrokerParts};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::cluster::ClusterImage;
-use crate::lag::{Groups, ends};
+use crate::lag::Groups;
 use crate::recorder::samples::{Key, Measure};
 use crate::report::groups::describe;
 use crate::sys::clock::within;
