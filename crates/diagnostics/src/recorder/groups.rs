@@ -223,7 +223,9 @@ impl Session {
                 first_request: wall,
                 last_request: wall,
                 assigned: Timestamp::NONE,
-                first_assigned: None,
+                // Without a join, it had its partitions before this coordinator knew it.
+                first_assigned: (!matches!(request, MemberRequest::Join { .. }))
+                    .then_some(Timestamp::NONE),
                 session_timeout: None,
                 rebalance_timeout: None,
                 is_joining: false,

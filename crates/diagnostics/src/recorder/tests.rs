@@ -214,3 +214,12 @@ fn a_group_stays_active_for_as_long_as_it_was_in_use() {
     recorder.look_at_group("test");
     assert_eq!(active_after(5), "test");
 }
+
+#[test]
+fn a_member_that_begins_with_a_heartbeat_was_assigned_before() {
+    let recorder = recorder(BUDGET).0;
+    let session = recorder.open("app", true);
+    session.member("group", "restored", MemberRequest::Other);
+    session.member("group", "restored", MemberRequest::Assignment);
+    assert_eq!(recorder.member("group", "restored").unwrap().first_assigned, Some(Timestamp::NONE));
+}

@@ -8,6 +8,8 @@ use super::state::{Contact, Departure, Exit, Group, HEARTBEAT_MS, Member, Partit
 
 /// A consumer that is being closed disconnects within this time after it has left.
 const CLOSE_MS: i64 = 1000;
+/// So many late members are named besides the oldest.
+const MAX_OTHERS: usize = 2;
 
 /// One line. `unread` is a partition whose records the group has not committed. What happened before
 /// `since` matters only if no member has come after it.
@@ -17,7 +19,7 @@ pub fn of(group: &Group, unread: Option<&PartitionName>, since: i64) -> Option<S
         group.members.is_empty() || (has_dropped_out && it.time >= since)
     });
     let of_member =
-        silent(group).or_else(|| awaited(group)).or_else(|| older_owner(group, unread?));
+        silent(group).or_else(|| awaited(group)).or_else(|| older_owner(group, unread?, since));
     of_member.into_iter().chain(departure.map(|it| departed(group, it))).reduce(|a, b| a + " " + &b)
 }
 
@@ -42,11 +44,15 @@ fn silent(group: &Group) -> Option<String> {
 fn awaited(group: &Group) -> Option<String> {
     let is_classic = group.state == "PreparingRebalance";
     let late = group.members.iter().filter(|it| it.is_awaited);
-    // Others can be late only because their next heartbeat is not due.
-    let member = late.min_by_key(|it| joined(it))?;
+    // Of several, any can be late only because its next heartbeat is not due.
+    let member = late.clone().min_by_key(|it| (it.closed().is_none(), joined(it)))?;
+    let others = Vec::from_iter(late.filter(|it| it.id != member.id).take(MAX_OTHERS).map(named));
     let task = if is_classic { "joined again" } else { "taken its new assignment" };
     let evidence = match member.closed() {
         Some(_) => "whose connection has closed".to_owned(),
+        None if !others.is_empty() => {
+            format!("and for {}, which have not {task}", others.join(" and "))
+        }
         None => format!(
             "which is connected and has not {task}. A consumer that is neither polled nor closed \
              blocks it until its max.poll.interval.ms has passed"
@@ -56,11 +62,12 @@ fn awaited(group: &Group) -> Option<String> {
 }
 
 /// Some clients rebalance without a poll, so a forgotten consumer can keep its partitions.
-fn older_owner(group: &Group, partition: &PartitionName) -> Option<String> {
+fn older_owner(group: &Group, partition: &PartitionName, since: i64) -> Option<String> {
     let owner = group.owner(partition).filter(|_| group.kind != "share")?;
     let (contact, newest) = (owner.contact?, group.members.iter().filter_map(joined).max()?);
-    // Members that have begun together are of one application.
-    (contact.first_assigned? < newest).then(|| {
+    // Members that have begun together, or in this test, are of one application.
+    let is_older = (0..newest).contains(&contact.first_assigned?);
+    (is_older && (since <= 0 || contact.first_request < since)).then(|| {
         format!(
             "Partition {partition} belongs to {}, which joined {} before the newest member.",
             named(owner),

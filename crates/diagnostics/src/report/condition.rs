@@ -119,8 +119,8 @@ pub fn is_positioned(group: &Group, topics: &SortedSet<&str>, nodes: &State) -> 
 
 /// Where the group has no commit, gives it one at the offset where its member began. Java commits that
 /// itself, but most clients commit nothing for the records that `auto.offset.reset=latest` skips.
-pub fn without_skipped(mut group: Group, nodes: &State) -> Group {
-    for (partition, offset) in readers::starts(&group, &Readers::all(nodes)) {
+pub fn without_skipped(mut group: Group, nodes: &State, since: i64) -> Group {
+    for (partition, offset) in readers::starts(&group, &Readers::all(nodes), since) {
         group.commits.push(Commit { partition, offset, completed: 0 });
     }
     group.commits.order_by(|a, b| a.partition.cmp(&b.partition));

@@ -232,6 +232,7 @@ fn add_readers(
                 is_recent: reads.last_fetch >= since,
                 began_with_lookup: reads.began_with_lookup,
                 positioned: reads.positioned.0,
+                last_fetch: reads.last_fetch.0,
                 lookup_number: traffic.lookup_number,
                 first_fetch: reads.fetched.map(|_| reads.first_fetch.0),
                 fetched: reads.fetched.map(|(from, to)| (from.0, to.0)),

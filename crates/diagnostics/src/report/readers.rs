@@ -8,9 +8,9 @@
 //! |---|---|---|
 //! | all these steps were seen since its assignment | | the usual one |
 //! | a fetch has begun since then, and Java has made the client id of the group's name | | nobody else has that id |
-//! | it has asked since its join, and a read has begun since | 1 s | it is paused, or keeps the partition over a rebalance |
-//! | it has not asked, and a fetch has begun since its first assignment | 1 s | it seeks by itself |
-//! | one of the last two, but the read can be another's | 8 s | another group has asked and does not read, or the client has read before |
+//! | it has asked since its join, and a read has begun since its first assignment | 1 s | it is paused, or keeps the partition over a rebalance |
+//! | it has not asked, and a fetch has begun since its first assignment | 1 s | it seeks by itself, or its coordinator has restarted |
+//! | one of the last two, but the read can be another group's | 8 s | that has asked and does not read |
 
 use super::state::{Group, Member, OffsetFetch, PartitionName, Read, State};
 use crate::broker::faults::recent::cut;
@@ -55,9 +55,11 @@ impl<'a> Readers<'a> {
             return true;
         }
         let Some(asked) = self.told(group, contact.first_request).map(|it| it.0).min() else {
-            let mut fetches = self.fetching().filter_map(|it| first_fetch(it));
+            // A connection that it has used before shows the seek only by a lookup.
+            let mut begins =
+                self.fetching().flat_map(|it| first_fetch(it).into_iter().chain([it.positioned]));
             return self.has_fetches_of(group)
-                && fetches.any(|time| time >= first_assigned && has_passed(time, LOOKUP_MS))
+                && begins.any(|time| time >= first_assigned && has_passed(time, LOOKUP_MS))
                 || fetches_since(first_assigned) && has_passed(0, AMBIGUOUS_MS);
         };
         let others = self.other_groups(group);
@@ -71,13 +73,12 @@ impl<'a> Readers<'a> {
             later.clone().any(|it| has_lookup_after(it, request))
                 && later.any(|it| it.fetched.is_some())
         });
-        let is_clear =
-            of_groups.clone().count() > others && own.clone().any(|it| it.positioned >= asked);
+        // Its own connection is older than its request after a lost coordinator or a seek.
+        let delay = if self.reads.len() > others { LOOKUP_MS } else { AMBIGUOUS_MS };
         let has_read =
             fetches_since(first_assigned) || self.reads.iter().any(|it| it.positioned >= asked);
         has_all_steps && of_groups.filter(|it| it.fetched.is_some()).count() > others
-            || is_clear && has_passed(asked, LOOKUP_MS)
-            || has_read && has_passed(asked, AMBIGUOUS_MS)
+            || has_read && has_passed(asked, delay)
     }
 
     /// Without the connections that have fetched before this time.
@@ -103,6 +104,13 @@ impl<'a> Readers<'a> {
         let later = self.reads.iter().filter(|it| it.positioned >= asked);
         later.clone().find(|it| it.began_with_lookup)?;
         later.filter_map(|it| Some(it.fetched?.0)).min()
+    }
+
+    /// Where the consumer that has asked at this time began, if it was sent records and has run `since`.
+    fn start_with_records(&self, asked: i64, since: i64) -> Option<i64> {
+        let own =
+            self.fetching().filter(|it| it.positioned >= asked).min_by_key(|it| it.positioned)?;
+        own.fetched.filter(|(from, to)| from < to && own.last_fetch >= since).map(|it| it.0)
     }
 
     fn asked(&self, group: &Group) -> impl Iterator<Item = &'a OffsetFetch> {
@@ -159,8 +167,9 @@ fn has_generated_id(group: &Group, member: &Member) -> bool {
 }
 
 /// Where the group began in partitions without a commit: the lowest start of its latest consumer there,
-/// and of earlier ones that are still connected, since these can be at work on a record.
-pub fn starts(group: &Group, all: &AllReaders<'_>) -> Vec<(PartitionName, i64)> {
+/// and of earlier ones that are still connected, since these can be at work on a record. A record that
+/// one has fetched `since` the test began is not skipped either, but lost.
+pub fn starts(group: &Group, all: &AllReaders<'_>, since: i64) -> Vec<(PartitionName, i64)> {
     let mut by_partition = SortedMap::<&PartitionName, Vec<_>>::new();
     for ((_, partition), readers) in all.iter().filter(|it| group.commit(it.0.1).is_none()) {
         let asked = readers.asked(group).map(|it| (it, readers));
@@ -170,7 +179,12 @@ pub fn starts(group: &Group, all: &AllReaders<'_>) -> Vec<(PartitionName, i64)> 
     for member in group.members.iter().filter(|it| it.closed().is_none()) {
         for partition in member.assigned.iter().filter(|it| group.commit(it).is_none()) {
             let readers = all.get(&(&*member.client_id, partition));
-            if !readers.is_some_and(|it| it.open().has_position(group, member)) {
+            let joined = member.contact.unwrap_or_default().first_request;
+            let has_begun = |it: &Readers<'_>| {
+                it.told(group, joined).any(|(time, _)| it.start(time).is_some())
+                    || it.open().has_position(group, member)
+            };
+            if !readers.is_some_and(has_begun) {
                 by_partition.remove(partition);
             }
         }
@@ -178,9 +192,17 @@ pub fn starts(group: &Group, all: &AllReaders<'_>) -> Vec<(PartitionName, i64)> 
     let starts = by_partition.into_iter().filter_map(|(partition, mut asked)| {
         asked.order_by_key(|it| it.0.time);
         let latest = asked.iter().rev().find_map(|(it, readers)| readers.start(it.time))?;
-        let open = asked.iter().filter(|it| !it.0.is_closed);
-        let open = open.filter_map(|(it, readers)| readers.start(it.time));
-        Some((partition.clone(), open.fold(latest, i64::min)))
+        // The owner may have lost the connection on which it has asked.
+        let joined = group
+            .owner(partition)
+            .and_then(|it| it.contact)
+            .map_or(i64::MAX, |it| it.first_request);
+        let earlier =
+            asked.iter().filter_map(|(it, readers)| match it.is_closed && it.time < joined {
+                true => readers.start_with_records(it.time, since),
+                false => readers.start(it.time),
+            });
+        Some((partition.clone(), earlier.fold(latest, i64::min)))
     });
     starts.collect()
 }

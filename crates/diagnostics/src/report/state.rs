@@ -107,6 +107,7 @@ pub struct Read {
     pub is_recent: bool,
     pub positioned: i64,
     pub first_fetch: Option<i64>,
+    pub last_fetch: i64,
     pub lookup_number: Option<i32>,
     pub began_with_lookup: bool,
     pub fetched: Option<(i64, i64)>,

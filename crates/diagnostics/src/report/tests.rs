@@ -43,6 +43,7 @@ fn read(client_id: &str, positioned: i64, to: i64) -> Read {
         began_with_lookup: true,
         positioned,
         first_fetch: Some(positioned),
+        last_fetch: positioned,
         lookup_number: None,
         fetched: Some((0, to)),
     }
@@ -135,7 +136,7 @@ fn records_before_the_first_fetch_need_no_commit() {
         Read { fetched: Some((5, 5)), began_with_lookup: false, ..read("app", 109, 5) };
     let reads = vec![Read { fetched: Some((3, 5)), ..read("app", 100, 5) }, reconnected];
     let state = State { reads, offset_fetches: vec![asked(100)], ..State::default() };
-    let offset = |group| without_skipped(group, &state).offset(&orders(0));
+    let offset = |group| without_skipped(group, &state, 0).offset(&orders(0));
     assert_eq!(offset(group()), 3);
     assert_eq!(offset(committed_at(1)), 1);
 }
@@ -146,10 +147,10 @@ fn a_read_out_of_the_order_of_a_members_steps_can_be_anothers() {
     assert_eq!(positioned_at(vec![asked(110)], vec![at(120)]), Some(300));
     // Before the assignment, before the group's offset, and while a rule delays that.
     assert_eq!(positioned_at(vec![], vec![at(50)]), None);
-    assert_eq!(positioned_at(vec![asked(110)], vec![at(105)]), Some(9000));
+    assert_eq!(positioned_at(vec![asked(110)], vec![at(105)]), Some(2000));
     assert_eq!(positioned_at(vec![asked(i64::MAX)], vec![at(120)]), None);
     let old_reader = Read { first_fetch: Some(50), ..at(120) };
-    assert_eq!(positioned_at(vec![asked(110)], vec![old_reader]), Some(9000));
+    assert_eq!(positioned_at(vec![asked(110)], vec![old_reader]), Some(2000));
     let without_lookup = Read { began_with_lookup: false, ..at(120) };
     assert_eq!(positioned_at(vec![asked(110)], vec![without_lookup]), Some(2000));
     for (number, time) in [(3, 2000), (9, 300)] {
@@ -177,19 +178,34 @@ fn a_member_that_seeks_or_begins_again_is_positioned() {
 }
 
 #[test]
-fn the_start_of_an_earlier_consumer_counts_only_while_it_is_connected() {
-    let offset = |group, is_closed: bool, has_begun: bool| {
+fn the_start_of_an_earlier_consumer_counts_while_it_is_connected_or_its_test_runs() {
+    let offset = |group, is_closed: bool, has_begun: bool, since| {
         let mut reads =
             vec![Read { is_open: !is_closed, fetched: Some((1, 2)), ..read("app", 20, 0) }];
         reads.extend(has_begun.then(|| Read { fetched: Some((3, 3)), ..read("app", 120, 0) }));
         let offset_fetches = vec![OffsetFetch { is_closed, ..asked(10) }, asked(110)];
-        without_skipped(group, &State { reads, offset_fetches, ..State::default() })
+        without_skipped(group, &State { reads, offset_fetches, ..State::default() }, since)
             .offset(&orders(0))
     };
-    assert_eq!(offset(group(), true, true), 3);
-    assert_eq!(offset(Group { members: Vec::new(), ..group() }, true, true), 3);
-    assert_eq!(offset(group(), false, true), 1);
-    assert_eq!(offset(group(), true, false), 0);
+    let joined_at = |time| {
+        let mut group = group();
+        group.members[0].contact.as_mut().unwrap().first_request = time;
+        group
+    };
+    assert_eq!(offset(joined_at(90), true, true, 50), 3);
+    assert_eq!(offset(Group { members: Vec::new(), ..group() }, true, true, 50), 3);
+    assert_eq!(offset(joined_at(90), false, true, 50), 1);
+    assert_eq!(offset(joined_at(90), true, false, 50), 0);
+    // It has lost a record in this test, or it is the owner and has only lost a connection.
+    assert_eq!(offset(joined_at(90), true, true, 5), 1);
+    assert_eq!(offset(joined_at(5), true, true, 50), 1);
+}
+
+#[test]
+fn a_paused_member_keeps_its_start_when_its_connection_closes() {
+    let reads = vec![Read { is_open: false, fetched: Some((3, 3)), ..read("app", 120, 0) }];
+    let state = State { reads, offset_fetches: vec![asked(110)], ..State::default() };
+    assert_eq!(without_skipped(group(), &state, 0).offset(&orders(0)), 3);
 }
 
 #[test]

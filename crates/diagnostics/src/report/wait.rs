@@ -124,7 +124,7 @@ impl Inspector<'_> {
             _ => self.reads(&image, &topics, true).await,
         };
         drop(topics);
-        let group = condition::without_skipped(group, &nodes);
+        let group = condition::without_skipped(group, &nodes, self.since);
         // The ends are read after the offsets, or a record in between could be overlooked.
         let ranges = partitions.iter().map(|it| (it.clone(), group.offset(it))).collect();
         let counts = counter.count(self, &image, ranges, &[]).await;
