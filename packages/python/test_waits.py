@@ -150,6 +150,18 @@ def test_a_test_begins_with_the_fixture(ottla_faults: ottla.Broker, _round: int)
         ottla.Faults(ottla_faults.url).wait_for_records("prepared", 1, in_this_test=True)
 
 
+@pytest.fixture
+def wrapped() -> Iterator[list[ottla.Broker]]:
+    with ottla.broker_with_faults() as own:
+        assert produce(own.bootstrap_servers, "orders")
+        yield [own]
+
+
+def test_the_start_is_not_guessed_for_a_hidden_broker(wrapped: list[ottla.Broker]) -> None:
+    with pytest.raises(ottla.FaultError, match="not known"):
+        wrapped[0].wait_for_records("orders", 1, in_this_test=True)
+
+
 @pytest.mark.parametrize("keep_topics", [False, True])
 def test_a_mark_holds_after_a_reset(keep_topics: bool) -> None:
     with ottla.broker_with_faults() as own:

@@ -181,7 +181,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
         Some(Command::Hints(arguments)) => Ok(hints::run(&arguments, out, err)),
         Some(Command::Report(arguments)) => Ok(wait::report(&arguments, out, err)),
-        Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, err)),
+        Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));

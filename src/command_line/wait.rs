@@ -73,7 +73,7 @@ pub struct ReportArguments {
 }
 
 /// Returns the exit code.
-pub fn wait(arguments: WaitArguments, err: &mut dyn Write) -> u8 {
+pub fn wait(arguments: WaitArguments, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let none = Fields::default();
     let (path, mut fields) = match arguments.condition {
         Condition::Assigned { group, members, topic } => {
@@ -94,7 +94,7 @@ pub fn wait(arguments: WaitArguments, err: &mut dyn Write) -> u8 {
         client.timeout += REPORT_TIME;
         match client.call_route(Method::GET, &fields.url(path), None).await {
             Err(CallError::Refused(StatusCode::GATEWAY_TIMEOUT, text)) => report = Some(text),
-            other => print(other?["mark"].as_str().unwrap_or_default(), &mut std::io::stdout())?,
+            other => print(other?["mark"].as_str().unwrap_or_default(), out)?,
         }
         Ok(())
     };

@@ -78,6 +78,11 @@ class Journal:
             except Exception as error:  # noqa: BLE001 (also what a test's mocks raise)
                 self.marks = error
 
+    def end_set_up(self) -> None:
+        """A fixture can hide its broker in another object. Then its first test must not count the fixture's records, and pass alone."""
+        if not self._is_marked:
+            self.marks = None
+
     def advance(self) -> None:
         self.marks, self._is_marked = None, False
         if sys.platform == "win32":

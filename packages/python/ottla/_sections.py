@@ -21,6 +21,8 @@ def pytest_runtest_call(item: Any) -> None:
         # `isinstance` would make a lazy proxy load its object.
         if issubclass(type(value), Broker):
             value._begin_test()
+    for journal in _journal.watched or ():
+        journal.end_set_up()
 
 
 # The outermost wrapper, so that an expected failure is no failure any more.

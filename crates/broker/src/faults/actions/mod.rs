@@ -58,7 +58,7 @@ async fn in_time<T>(
 
 /// Waits until this node has applied the metadata that are committed now. A test may have just
 /// created a topic or changed its settings, also through another node.
-async fn catch_up(parts: &BrokerParts) {
+pub async fn catch_up(parts: &BrokerParts) {
     let image = parts.controller.image();
     if !parts.controller.is_active() {
         let partitions = vec![PartitionData::default()];

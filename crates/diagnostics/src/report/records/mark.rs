@@ -9,10 +9,11 @@ use std::time::Duration;
 use ottla_groups::Quoted;
 
 use crate::broker::authorizer::ResourceType;
+use crate::broker::faults::actions::catch_up;
 use crate::cluster::ClusterImage;
 use crate::report::counts::Counter;
 use crate::report::{Inspector, WaitFailure, partitions};
-use crate::sys::clock::sleep;
+use crate::sys::clock::{sleep, within};
 use crate::types::{TopicId, parse_uuid, uuid_text};
 
 /// Between two queries for the partitions whose leaders have not responded.
@@ -88,6 +89,8 @@ impl Inspector<'_> {
 
     async fn ask_for_ends(&self, only: Option<&str>, timeout: Duration) -> Vec<Mark> {
         let deadline = self.parts.clock.monotonic() + timeout;
+        // A topic that this node does not know yet would count whole.
+        within(timeout, catch_up(self.parts)).await;
         loop {
             let image = Arc::clone(&self.parts.image.borrow());
             let topics = Vec::from_iter(image.topics.values().filter(|it| {
