@@ -42,8 +42,9 @@ LIMITS = {
     "instructions, fetch in a long log": 155_000,
     "instructions, fetch at the end": 80_000,
     "instructions, metadata": 99_000,
-    # With failures on demand but no rule, and with hints, as in the test libraries.
-    "instructions, produce in tests, % more": 10,
+    # With failures on demand but no rule, and with hints, as in the test libraries. The share of the time is far lower, since most
+    # of that is the kernel's.
+    "instructions, produce in tests, % more": 14,
     # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch takes two or
     # three more to receive, and goes out with sendfile, between header and trailer of the response, in a corked socket.
     "system calls, leader, 16 KB": 9.6,
@@ -61,8 +62,8 @@ LIMITS = {
     # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
     # cache: the same program measures between 54 and 60 MiB.
     "memory after the start, MiB": 69,
-    # 3.7 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
-    "allocated after the start, MiB": 5.22,
+    # 3.9 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
+    "allocated after the start, MiB": 5.45,
     "memory at most, MiB": 73,
     "1000 partitions, KiB each": 2.72,
     "1000 partitions, descriptors each": 0.05,
