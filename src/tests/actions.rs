@@ -6,7 +6,7 @@ use tokio::runtime::Runtime;
 use crate::broker::BrokerParts;
 use crate::broker::faults::actions::*;
 use crate::config::Config;
-use crate::faults::FaultError;
+use crate::faults::{Effect, FaultError, Rule};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::node::Broker;
 use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -142,12 +142,16 @@ impl Rig {
     }
 
     fn fetch(&self, name: &str, fetch_offset: i64) -> Fetched {
+        self.fetch_in(11, name, fetch_offset)
+    }
+
+    fn fetch_in(&self, version: i16, name: &str, fetch_offset: i64) -> Fetched {
         let mut request = requests::Fetch { isolation_level: 1, ..Default::default() };
         let topic = add(&mut request.topics);
         topic.topic = name.into();
         let partition = add(&mut topic.partitions);
         (partition.fetch_offset, partition.partition_max_bytes) = (fetch_offset, 1 << 20);
-        self.call(11, &request).responses.remove(0).partitions.remove(0)
+        self.call(version, &request).responses.remove(0).partitions.remove(0)
     }
 
     /// Joins group `g` as its only member, and returns the member's heartbeat.
@@ -469,6 +473,10 @@ fn a_reset_that_keeps_topics_leaves_a_gap_for_consumers() {
     for (topic, end) in [("t", 2), ("table", 1)] {
         let behind = rig.fetch(topic, 0);
         assert_eq!((behind.error_code, behind.log_start_offset), (0, end));
+        let has_batch = |it: &Fetched| {
+            it.records.as_ref().and_then(Records::bytes).is_some_and(|it| !it.is_empty())
+        };
+        assert!(has_batch(&behind) && !has_batch(&rig.fetch_in(4, topic, 0)));
         assert_eq!(rig.append(topic, "new"), end);
         assert_eq!(rig.fetch(topic, 0), rig.fetch(topic, end));
     }
@@ -478,12 +486,43 @@ fn a_reset_that_keeps_topics_leaves_a_gap_for_consumers() {
 }
 
 #[test]
+fn a_reset_that_keeps_topics_spares_a_member_that_a_rule_has_cut_off_and_moves_its_commit() {
+    let on = ["ottla.faults.enable", "ottla.hints.enable"].map(|key| (key, "true"));
+    let rig =
+        Rig::start_in(tempfile::tempdir().unwrap(), &[("ottla.create.topics", "t"), on[0], on[1]]);
+    rig.await_coordinators();
+    let mut commit = requests::OffsetCommit { group_id: "g".into(), ..Default::default() };
+    let topic = add(&mut commit.topics);
+    topic.name = "t".into();
+    add(&mut topic.partitions).committed_offset = rig.append("t", "old");
+    assert_eq!(rig.call(8, &commit).topics[0].partitions[0].error_code, 0);
+    let (heartbeat, broker) = (rig.join_classic(None), rig.broker.as_ref().unwrap());
+    broker
+        .faults()
+        .unwrap()
+        .add_rule(Rule::new("Heartbeat", Effect::LoseResponse).times(1))
+        .unwrap();
+    let mut client = Client::connect(broker.addresses()[0]);
+    client.send(2, &heartbeat);
+    assert!(client.is_closed());
+    drop(client);
+
+    rig.run(reset_keeping_topics(rig.parts())).unwrap();
+    assert_eq!(rig.call(2, &heartbeat).error_code, 0);
+    let fetch = requests::OffsetFetch { group_id: "g".into(), topics: None, ..Default::default() };
+    assert_eq!(rig.call(5, &fetch).topics[0].partitions[0].committed_offset, 1);
+}
+
+#[test]
 fn a_reset_that_keeps_topics_deletes_nothing_if_a_broker_refuses() {
-    let first = Rig::start("t");
+    let settings = [("ottla.create.topics", "t:1 retention.ms=1"), ("ottla.faults.enable", "true")];
+    let first = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
     let _without_faults = first.second();
     first.append("t", "key");
     assert!(error(first.run(reset_keeping_topics(first.parts()))).contains("Node 2 refuses"));
     assert_eq!(first.fetch("t", 0).log_start_offset, 0);
+    first.run(run_retention(first.parts(), Some("t"))).unwrap();
+    assert_eq!(first.fetch("t", 0).error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
 #[test]

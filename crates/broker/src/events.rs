@@ -32,7 +32,7 @@ pub trait Observer: MismatchObserver + Any {
 
     fn group(&self, group: &Arc<str>, event: GroupEvent);
 
-    /// True if the connection of a member's last request is known to have closed.
+    /// True if the connection of a member's last request is known to have closed, and not by a rule.
     fn has_disconnected(&self, group: &str, member: &str) -> bool;
 
     /// Responds to the observer of another node, which asks in a tagged field of DescribeCluster.

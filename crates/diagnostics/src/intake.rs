@@ -33,6 +33,9 @@ impl Observer for Diagnostics {
                     if matches!(origin.api, Api::OffsetFetch) {
                         session.end_offset_fetch();
                     }
+                    if !summary.responded && summary.rule.is_some() {
+                        session.cut_off();
+                    }
                     session.end_request(origin, summary, took);
                 }
             }
@@ -66,7 +69,9 @@ impl Observer for Diagnostics {
     }
 
     fn has_disconnected(&self, group: &str, member: &str) -> bool {
-        self.recorder.member(group, member).is_some_and(|it| it.closed.get().is_some())
+        self.recorder
+            .member(group, member)
+            .is_some_and(|it| it.closed.get().is_some() && !it.was_cut_off)
     }
 
     fn respond<'a>(

@@ -4,8 +4,9 @@
 //! it to the end with `auto.offset.reset=latest`, past the first records of the next test. So it sees
 //! a gap instead, as after compaction.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use crate::BrokerParts;
 use crate::partition::Partition;
@@ -13,16 +14,30 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::hash::HashMap;
 use crate::types::{Offset, TopicId};
 
-/// Up to where the last reset has emptied each replica of this node.
+/// The first version of Fetch that gets a [`gap_batch`]. kafka-python 2.0.2 sends version 4, and crashes on one.
+pub const GAP_BATCH_FROM: i16 = 5;
+
 #[derive(Debug, Default)]
-pub(super) struct Emptied(Mutex<HashMap<(TopicId, i32), Offset>>);
+pub(super) struct Emptied {
+    /// Up to where the last reset has emptied each replica of this node.
+    ends: HashMap<(TopicId, i32), Offset>,
+    /// Consumers fetch while the log starts move. Until this time any gap counts, also if the reset fails.
+    in_progress_until: Duration,
+}
+
+pub(super) fn begin(parts: &BrokerParts, timeout: Duration) {
+    if let Some(faults) = &parts.faults {
+        faults.emptied.lock().in_progress_until = parts.clock.monotonic() + timeout;
+    }
+}
 
 /// Replaces what is known of the previous reset.
-pub(super) fn mark(parts: &BrokerParts, end: fn(&Partition) -> Offset) {
+pub(super) fn finish(parts: &BrokerParts) {
     let Some(faults) = &parts.faults else { return };
     let replicas = parts.partitions.online();
-    let ends = replicas.iter().filter_map(|it| Some((key(parts, it)?, end(it)))).collect();
-    *faults.emptied.0.lock() = ends;
+    let ends =
+        replicas.iter().filter_map(|it| Some((key(parts, it)?, it.offsets().log_start))).collect();
+    *faults.emptied.lock() = Emptied { ends, in_progress_until: Duration::ZERO };
 }
 
 /// Where a consumer goes on, if a reset has deleted `offset`. `None` once more has been deleted in
@@ -31,9 +46,11 @@ pub(super) fn mark(parts: &BrokerParts, end: fn(&Partition) -> Offset) {
 pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Option<Offset> {
     let faults = parts.faults.as_ref()?;
     let key = key(parts, partition)?;
-    let emptied = *faults.emptied.0.lock().get(&key)?;
     let start = partition.offsets().log_start;
-    ((Offset::ZERO..start).contains(&offset) && start <= emptied).then_some(start)
+    let emptied = faults.emptied.lock();
+    let is_of_reset = parts.clock.monotonic() < emptied.in_progress_until
+        || emptied.ends.get(&key) >= Some(&start);
+    ((Offset::ZERO..start).contains(&offset) && is_of_reset).then_some(start)
 }
 
 /// A batch without records, which moves a consumer to the `end` of a gap that no record follows yet.

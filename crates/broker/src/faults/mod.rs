@@ -34,7 +34,7 @@ use crate::sys::watch;
 pub struct FaultState {
     rules: Mutex<RuleSet>,
     is_armed: AtomicBool,
-    emptied: emptied::Emptied,
+    emptied: Mutex<emptied::Emptied>,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -57,7 +57,7 @@ impl FaultState {
             Arc::new(Self {
                 rules: Mutex::default(),
                 is_armed: false.into(),
-                emptied: emptied::Emptied::default(),
+                emptied: Mutex::default(),
                 recent,
                 stopping,
             })

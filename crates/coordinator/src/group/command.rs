@@ -9,6 +9,7 @@ pub use super::offsets::command::*;
 use super::{GroupMachine, consumer, share, streams};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::commands;
+use crate::types::{Offset, SortedMap, TopicPartition};
 
 commands! {
     for GroupMachine;
@@ -22,6 +23,7 @@ commands! {
     ListMembers => Members(Option<Vec<MemberIdentity>>),
     Rebalance => Done(ErrorCode),
     ExpireMembers => Done(ErrorCode),
+    RaiseOffsets => Done(ErrorCode),
 
     // Offsets
     Commit => Offsets(OffsetErrors),
@@ -141,6 +143,7 @@ impl Command {
             | Self::ListMembers(ListMembers(group))
             | Self::Rebalance(Rebalance(group))
             | Self::ExpireMembers(ExpireMembers { group, .. })
+            | Self::RaiseOffsets(RaiseOffsets { group, .. })
             | Self::Delete(Delete(group))
             | Self::DeleteOffsets(DeleteOffsets { group, .. }) => Some(group),
             Self::Consumer(command) => Some(command.group()),
@@ -173,6 +176,13 @@ pub struct ListMembers(pub Arc<str>);
 /// Starts a rebalance that no member has caused. `UNKNOWN_MEMBER_ID` if there are no members.
 #[derive(Clone, Debug)]
 pub struct Rebalance(pub Arc<str>);
+
+/// Moves the commits that lie before these offsets up to them, also while the group has members.
+#[derive(Clone, Debug)]
+pub struct RaiseOffsets {
+    pub group: Arc<str>,
+    pub starts: SortedMap<TopicPartition, Offset>,
+}
 
 /// Lets sessions expire now. `UNKNOWN_MEMBER_ID`, and no effect, unless all of these are members.
 #[derive(Clone, Debug)]

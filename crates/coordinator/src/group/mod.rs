@@ -340,6 +340,7 @@ impl GroupMachine {
                 Decision::answer(ticket, Answer::Members(self.members(&it.0)))
             }
             Command::Rebalance(it) => self.rebalance(now, ticket, &it.0),
+            Command::RaiseOffsets(it) => self.raise_offsets(ticket, &it),
             Command::ExpireMembers(it) => self.expire_members(now, ticket, &it),
             Command::Delete(Delete(group)) => self.delete(ticket, &group),
             Command::DeleteOffsets(DeleteOffsets { group, partitions }) => {

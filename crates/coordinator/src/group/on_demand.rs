@@ -1,16 +1,18 @@
-//! Rebalances and expired sessions on demand, for groups of all kinds. `[P]`
+//! Rebalances, expired sessions and moved commits on demand, for groups of all kinds. `[P]`
 
 use std::sync::Arc;
 
 use ottla_groups::{Context, MemberIdentity, ModernGroup, Outcome};
 
 use super::classic::{ClassicConfig, ClassicGroup};
-use super::command::{Answer, ExpireMembers};
+use super::command::{Answer, ExpireMembers, RaiseOffsets};
 use super::kind::Group;
+use super::records::{CommittedOffset, GroupRecord};
 use super::{Access, GroupMachine, Out};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, Now, Ticket};
 use crate::sys::hash::HashSet;
+use crate::types::{LeaderEpoch, Offset};
 
 type ChangeClassic<'a> = &'a dyn Fn(&mut ClassicGroup, &ClassicConfig, &mut Out);
 type ChangeModern<'a> = &'a dyn Fn(&mut dyn ModernGroup, &Context<'_>, &mut Outcome);
@@ -45,6 +47,27 @@ impl GroupMachine {
             &|group, config, out| group.expire_members(now, &it.members, config, out),
             &|group, context, out| group.expire_members(context, &it.members, out),
         )
+    }
+
+    pub(super) fn raise_offsets(&self, ticket: Ticket, it: &RaiseOffsets) -> Out {
+        let mut out = Decision::answer(ticket, Answer::Done(ErrorCode::None));
+        for (name, start) in &it.starts {
+            let (group, topic, partition) = (it.group.clone(), name.topic.clone(), name.partition);
+            // This commit would override that of an open transaction, which is further on.
+            if let Some(old) = self.offsets.get(&group, &topic, partition)
+                && (Offset::ZERO..*start).contains(&old.offset)
+                && !self.offsets.is_pending(&group, &topic, partition)
+            {
+                let value = Some(CommittedOffset {
+                    offset: *start,
+                    leader_epoch: LeaderEpoch::NONE,
+                    ..old.clone()
+                });
+                out.records
+                    .push(GroupRecord::Offset { group, topic, partition, value }.within(None));
+            }
+        }
+        out
     }
 
     /// In Kafka a group never disappears under its members, so they take `GROUP_ID_NOT_FOUND` for

@@ -65,6 +65,8 @@ pub struct Membership {
     pub rebalance_timeout: Option<Duration>,
     /// It waits for the response to its JoinGroup.
     pub is_joining: bool,
+    /// A rule has closed its connection, which says nothing about its process.
+    pub was_cut_off: bool,
     /// Of the connection of its last request.
     pub closed: Arc<OnceLock<Timestamp>>,
 }
@@ -204,6 +206,14 @@ impl Recorder {
 }
 
 impl Session {
+    /// Call it when a rule closes the connection.
+    #[cold]
+    pub fn cut_off(&self) {
+        for (.., member) in self.recorder.groups.lock().members.iter_mut() {
+            member.was_cut_off |= Arc::ptr_eq(&member.closed, &self.connection.closed);
+        }
+    }
+
     /// Notes a request of a member. True if it is the first.
     pub fn member(&self, group: &str, member: &str, request: MemberRequest) -> bool {
         if matches!(request, MemberRequest::Leave) {
@@ -229,12 +239,13 @@ impl Session {
                 session_timeout: None,
                 rebalance_timeout: None,
                 is_joining: false,
+                was_cut_off: false,
                 closed: Arc::clone(&self.connection.closed),
             };
             (key.clone(), membership)
         });
         members.update(index, now, budget, |membership| {
-            membership.last_request = wall;
+            (membership.last_request, membership.was_cut_off) = (wall, false);
             membership.closed = Arc::clone(&self.connection.closed);
             match request {
                 MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting } => {

@@ -10,7 +10,7 @@ use crate::access::AuthorizedFetch;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::{missing_error, partition_error};
 use crate::broker::events::Event;
-use crate::broker::faults::emptied::gap_end;
+use crate::broker::faults::emptied::{GAP_BATCH_FROM, gap_end};
 use crate::broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
 };
@@ -159,7 +159,10 @@ fn read_partition(
                 if let Some(lags) = lags {
                     so_far.throttling.bytes.add(found.bytes, lags);
                 }
-                if position.fetch_offset != wanted.fetch_offset && !found.undrained {
+                if position.fetch_offset != wanted.fetch_offset
+                    && !found.undrained
+                    && context.api_version >= GAP_BATCH_FROM
+                {
                     let (found, answer) = answer::gap(found, answer);
                     return Ok(PartitionRead::Delayed(found, answer));
                 }

@@ -38,7 +38,7 @@ enum Step {
     Transactions,
     Groups,
     Records,
-    /// Followers have their new log starts only now.
+    /// Followers and coordinators can know the new log starts only now.
     Finish,
 }
 
@@ -155,14 +155,17 @@ pub async fn respond_to_reset(
 async fn carry_out(parts: &Arc<BrokerParts>, order: Order) -> StepResult {
     applied(parts, Offset(order.metadata_offset)).await;
     match order.step {
-        // Consumers fetch while the log starts move, and where these end is not known yet.
-        Step::Begin => emptied::mark(parts, |_| Offset(i64::MAX)),
+        Step::Begin => {}
         Step::Transactions => leftovers::end_transactions(parts).await?,
-        Step::Groups => leftovers::delete_abandoned_groups(parts).await?,
+        Step::Groups => {
+            leftovers::delete_abandoned_groups(parts).await?;
+            emptied::begin(parts, TIMEOUT);
+        }
         Step::Records => logs::delete_all_records(parts).await?,
         Step::Finish => {
-            emptied::mark(parts, |replica| replica.offsets().log_start);
+            emptied::finish(parts);
             logs::on_disk(parts, LogStore::write_log_starts_now).await?;
+            leftovers::raise_commits(parts).await?;
         }
     }
     Ok(())

@@ -7,9 +7,11 @@ use ottla_groups::Kind;
 use super::RETRY_DELAY;
 use super::coordinators::end_share_sessions;
 use super::keep_topics::{StepError, StepResult};
-use crate::BrokerParts;
+use crate::client::offsets::EARLIEST;
 use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{Delete, ExpireMembers, List, ListMembers};
+use crate::coordinator::group::command::{
+    Delete, ExpireMembers, FetchOffsets, List, ListMembers, RaiseOffsets,
+};
 use crate::coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
 use crate::coordinator::transaction::command::{
     self as transaction, Describe, Filter, InitProducerId, TimeOut,
@@ -18,8 +20,11 @@ use crate::coordinator::transaction::state::NO_TIMEOUT;
 use crate::coordinator::transaction::state::TransactionState::{
     Ongoing, PrepareAbort, PrepareCommit,
 };
+use crate::ends::ends;
 use crate::protocol::ErrorCode;
 use crate::sys::clock::sleep;
+use crate::types::TopicPartition;
+use crate::{Broadcast, BrokerParts};
 
 /// A transaction gets so long from its start to end by itself, because an abort fences its producer.
 const GRACE_MS: i64 = 1000;
@@ -89,6 +94,22 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
             }
             check(groups.submit(&image, &group, Delete(group.clone())).await?)?;
         }
+    }
+    Ok(())
+}
+
+/// Moves the commits of the remaining groups past the deleted records. Sarama compares a commit with the
+/// log start by itself, and would jump to the end, past the next test's records.
+pub(super) async fn raise_commits(parts: &BrokerParts) -> StepResult {
+    let (groups, image) = (&parts.groups, Arc::clone(&parts.image.borrow()));
+    let (listed, leaders) = (groups.submit_to_all(&image, || List).await?, Broadcast::default());
+    for group in listed.into_iter().flatten().filter(|it| it.kind != Kind::Share).map(|it| it.group)
+    {
+        let fetch = FetchOffsets { group: group.clone(), partitions: None };
+        let commits = groups.submit(&image, &group, fetch).await??.into_iter();
+        let names = Vec::from_iter(commits.map(|it| TopicPartition::new(it.topic, it.partition)));
+        let starts = ends(&leaders, parts, &image, names.iter().collect(), EARLIEST).await;
+        check(groups.submit(&image, &group, RaiseOffsets { group: group.clone(), starts }).await?)?;
     }
     Ok(())
 }
