@@ -58,7 +58,7 @@ const KINDS: [fn(&Session, &Arc<str>); 12] = [
     |it, name| it.recorder.add_notice(name, name.repeat(50)),
     |it, name| it.recorder.add_refusal(Finding::new("kind", None, name.repeat(200))),
     |it, name| it.recorder.await_retry(name, name),
-    |it, name| sample(&it.recorder, name, 10),
+    |it, name| sample(&it.recorder, name, 400),
     |it, _| list_request(&it.recorder, it.id),
     |it, name| {
         let client = Client::new(name, [10, 0, 0, 1].into());
@@ -79,7 +79,7 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
         steady.write(&"idle".into(), "app", 1, clock.monotonic());
         steady.offset_fetch(&busy, &partition);
         for number in 0..1000 {
-            clock.advance(budget::IN_USE);
+            clock.advance(budget::IN_USE / 4);
             steady.write(&busy, "app", 1, clock.monotonic());
             steady.member(&busy, "member", MemberRequest::Other);
             flood.request(clock.monotonic(), false);

@@ -159,10 +159,8 @@ fn read_partition(
                 if let Some(lags) = lags {
                     so_far.throttling.bytes.add(found.bytes, lags);
                 }
-                if position.fetch_offset != wanted.fetch_offset
-                    && !found.undrained
-                    && context.api_version >= GAP_BATCH_FROM
-                {
+                let ends_in_gap = position.fetch_offset != wanted.fetch_offset && !found.undrained;
+                if ends_in_gap && context.api_version >= GAP_BATCH_FROM {
                     let (found, answer) = answer::gap(found, answer);
                     return Ok(PartitionRead::Delayed(found, answer));
                 }

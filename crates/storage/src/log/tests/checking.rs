@@ -486,12 +486,8 @@ fn an_open_transaction_is_not_read_past_a_missing_segment() {
     log.close_clean().unwrap();
     remove_second_segment(&bench);
     let ((log, _), mut unchecked) = (bench.open_clean(), None);
-    let _ = log.find_aborted(
-        (Offset(0), Offset(1)),
-        crate::log::AbortSearch::Full,
-        OnMiss::Wait,
-        &mut unchecked,
-    );
+    let _ =
+        log.find_aborted((Offset(0), Offset(1)), AbortSearch::Full, OnMiss::Wait, &mut unchecked);
     assert_eq!(unchecked, Some(Offset::ZERO));
     let found = checked(log).aborted_transactions(Offset(0), Offset(1), OnMiss::Wait);
     assert!(found.is_err_and(|error| error.is_under_repair()));

@@ -231,8 +231,7 @@ pub(super) fn check(log: &Log, what: &str) {
     for at in (log.log_start_offset().0..log.log_end_offset().0).map(Offset) {
         let mut around = read.aborted.clone();
         around.retain(|it| (it.first_offset..=it.last_offset).contains(&at));
-        let found =
-            log.find_aborted((at, at + 1), crate::log::AbortSearch::Short, OnMiss::Wait, &mut None);
+        let found = log.find_aborted((at, at + 1), AbortSearch::Short, OnMiss::Wait, &mut None);
         assert_eq!(found.unwrap().unwrap(), around, "{what}, at {at}");
     }
 }
