@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+#[cfg(feature = "tiered-storage")]
 use tracing::{info, warn};
 
 use super::StartError;
