@@ -1,15 +1,15 @@
 //! Health, metrics and a page for people over HTTP, on `ottla.http.listener`.
 //!
 //! `/health` succeeds when the process runs, `/ready` when the broker serves clients, and `/in-sync`
-//! when it also has all its records: see [`readiness`]. `/metrics` returns the text format of
-//! Prometheus, and `/` is the page of [`view`]. `/faults/` has the API of [`faults`]. The server has a thread of its
+//! when it also has all its records: see `readiness`. `/metrics` returns the text format of
+//! Prometheus, and `/` is the page of `view`. `/faults/` has the API of [`faults`]. The server has a thread of its
 //! own, so a scrape of thousands of partitions delays no clients.
 //!
-//! On a secured broker the page needs a [`login`], and so can the metrics. With TLS, the port still
+//! On a secured broker the page needs a `login`, and so can the metrics. With TLS, the port still
 //! answers the three probes in plain text, so that they need no certificates.
 //!
 //! Requests for metrics and for data of the page can need much time and memory. They move to
-//! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
+//! `Slots` of their own, so that they and the probes of a supervisor cannot displace each other.
 #![cfg_attr(
     not(feature = "view"),
     allow(dead_code, unused_imports, reason = "the full build finds what nothing uses")

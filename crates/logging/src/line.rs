@@ -101,7 +101,7 @@ fn time_text(time: Timestamp) -> String {
     format!("[{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{millis:03}]")
 }
 
-/// True for a [`KafkaLine`] of that time or later with a warning, an error, a hint or a refusal.
+/// True for a `KafkaLine` of that time or later with a warning, an error, a hint or a refusal.
 pub fn is_for_report(line: &str, since: Timestamp) -> bool {
     let since = time_text(since.clamp(Timestamp(0), wall_now()));
     let Some((time, rest)) = line.split_at_checked(since.len()) else { return false };

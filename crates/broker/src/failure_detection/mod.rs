@@ -1,7 +1,7 @@
 //! Notices early when the process of a broker has ended, so that others lead its partitions before
 //! `broker.session.timeout.ms` has passed.
 //!
-//! Each controller has idle connections to each broker; [`detector`] says what counts as its end.
+//! Each controller has idle connections to each broker; `detector` says what counts as its end.
 //! A broker that is alive is unfenced by its next heartbeat. But a false alarm moves leaders, which
 //! loses records of `acks=1`, so after one only the session timeout applies for a while.
 //!

@@ -23,7 +23,7 @@ use crate::protocol::messages::requests::DescribeCluster;
 use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, Offset};
 
-/// The tagged field of DescribeCluster with an [`Order`] or its [`StepResult`] as JSON.
+/// The tagged field of DescribeCluster with an `Order` or its `StepResult` as JSON.
 pub const RESET_TAG: u32 = 10_010;
 
 /// Pause before a reset begins again, because a broker or a leader is missing.

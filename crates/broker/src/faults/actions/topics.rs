@@ -40,7 +40,7 @@ const TOPICS_PER_DELETION: usize = 5000;
 /// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
 
-/// Deletes all topics but those of [`survives_reset`], and creates those of the configuration again.
+/// Deletes all topics but those of `survives_reset`, and creates those of the configuration again.
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
