@@ -54,6 +54,9 @@ struct Settings {
     /// Directory for the data instead of ./ottla-data.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
+    /// Shorten Kafka's timers, for development and tests.
+    #[arg(long)]
+    dev: bool,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -108,6 +111,7 @@ impl Settings {
         Flags {
             port: self.port,
             data_dir: self.data_dir.as_deref(),
+            dev: self.dev,
             schema_registry: self.schema_registry,
             ..Flags::default()
         }

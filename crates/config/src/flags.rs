@@ -29,6 +29,8 @@ pub struct Flags<'a> {
     pub web_ui: bool,
     /// Serve the schema registry, on port 8081 unless a setting or a free `port` says otherwise.
     pub schema_registry: bool,
+    /// Use the defaults for development.
+    pub dev: bool,
     /// For a command that advertises nothing: do not check that the computer's name resolves.
     pub skips_lookup: bool,
     /// A test library has chosen the flags. They are only defaults, and no warning names them.
@@ -59,6 +61,9 @@ impl Flags<'_> {
                 ));
             }
             set_port(settings, port)?;
+        }
+        if self.dev {
+            enable_dev(settings);
         }
         let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
         if self.schema_registry && settings.get(registry).is_none_or(|it| it.text.is_empty()) {
@@ -151,6 +156,15 @@ pub fn as_log_dir<'p>(flag: &str, directory: &'p Path) -> Result<&'p str, Config
             "{flag}: the path {directory:?} must be UTF-8, without commas and outer blanks"
         ))
     })
+}
+
+/// As any flag, it takes precedence over file and variables. An override can turn it off, which is how
+/// `ottla run` gets Kafka's timers.
+fn enable_dev(settings: &mut GivenSettings) {
+    let key = keys::OTTLA_DEV_ENABLE.name;
+    if settings.get(key).is_none_or(|it| it.origin != OVERRIDE) {
+        settings.insert(key.into(), Given { text: "true".into(), origin: "--dev".into() });
+    }
 }
 
 fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> {

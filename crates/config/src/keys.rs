@@ -260,6 +260,7 @@ keys! {
     OTTLA_COMPRESSED_RECORDS_CHECK_ENABLE: bool = "ottla.compressed.records.check.enable",
     OTTLA_CREATE_TOPICS: Option<String> = "ottla.create.topics",
     OTTLA_CREATE_TOPICS_FILE: Option<String> = "ottla.create.topics.file",
+    OTTLA_DEV_ENABLE: bool = "ottla.dev.enable",
     OTTLA_FAILURE_DETECTION_ENABLE: bool = "ottla.failure.detection.enable",
     OTTLA_FAULTS_ENABLE: bool = "ottla.faults.enable",
     OTTLA_HINTS_ENABLE: bool = "ottla.hints.enable",
