@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+pub use ottla_config::defaults::replication_settings;
 use socket2::{Domain, Socket, Type};
 
 use crate::config::{Config, ConfigError, keys};
@@ -23,23 +24,11 @@ pub const OWN_KEYS: [&str; 8] = [
     "metadata.log.dir",
 ];
 
-/// Settings that give all topics up to three replicas, of which a majority must be in sync.
-pub fn replication_settings(nodes: usize) -> [(&'static str, usize); 7] {
-    let replicas = nodes.min(3);
-    let in_sync = replicas.div_ceil(2);
-    [
-        ("default.replication.factor", replicas),
-        ("min.insync.replicas", in_sync),
-        ("offsets.topic.replication.factor", replicas),
-        ("transaction.state.log.replication.factor", replicas),
-        ("transaction.state.log.min.isr", in_sync),
-        ("share.coordinator.state.topic.replication.factor", replicas),
-        ("share.coordinator.state.topic.min.isr", in_sync),
-    ]
-}
-
 /// Refuses topics at start with more replicas than `nodes`. These would wait a minute for others.
 pub fn check_replicas(config: &Config, nodes: i32) -> Result<(), ConfigError> {
+    if config.get(keys::OTTLA_FEWER_REPLICAS_ENABLE) {
+        return Ok(());
+    }
     for topic in config.topics_at_start() {
         let replicas = match topic.replication_factor {
             -1 => config.get(keys::DEFAULT_REPLICATION_FACTOR),

@@ -121,6 +121,10 @@ pub enum Event<'a> {
 
     /// This node was named as a coordinator.
     CoordinatorFound(&'a ClusterImage),
+    /// A client asks to become a member.
+    Joining {
+        group: &'a str,
+    },
     MemberSeen {
         group: &'a str,
         member: &'a str,

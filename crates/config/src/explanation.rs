@@ -5,7 +5,7 @@ use super::definition::is_effective_when_dynamic;
 use super::ignored::{ALLOW_EVERYONE, SUPER_USERS};
 use super::images::variables::key_of_variable;
 use super::listener_config::definition_of;
-use super::{Definition, Scope, Type, UpdateMode, Value, nearest, table, without_file};
+use super::{Definition, Scope, Type, UpdateMode, Value, defaults, nearest, table};
 
 /// One key, with each fact as text.
 #[derive(Debug)]
@@ -139,9 +139,13 @@ fn default(key: &Definition) -> String {
     let text = if text.is_empty() { "empty".to_owned() } else { text };
     let of_groups = table().get(Scope::Broker, &format!("group.{}", key.name)).map(|it| it.name);
     let of_broker = if key.scope == Scope::Group { of_groups.as_slice() } else { &key.synonyms };
-    match without_file::SETTINGS.iter().find(|(name, _)| *name == key.name) {
+    let text = match defaults::WITHOUT_FILE.iter().find(|(name, _)| *name == key.name) {
         Some((_, value)) => format!("{text}; without a file {value}"),
         None if of_broker.is_empty() => text,
         None => format!("{text}, unless the broker sets {}", of_broker.join(" or ")),
+    };
+    match defaults::DEV.iter().find(|(name, _)| *name == key.name) {
+        Some((_, value)) => format!("{text}; with --dev {value}"),
+        None => text,
     }
 }

@@ -21,6 +21,7 @@
 pub mod accepted;
 pub mod advertised;
 mod checks;
+pub mod defaults;
 pub mod definition;
 pub mod explanation;
 pub mod flags;
@@ -184,6 +185,7 @@ impl Config {
         let mut gathered = sources::gather(sources)?;
         flags.apply(&mut gathered)?;
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
+        defaults::add_dev(&mut gathered.settings);
         let mut container = None;
         if variables.is_in_image() {
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
@@ -322,6 +324,15 @@ impl Config {
     pub fn has_quorum_settings(&self) -> bool {
         !self.node.voters.is_empty()
             || !self.is_implied(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name)
+    }
+
+    /// The number of brokers that the settings announce: if this node is broker and controller, all
+    /// controllers are taken to be both.
+    #[doc(hidden)]
+    pub fn announced_brokers(&self) -> Option<usize> {
+        let NodeConfig { is_broker, is_controller, voters, bootstrap_servers, .. } = &self.node;
+        (*is_broker && *is_controller && !self.shares_listener())
+            .then(|| voters.len().max(bootstrap_servers.len()))
     }
 
     /// True if a properties file was given.

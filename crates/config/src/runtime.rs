@@ -20,18 +20,30 @@ const OWN: &str = "dynamic";
 pub struct RuntimeConfig {
     current: Arc<ArcSwap<Config>>,
     fetch_max_bytes: i32,
+    fetch_max_wait_ms: i32,
 }
 
 impl RuntimeConfig {
     /// Starts with the static configuration.
     pub fn new(config: Config) -> Self {
         let fetch_max_bytes = config.get(keys::FETCH_MAX_BYTES);
-        Self { current: Arc::new(ArcSwap::from_pointee(config)), fetch_max_bytes }
+        let fetch_max_wait_ms = config.get(keys::OTTLA_FETCH_MAX_WAIT_MS);
+        Self {
+            current: Arc::new(ArcSwap::from_pointee(config)),
+            fetch_max_bytes,
+            fetch_max_wait_ms,
+        }
     }
 
     /// `fetch.max.bytes`, which cannot change. Each fetch needs it, so it is not looked up by name.
     pub fn fetch_max_bytes(&self) -> i32 {
         self.fetch_max_bytes
+    }
+
+    /// The same for `ottla.fetch.max.wait.ms`.
+    #[doc(hidden)]
+    pub fn fetch_max_wait_ms(&self) -> i32 {
+        self.fetch_max_wait_ms
     }
 
     /// The current configuration.

@@ -4,28 +4,12 @@
 //! was in a process of its own, or there was none. So that each variable changes one setting and
 //! the node still starts, what they leave open is derived here.
 
+use super::defaults::WITHOUT_FILE;
 use super::listeners::{SecurityProtocol, parse_address};
 use super::sources::{Given, GivenSettings};
 
-/// The origin of the values below.
+/// The origin of defaults and derived values.
 pub const ORIGIN: &str = "no file given";
-
-/// The defaults.
-pub const SETTINGS: [(&str, &str); 13] = [
-    ("process.roles", "broker,controller"),
-    ("node.id", "1"),
-    (LISTENERS, "PLAINTEXT://:9092,CONTROLLER://:9093"),
-    ("controller.listener.names", "CONTROLLER"),
-    (SERVERS, "localhost:9093"),
-    ("log.dirs", "ottla-data"),
-    (OFFSETS_REPLICAS, "1"),
-    ("transaction.state.log.replication.factor", "1"),
-    ("transaction.state.log.min.isr", "1"),
-    (SHARE_REPLICAS, "1"),
-    (SHARE_MIN_ISR, "1"),
-    ("group.initial.rebalance.delay.ms", "0"),
-    ("ottla.hints.enable", "true"),
-];
 
 /// The key of the addresses to listen on.
 pub const LISTENERS: &str = "listeners";
@@ -79,7 +63,7 @@ pub fn complete(settings: &mut GivenSettings, port: Option<Port>) {
     add_protocols(settings, is_added, &controller);
     add_inter_broker_listener(settings, &controller);
     add_share_state_replicas(settings);
-    for (key, value) in SETTINGS {
+    for (key, value) in WITHOUT_FILE {
         settings.entry(key.to_owned()).or_insert_with(|| implied(value));
     }
 }

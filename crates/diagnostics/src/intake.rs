@@ -173,6 +173,12 @@ impl Diagnostics {
                     evidence::of_committed_fetch(hints, origin, session, &fetch.lock());
                 }
             }
+            Event::Joining { group } => {
+                if let Some(joins) = &self.joins {
+                    self.recorder.mark_joined(group);
+                    joins.notify_one();
+                }
+            }
             Event::OffsetListed { partition, .. } => {
                 if let Some(session) = self.session(origin) {
                     session.read(partition, None);

@@ -33,6 +33,7 @@ use ottla_system::sys;
 #[cfg(test)]
 use ottla_system::testing;
 use ottla_types as types;
+use tokio::sync::Notify;
 
 use self::hints::Hints;
 use self::recorder::Recorder;
@@ -46,6 +47,8 @@ pub struct Diagnostics {
     pub recorder: Arc<Recorder>,
     /// `None` if they are off. Then reports do not know what clients do, either.
     pub hints: Option<Hints>,
+    /// Wakes the node when a member joins a group. `None` unless the node then removes dead members.
+    pub joins: Option<Notify>,
     has_charts: bool,
     lists_requests: bool,
 }
@@ -58,6 +61,7 @@ impl Diagnostics {
         let hints = || Hints::new(Arc::clone(&recorder), settings.clone());
         Arc::new(Self {
             hints: config.get(keys::OTTLA_HINTS_ENABLE).then(hints),
+            joins: (config.get(keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS) >= 0).then(Notify::new),
             has_charts: listens && config.get(keys::OTTLA_HTTP_VIEW_ENABLE),
             lists_requests: config.get(keys::OTTLA_FAULTS_ENABLE),
             recorder,

@@ -208,6 +208,7 @@ impl Core {
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
         if parts.is_observed {
             control.spawn(hints::run(parts.clone()));
+            control.spawn(crate::dead_members::run(parts.clone()));
         }
         let (heartbeats, lifecycle) =
             registered.lifecycle(parts, applied.clone(), failure.directories());

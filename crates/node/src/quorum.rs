@@ -181,6 +181,8 @@ pub fn start(
                 settings.get(keys::DEFAULT_REPLICATION_FACTOR),
             )
             .unwrap_or(i16::MAX),
+            allows_fewer_replicas: settings.get(keys::OTTLA_FEWER_REPLICAS_ENABLE),
+            announced_brokers: settings.announced_brokers().unwrap_or(0),
             partition_limits: PartitionLimits::read(&settings),
             min_insync_replicas: settings.get(keys::MIN_INSYNC_REPLICAS),
             unclean_leader_election: settings.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),

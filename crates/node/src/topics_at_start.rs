@@ -112,6 +112,9 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
         given => given.into(),
     };
     let wanted = usize::try_from(topics.iter().map(replicas).max().unwrap_or(1)).unwrap_or(1);
+    let accepts_fewer = config.get(keys::OTTLA_FEWER_REPLICAS_ENABLE);
+    let announced = config.announced_brokers().filter(|_| accepts_fewer);
+    let wanted = announced.map_or(wanted, |all| wanted.min(all));
     if controller.image().unfenced_brokers().count() < wanted {
         info!("Waiting for {wanted} brokers, which the topics to create at start need");
     }
@@ -120,7 +123,8 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
         // If they do not come, the controller's refusal says so.
         let _ = images.wait_for(|image| image.unfenced_brokers().count() >= wanted).await;
     };
-    let timeout = match config.shares_listener() {
+    // In these cases nothing says that more will come.
+    let timeout = match config.shares_listener() || (accepts_fewer && announced.is_none()) {
         true => super::core::GATHERING_TIMEOUT,
         false => config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
     };

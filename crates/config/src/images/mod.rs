@@ -72,7 +72,10 @@ impl Template {
 
     /// True for a line as the image has it.
     pub fn is_unchanged(self, key: &str, value: &str) -> bool {
-        without_file::SETTINGS.iter().chain(&TEMPLATE_LINES).any(|line| *line == (key, value))
+        crate::defaults::WITHOUT_FILE
+            .iter()
+            .chain(&TEMPLATE_LINES)
+            .any(|line| *line == (key, value))
             || (self.has_only_edits && (key, value) == TEMPLATE_VOTERS)
     }
 }

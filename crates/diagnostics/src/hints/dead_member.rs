@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ottla_groups::Quoted;
 
-use super::Finding;
+use super::{DEV_ADVICE, Finding};
 use crate::broker::authorizer::ResourceType;
 use crate::broker::faults::recent::cut;
 use crate::report::state::{Group, HEARTBEAT_MS, Member};
@@ -21,8 +21,9 @@ const RECONNECT_MS: i64 = 400;
 /// A new process can join so long before the old one ends.
 const OVERLAP_MS: i64 = 10_000;
 
-/// `session_timeout_ms` is that of members that do not name their own.
-pub fn hint(group: &Group, session_timeout_ms: Option<i64>) -> Option<Finding> {
+/// `session_timeout_ms` is that of members that do not name their own. `removes_dead` is true with
+/// `--dev`.
+pub fn hint(group: &Group, session_timeout_ms: Option<i64>, removes_dead: bool) -> Option<Finding> {
     let dead = group.members.iter().find(|it| is_awaited(group, it))?;
     let own_timeout = dead.contact.and_then(|it| it.session_timeout_ms);
     let evidence = match dead.closed() {
@@ -48,9 +49,10 @@ pub fn hint(group: &Group, session_timeout_ms: Option<i64>) -> Option<Finding> {
             group.kind
         ),
     };
+    let switch = if removes_dead || dead.is_static { "" } else { DEV_ADVICE };
     let text = format!(
         "Group {} waits {end} for member {} (client {}), {evidence}. To restart without this wait, \
-         {advice}, or lower {setting}.",
+         {advice}, or lower {setting}.{switch}",
         Quoted(&group.name),
         Quoted(&dead.id),
         Quoted(&dead.client_id),
@@ -96,7 +98,7 @@ mod tests {
             Member { id: "new".to_owned(), contact, ..Member::default() },
         ];
         let group = Group { state: state.to_owned(), now, members, ..Group::default() };
-        hint(&group, Some(45_000)).map(|it| it.text)
+        hint(&group, Some(45_000), false).map(|it| it.text)
     }
 
     #[test]

@@ -71,6 +71,9 @@ pub fn of_event(hints: &Hints, origin: &Origin<'_>, event: &Event<'_>) {
                 .then(|| directed(origin, image))
                 .flatten()
         }
+        Event::TopicCalledUnknown(topic) if is_writer_of_kafka_go(origin) => {
+            Some(Observation::FirstWriteFails { client: client(origin), topic: topic.into() })
+        }
         Event::TopicCalledUnknown(topic) => kafka3::called_unknown(hints, origin, topic),
         Event::TopicAutoCreated(topic) => {
             let image = origin.broker.controller.image();
@@ -268,5 +271,14 @@ fn too_few_brokers(
         replicas,
         brokers,
         setting,
+        allows_fewer: origin.broker.config.current().get(keys::OTTLA_FEWER_REPLICAS_ENABLE),
     })
+}
+
+/// It does not name its software, and by default has no client id.
+fn is_writer_of_kafka_go(origin: &Origin<'_>) -> bool {
+    const NEWEST_METADATA: i16 = 8;
+    origin.api_version == NEWEST_METADATA
+        && origin.connection.software.get().is_none()
+        && (origin.client_id.is_empty() || origin.client_id.contains("kafka-go"))
 }

@@ -35,6 +35,10 @@ use crate::config::RuntimeConfig;
 use crate::recorder::observations::Observation;
 use crate::recorder::{Finding, Recorder};
 
+/// Ends a hint about something that the switch mends.
+const DEV_ADVICE: &str =
+    " For development, the broker's --dev (ottla.dev.enable=true) avoids this.";
+
 #[derive(Debug)]
 pub struct Hints {
     recorder: Arc<Recorder>,

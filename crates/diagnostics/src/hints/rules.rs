@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
 
+use super::DEV_ADVICE;
 use crate::broker::authorizer::ResourceType::{Group, Topic, TransactionalId};
 use crate::config::kafka3::ADVICE;
 use crate::recorder::Finding;
@@ -68,9 +69,10 @@ pub fn apply(observation: &Observation, history: &Observations, now: Duration) -
             );
             Some(Finding::new("too-large", None, text))
         }
-        Observation::TooFewBrokers { client, topic, replicas, brokers, setting } => {
-            Some(too_few_brokers(client, topic, *replicas, *brokers, *setting))
+        Observation::TooFewBrokers { client, topic, replicas, brokers, setting, allows_fewer } => {
+            Some(too_few_brokers(client, topic, *replicas, *brokers, *setting, *allows_fewer))
         }
+        Observation::FirstWriteFails { client, topic } => Some(first_write_fails(client, topic)),
         Observation::TooFewInSync { client, partition, in_sync, min } => {
             Some(too_few_in_sync(client, partition, *in_sync, *min))
         }
@@ -400,15 +402,26 @@ fn too_few_brokers(
     replicas: i16,
     brokers: usize,
     setting: Option<&str>,
+    allows_fewer: bool,
 ) -> Finding {
+    let switch = if allows_fewer { "" } else { DEV_ADVICE };
     let rest = format!(
         "needs the topic {}, which cannot be created with {replicas} replicas: the number of \
-         brokers is {brokers}. Lower {}, or add brokers.",
+         brokers is {brokers}. Lower {}, or add brokers.{switch}",
         Quoted(topic),
         setting
             .map_or_else(|| "its replication factor".to_owned(), |it| format!("the broker's {it}"))
     );
     of_client("replication-factor", &client.id, &rest).about(Topic, topic)
+}
+
+fn first_write_fails(client: &Client, topic: &Arc<str>) -> Finding {
+    let rest = format!(
+        "got UNKNOWN_TOPIC_OR_PARTITION while topic {} was being created automatically, which fails \
+         the first write of kafka-go. Write again, or create the topic before.{DEV_ADVICE}",
+        Quoted(topic)
+    );
+    of_client("new-topic", &client.id, &rest).about(Topic, topic)
 }
 
 fn too_few_in_sync(
@@ -446,7 +459,8 @@ fn expects_kafka3(client_id: &Arc<str>, topic: Option<&Arc<str>>, cause: &Kafka3
             format!("gave {target} a {key} that Kafka 3 accepts, and Kafka 4 does not")
         }
     };
-    let hint = of_client("kafka-3", client_id, &format!("{what}. {ADVICE}"));
+    let switch = if matches!(cause, Kafka3::UnknownWhileCreated) { DEV_ADVICE } else { "" };
+    let hint = of_client("kafka-3", client_id, &format!("{what}. {ADVICE}{switch}"));
     match topic {
         Some(topic) => hint.about(Topic, topic),
         None => hint,

@@ -52,8 +52,13 @@ async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
     let described = within(INTERVAL, describe(parts, &image, name, MAX_GROUP_BYTES)).await;
     let group = described.and_then(Result::ok).flatten();
     let Some(group) = group.filter(|it| it.members.len() <= MAX_MEMBERS) else { return false };
-    if let Some(hint) = dead_member::hint(&group, session_timeout_ms(parts, &image, &group)) {
-        hints.add(hint);
+    let removes_dead = Diagnostics::of(parts).joins.is_some();
+    let timeout = session_timeout_ms(parts, &image, &group);
+    if let Some(hint) = dead_member::hint(&group, timeout, removes_dead) {
+        // With that mark, the node is about to remove the member.
+        if !hints.recorder.has_join_mark(name) {
+            hints.add(hint);
+        }
         return true;
     }
     let observations = of_members(&image, &group);

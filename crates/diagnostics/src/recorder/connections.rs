@@ -47,6 +47,8 @@ pub struct Traffic {
     pub last_request: Timestamp,
     /// The same by the monotonic clock.
     now: Duration,
+    /// The arrival of its last fetch that has ended.
+    last_fetch: Timestamp,
     /// By topic and client id, since a proxy can have several on one connection.
     pub writes: Table<(Arc<str>, Arc<str>), Writes>,
     pub reads: Table<TopicPartition, Reads>,
@@ -179,6 +181,7 @@ impl Recorder {
         let traffic = Traffic {
             last_request: self.clock.wall(),
             now: self.clock.monotonic(),
+            last_fetch: Timestamp::NONE,
             writes: Table::default(),
             reads: Table::default(),
             offset_fetches: Table::default(),
@@ -219,6 +222,13 @@ impl Recorder {
             .filter(|it| it.is_for_reports)
             .cloned()
             .collect()
+    }
+
+    /// True if connections with this client id have fetched since that time, and all of them are closed.
+    pub fn has_stopped_fetching(&self, client_id: &str, since: Timestamp) -> bool {
+        let mut fetchers = self.connections(since);
+        fetchers.retain(|it| *it.client_id == *client_id && it.traffic.lock().last_fetch >= since);
+        !fetchers.is_empty() && fetchers.iter().all(|it| it.closed.get().is_some())
     }
 
     /// True if reads or writes since that time are forgotten.
@@ -309,6 +319,7 @@ impl Session {
         // In this order, as during a read.
         let fetch = fetch.lock();
         let traffic = &mut *self.connection.traffic.lock();
+        traffic.last_fetch = traffic.last_request;
         if traffic.now >= traffic.next_refresh {
             traffic.next_refresh = traffic.now + REFRESH_INTERVAL;
             for partition in fetch.session.slots().filter_map(|it| it.1.state.partition.as_ref()) {

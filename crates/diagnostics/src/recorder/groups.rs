@@ -33,6 +33,8 @@ struct Group {
     last_request: Option<Timestamp>,
     /// When its assignment may have changed, until the hints have found nothing in it.
     changed: Option<Duration>,
+    /// When a member has last joined, until all others are known to be alive.
+    joined: Option<Timestamp>,
     /// Lines of the log, the newest first.
     notices: VecDeque<(Timestamp, String)>,
     notice_bytes: usize,
@@ -57,6 +59,8 @@ pub struct Membership {
     pub client_id: Arc<str>,
     pub first_request: Timestamp,
     pub last_request: Timestamp,
+    /// The longest time before a heartbeat without a request.
+    pub longest_pause_ms: i64,
     pub first_assigned: Option<Timestamp>,
     /// When it was last sent its partitions.
     pub assigned: Timestamp,
@@ -193,6 +197,28 @@ impl Recorder {
         }
     }
 
+    pub fn mark_joined(&self, name: &str) {
+        self.update_group(name, &mut |group, _| group.joined = Some(self.clock.wall()));
+    }
+
+    pub fn has_join_mark(&self, name: &str) -> bool {
+        self.groups.lock().groups.get(name).is_some_and(|it| it.joined.is_some())
+    }
+
+    /// The groups with the mark of a join, and its time.
+    pub fn joined_groups(&self) -> Vec<(Arc<str>, Timestamp)> {
+        let groups = &self.groups.lock().groups;
+        groups
+            .iter()
+            .filter_map(|(name, _, it)| it.joined.map(|at| (Arc::clone(name), at)))
+            .collect()
+    }
+
+    /// Removes the mark, unless another member has joined since.
+    pub fn settle_join(&self, name: &str, joined: Timestamp) {
+        self.update_group(name, &mut |group, _| _ = group.joined.take_if(|it| *it == joined));
+    }
+
     pub fn member(&self, group: &str, member: &str) -> Option<Membership> {
         self.groups.lock().members.get(&member_key(group, member)).cloned()
     }
@@ -232,6 +258,7 @@ impl Session {
                 client_id: Arc::clone(&self.connection.client_id),
                 first_request: wall,
                 last_request: wall,
+                longest_pause_ms: 0,
                 assigned: Timestamp::NONE,
                 // Without a join, it had its partitions before this coordinator knew it.
                 first_assigned: (!matches!(request, MemberRequest::Join { .. }))
@@ -245,6 +272,7 @@ impl Session {
             (key.clone(), membership)
         });
         members.update(index, now, budget, |membership| {
+            let pause = wall.0 - membership.last_request.0;
             (membership.last_request, membership.was_cut_off) = (wall, false);
             membership.closed = Arc::clone(&self.connection.closed);
             match request {
@@ -259,7 +287,10 @@ impl Session {
                     membership.assigned = wall;
                     membership.first_assigned.get_or_insert(wall);
                 }
-                MemberRequest::Leave | MemberRequest::Other => {}
+                MemberRequest::Other => {
+                    membership.longest_pause_ms = membership.longest_pause_ms.max(pause);
+                }
+                MemberRequest::Leave => {}
             }
         });
         is_new

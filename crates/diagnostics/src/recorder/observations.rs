@@ -176,6 +176,13 @@ pub enum Observation {
         replicas: i16,
         brokers: usize,
         setting: Option<&'static str>,
+        /// `ottla.fewer.replicas.enable`. With it, brokers are missing that have yet to start.
+        allows_fewer: bool,
+    },
+    /// A client that does not ask again was told that the topic which it creates is unknown.
+    FirstWriteFails {
+        client: Client,
+        topic: Arc<str>,
     },
     TooFewInSync {
         client: Client,

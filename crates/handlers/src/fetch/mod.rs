@@ -6,6 +6,7 @@
 //! its partitions together have enough, and reads those that changed.
 
 mod answer;
+pub mod deadline;
 mod legacy;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
@@ -193,7 +194,6 @@ impl Params {
         });
         let quota_max = meter.map_or(i32::MAX, Meter::max_fetch_bytes);
         let max_bytes = request.max_bytes.min(broker_max).min(quota_max).max(0);
-        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let is_of_broker = follower.is_some()
             || replica == DEBUGGER && context.is_allowed_cluster_wide(Operation::ClusterAction);
         Self {
@@ -201,7 +201,7 @@ impl Params {
             reader: Reader { isolation, leader_only: follower.is_some() || old_consumer, follower },
             max_bytes: usize::try_from(max_bytes).unwrap_or(0),
             min_bytes: usize::try_from(request.min_bytes.min(max_bytes)).unwrap_or(0),
-            deadline: context.received + wait,
+            deadline: deadline::of(context, request.max_wait_ms, replica == CONSUMER),
             rack: rack(context, request).filter(|_| replica == CONSUMER),
             by_topic_id: context.api_version >= BY_TOPIC_ID,
             knows_divergence: context.api_version >= KNOWS_DIVERGENCE,

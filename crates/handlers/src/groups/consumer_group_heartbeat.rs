@@ -51,6 +51,9 @@ async fn beat(
     let command = translate(context, request)?;
     let group = command.group.clone();
     let member = command.heartbeat.member.clone();
+    if command.heartbeat.is_join() {
+        context.emit(|| Event::Joining { group: &group });
+    }
     if let Some(request) = change {
         context.emit(|| Event::MemberSeen { group: &group, member: &member, request });
     }

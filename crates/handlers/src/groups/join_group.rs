@@ -29,7 +29,13 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let join = translate(context, request);
     let (session_timeout, rebalance_timeout) = (Some(join.session_timeout), join.rebalance_timeout);
     let noted = |is_waiting| MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting };
-    context.emit(|| Event::MemberSeen { group: &group, member: &member, request: noted(true) });
+    let mut id = Arc::clone(&join.member);
+    if id.is_empty() {
+        context.emit(|| Event::Joining { group: &group });
+        // Old clients wait in the group under this id, and learn it only after the rebalance.
+        id = join.new_member_id();
+    }
+    context.emit(|| Event::MemberSeen { group: &group, member: &id, request: noted(true) });
     match context.submit_to_group(&group, join).await {
         Ok(joined) => {
             // The member may have got its id only now, and its session begins again.

@@ -19,6 +19,7 @@ use super::share_acknowledge::{
 use crate::RequestContext;
 use crate::broker::share::{self, Delivery, FetchParams};
 use crate::controller_call::code_and_text;
+use crate::fetch::deadline;
 use crate::fetch::region;
 use crate::leader_hint::{LeaderHint, nodes};
 use crate::protocol::messages::share_fetch_request::ShareFetchRequest;
@@ -112,12 +113,11 @@ fn params<'a>(
     let quota_max = context.meter.map_or(i32::MAX, Meter::max_fetch_bytes).max(1);
     let max_bytes = request.max_bytes.min(broker_max).min(quota_max);
     let (max_records, batch_size) = (request.max_records.into(), request.batch_size.into());
-    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     Ok(FetchParams {
         demand: Demand { member: &key.member_id, mode, max_records, batch_size },
         min_bytes: usize::try_from(request.min_bytes.min(max_bytes)).unwrap_or(0),
         max_bytes: usize::try_from(max_bytes).unwrap_or(0),
-        deadline: context.received + wait,
+        deadline: deadline::of(context, request.max_wait_ms, true),
     })
 }
 

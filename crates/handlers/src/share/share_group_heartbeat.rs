@@ -43,6 +43,9 @@ async fn heartbeat(
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let (group, heartbeat) = (Arc::from(&request.group_id), Heartbeat::new(&request)?);
+    if request.member_epoch == 0 {
+        context.emit(|| Event::Joining { group: &group });
+    }
     context.emit(|| Event::MemberSeen {
         group: &group,
         member: &request.member_id,

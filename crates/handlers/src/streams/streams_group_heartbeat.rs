@@ -42,6 +42,9 @@ async fn beat(
     streams::validate(&request)?;
     let group: Arc<str> = Arc::from(&request.group_id);
     let member = request.member_id.clone();
+    if request.member_epoch == 0 {
+        context.emit(|| Event::Joining { group: &group });
+    }
     let version = context.api_version;
     let command =
         StreamsHeartbeat { group: group.clone(), client: client(context), version, request };

@@ -35,7 +35,10 @@ pub type Failures = HashMap<String, ErrorCode>;
 /// again. The names must be valid, and the client must have the right to create them.
 pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<JoinHandle<Failures>> {
     let config = context.broker.config.current();
-    names.retain(|_| mutations::admit_automatic(context, config.get(keys::NUM_PARTITIONS)));
+    let partitions = config.get(keys::NUM_PARTITIONS);
+    let throttled = names.extract_if(.., |_| !mutations::admit_automatic(context, partitions));
+    let mut failures: Failures =
+        throttled.map(|name| (name, ErrorCode::ThrottlingQuotaExceeded)).collect();
     if names.is_empty() {
         return None;
     }
@@ -53,7 +56,6 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     let task = tokio::spawn(async move {
-        let mut failures = Failures::default();
         match creation.await {
             Ok(results) => {
                 for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
@@ -77,7 +79,11 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
                     }
                 }
             }
-            Err(error) => warn!("Auto topic creation failed for {names:?} with error '{error}'."),
+            Err(error) => {
+                warn!("Auto topic creation failed for {names:?} with error '{error}'.");
+                // That is no verdict on any one of them.
+                failures.extend(names.into_iter().map(|it| (it, ErrorCode::LeaderNotAvailable)));
+            }
         }
         failures
     });

@@ -32,6 +32,8 @@ const ASKS_BY_ID: i16 = 12;
 
 /// How long a response waits to report that its topics cannot be created.
 const CREATION_WAIT: Duration = Duration::from_millis(500);
+/// How long it waits for its topics, with `ottla.auto.create.topics.wait.enable`.
+const ARRIVAL_WAIT: Duration = Duration::from_secs(2);
 
 /// Answers from the image, or with a cached response to the same request. Creates topics that do
 /// not exist if that is allowed.
@@ -176,21 +178,55 @@ fn refuse_impossible_folders(context: &RequestContext<'_>, unknown: &mut [Metada
     }
 }
 
-/// Kafka 4 calls the topics unknown until they exist. Kafka 3 tells whether they will.
-async fn start_creation(context: &RequestContext<'_>, topics: Vec<&mut MetadataResponseTopic>) {
+/// Kafka 4 calls the topics unknown until they exist. Kafka 3 tells whether they will. For development,
+/// the response can wait for them.
+async fn start_creation(context: &RequestContext<'_>, mut topics: Vec<&mut MetadataResponseTopic>) {
     let Some(first) = topics.first() else { return };
     let names = topics.iter().map(|topic| name_of(topic).to_owned()).collect();
     let creation = auto_creation::start(context, names);
-    if !context.broker.config.current().behavior().reports_auto_creation {
+    let config = context.broker.config.current();
+    let waits = config.get(keys::OTTLA_AUTO_CREATE_TOPICS_WAIT_ENABLE);
+    let reports = config.behavior().reports_auto_creation;
+    if !waits && !reports {
         context.emit(|| Event::TopicCalledUnknown(name_of(first)));
         return;
     }
     let mut failures = auto_creation::Failures::default();
-    if let Some(creation) = creation
-        && let Some(Ok(reported)) = clock::within(CREATION_WAIT, creation).await
-    {
-        failures = reported;
+    let outcome = async {
+        failures = creation?.await.ok()?;
+        if waits {
+            describe_on_arrival(context, &mut topics, &failures).await;
+        }
+        Some(())
+    };
+    clock::within(if waits { ARRIVAL_WAIT } else { CREATION_WAIT }, outcome).await;
+    if reports {
+        report_as_kafka3(topics, &failures);
     }
+}
+
+/// Describes the created topics when this broker has applied them, and removes them from the list.
+async fn describe_on_arrival(
+    context: &RequestContext<'_>,
+    topics: &mut Vec<&mut MetadataResponseTopic>,
+    failures: &auto_creation::Failures,
+) {
+    let has_failed =
+        |name: &str| failures.get(name).is_some_and(|it| *it != ErrorCode::TopicAlreadyExists);
+    let has_all = |image: &Arc<ClusterImage>| {
+        topics.iter().map(|it| name_of(it)).all(|it| has_failed(it) || image.topic(it).is_some())
+    };
+    let _ = context.broker.image.subscribe().wait_for(has_all).await;
+    let image = Arc::clone(&context.broker.image.borrow());
+    let view = View { image: &image, listener: &context.connection.listener.name };
+    topics.retain_mut(|entry| {
+        let Some(topic) = image.topic(name_of(entry)) else { return true };
+        **entry = describe_topic(view, context.api_version, topic);
+        false
+    });
+}
+
+fn report_as_kafka3(topics: Vec<&mut MetadataResponseTopic>, failures: &auto_creation::Failures) {
     for topic in topics {
         let error = match failures.get(name_of(topic)) {
             // Asking again does not help, and pykafka would do so for ever.

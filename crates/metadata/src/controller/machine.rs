@@ -51,6 +51,10 @@ pub struct ControllerOptions {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub default_replication_factor: i16,
+    /// `ottla.fewer.replicas.enable`.
+    pub allows_fewer_replicas: bool,
+    /// The cluster has at least so many brokers, even if they have not registered yet.
+    pub announced_brokers: usize,
     /// Above them, new partitions are refused.
     pub partition_limits: PartitionLimits,
     /// `min.insync.replicas`.
@@ -82,6 +86,8 @@ impl Default for ControllerOptions {
             node_id: BrokerId(1),
             num_partitions: 1,
             default_replication_factor: 1,
+            allows_fewer_replicas: false,
+            announced_brokers: 0,
             partition_limits: PartitionLimits::NONE,
             min_insync_replicas: 1,
             unclean_leader_election: false,
@@ -352,13 +358,15 @@ impl Machine for ControllerMachine {
         &mut self,
         now: Now,
         ticket: Ticket,
-        command: Command,
+        mut command: Command,
     ) -> Decision<MetadataRecord, Answer> {
+        let lowered = self.lower_replicas(&mut command);
         let written = self.handle(now, command);
         let checked = written.and_then(|it| self.check_replay(&it.records).map(|()| it));
         match checked {
             Ok(Written { records, atomic, answer }) => {
-                Decision { atomic, ..Decision::atomic(records, ticket, answer) }
+                let notices = lowered.notices(&answer);
+                Decision { atomic, notices, ..Decision::atomic(records, ticket, answer) }
             }
             Err(error) => Decision::answer(ticket, Answer::Refused(error)),
         }

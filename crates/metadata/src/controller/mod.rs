@@ -14,6 +14,7 @@ mod configs;
 mod credentials;
 mod directories;
 mod features;
+mod fewer_replicas;
 mod in_sync;
 mod journal;
 mod leadership;

@@ -130,6 +130,11 @@ impl Observer<ControllerMachine> for &mut MetadataPublisher {
         self.pending.push_back((next_offset, image));
     }
 
+    fn notice(&mut self, notice: &crate::replicated::Notice) {
+        // They are about topics, and a terminal shows that logger.
+        tracing::info!(target: "ottla::node::topic_changes", "{}", notice.text());
+    }
+
     fn start(&mut self, effect: Infallible) {
         match effect {}
     }

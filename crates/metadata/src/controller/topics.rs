@@ -147,11 +147,7 @@ impl ControllerMachine {
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
         let count = self.partition_count(topic);
-        let replication_factor = if topic.replication_factor == -1 {
-            self.options.default_replication_factor
-        } else {
-            topic.replication_factor
-        };
+        let replication_factor = self.replication_factor(topic);
         self.placed_partitions(usize::try_from(count).unwrap_or(0), replication_factor).map_err(
             |error| {
                 let reason = error.message.unwrap_or_default();
@@ -161,6 +157,13 @@ impl ControllerMachine {
                 ApiError::new(error.code, text)
             },
         )
+    }
+
+    pub(super) fn replication_factor(&self, topic: &CreateTopic) -> i16 {
+        match topic.replication_factor {
+            -1 => self.options.default_replication_factor,
+            given => given,
+        }
     }
 
     fn partition_count(&self, topic: &CreateTopic) -> i64 {

@@ -41,6 +41,14 @@ pub struct Join {
     pub reason: Option<Arc<str>>,
 }
 
+impl Join {
+    /// The id that it gets if it has none.
+    pub fn new_member_id(&self) -> Arc<str> {
+        let prefix = self.instance.as_ref().unwrap_or(&self.client_id);
+        format!("{prefix}-{}", self.fresh_id).into()
+    }
+}
+
 /// A request for the assignment. That of the leader contains the assignments of all members.
 #[derive(Clone, Debug)]
 pub struct Sync {

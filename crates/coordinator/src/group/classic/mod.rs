@@ -253,8 +253,7 @@ impl ClassicGroup {
         config: &ClassicConfig,
         out: &mut Out,
     ) {
-        let prefix = join.instance.as_ref().unwrap_or(&join.client_id);
-        let id: Arc<str> = format!("{prefix}-{}", join.fresh_id).into();
+        let id = join.new_member_id();
         match &join.instance {
             Some(instance) => match self.static_members.get(instance).cloned() {
                 Some(old) => self.replace_static(now, ticket, &old, id, join, config, out),
