@@ -145,3 +145,15 @@ fn each_arm_of_a_router_has_its_comment() {
         }
     }
 }
+
+#[test]
+fn the_manual_has_each_row_of_dev() {
+    let page = read("docs/dev-mode.md");
+    for (key, value) in ottla_config::defaults::DEV {
+        let kinds = ["group.consumer.", "group.share.", "group.streams."];
+        let of_any_kind = kinds.iter().find_map(|kind| key.strip_prefix(kind));
+        let is_listed = page.contains(&format!("`{key}={value}`"))
+            || of_any_kind.is_some_and(|it| page.contains(&format!("`group.KIND.{it}={value}`")));
+        assert!(is_listed, "docs/dev-mode.md lacks {key}={value}");
+    }
+}

@@ -57,7 +57,7 @@ pub const DEV: [(&str, &str); 20] = [
     ("group.streams.heartbeat.interval.ms", "500"),
     ("group.streams.min.heartbeat.interval.ms", "500"),
     ("group.streams.assignment.interval.ms", "0"),
-    ("ottla.group.disconnect.timeout.ms", "1000"),
+    ("ottla.group.disconnect.timeout.ms", "1250"),
     ("ottla.hints.enable", "true"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
     ("ottla.fewer.replicas.enable", "true"),

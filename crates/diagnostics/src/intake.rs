@@ -117,6 +117,12 @@ fn is_librdkafka(connection: &ConnectionInfo) -> bool {
     })
 }
 
+/// After a lost connection, Sarama sends nothing for 2 s. So the end of its fetches says nothing.
+fn fetches_again_at_once(origin: &Origin<'_>) -> bool {
+    let software = origin.connection.software.get();
+    origin.client_id != "sarama" && software.is_none_or(|it| it.name != "sarama")
+}
+
 impl Diagnostics {
     /// `None` if another broker has the connection.
     #[inline]
@@ -169,6 +175,9 @@ impl Diagnostics {
             Event::Fetched { fetch, isolation } => {
                 let Some(session) = self.session(origin) else { return };
                 session.keep_reading(fetch);
+                if self.joins.is_some() && fetches_again_at_once(origin) {
+                    session.end_fetch();
+                }
                 if isolation == Isolation::LastStable {
                     evidence::of_committed_fetch(hints, origin, session, &fetch.lock());
                 }

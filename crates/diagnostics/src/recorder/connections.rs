@@ -1,5 +1,6 @@
 //! What each connection has written and read.
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -224,11 +225,16 @@ impl Recorder {
             .collect()
     }
 
-    /// True if connections with this client id have fetched since that time, and all of them are closed.
-    pub fn has_stopped_fetching(&self, client_id: &str, since: Timestamp) -> bool {
-        let mut fetchers = self.connections(since);
-        fetchers.retain(|it| *it.client_id == *client_id && it.traffic.lock().last_fetch >= since);
-        !fetchers.is_empty() && fetchers.iter().all(|it| it.closed.get().is_some())
+    /// True if connections with this client id have fetched since the start of the period, and all of them
+    /// have closed before its end.
+    pub fn has_stopped_fetching(&self, client_id: &str, period: Range<Timestamp>) -> bool {
+        let mut fetchers = self.connections(period.start);
+        fetchers.retain(|it| {
+            *it.client_id == *client_id && it.traffic.lock().last_fetch >= period.start
+        });
+        let has_closed =
+            |it: &Arc<Connection>| it.closed.get().is_some_and(|it| period.contains(it));
+        !fetchers.is_empty() && fetchers.iter().all(has_closed)
     }
 
     /// True if reads or writes since that time are forgotten.
@@ -319,13 +325,18 @@ impl Session {
         // In this order, as during a read.
         let fetch = fetch.lock();
         let traffic = &mut *self.connection.traffic.lock();
-        traffic.last_fetch = traffic.last_request;
         if traffic.now >= traffic.next_refresh {
             traffic.next_refresh = traffic.now + REFRESH_INTERVAL;
             for partition in fetch.session.slots().filter_map(|it| it.1.state.partition.as_ref()) {
                 traffic.reads.touch(partition.name(), traffic.now);
             }
         }
+    }
+
+    /// For [`Recorder::has_stopped_fetching`].
+    pub fn end_fetch(&self) {
+        let traffic = &mut *self.connection.traffic.lock();
+        traffic.last_fetch = traffic.last_request;
     }
 
     pub fn number_lookup(&self, number: i32) {

@@ -2,5 +2,6 @@
 
 pub mod answers;
 pub mod data;
+mod dev;
 pub mod limits;
 pub mod quorum;

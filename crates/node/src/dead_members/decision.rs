@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 1 | has sent a request since the join, or waits for the rebalance | alive |
 //! | 2 | is connected, as in a debugger, or a rule of a test has cut it off | unknown, until its session ends |
-//! | 3 | was fetching from this node, and all that fetched under its client id have closed | dead, a timeout after it has closed |
+//! | 3 | was fetching from this node, and all that fetched under its client id have closed with it | dead, a timeout after it has closed |
 //! | 4 | has closed its connection | dead, a timeout after its next heartbeat was due |
 //! | 5 | has not reached this coordinator, as after a restart of the broker | dead, a timeout after clients have had time to reconnect |
 

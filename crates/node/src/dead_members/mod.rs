@@ -21,8 +21,8 @@ use crate::types::Timestamp;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A shard that cannot commit delays the other groups so long.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
-/// A consumer was fetching if its last fetch began at most so long before its end.
-const FETCHING_MS: i64 = 1_000;
+/// The last fetch of a consumer that ends, and the ends of its connections, are at most so far apart.
+const ENDING_MS: i64 = 1_000;
 
 /// Runs as long as the node, and sleeps while no group is watched.
 pub async fn run(parts: Arc<BrokerParts>) {
@@ -69,8 +69,9 @@ fn verdict_on(parts: &BrokerParts, group: &str, id: &str, joined: Timestamp) -> 
     let recorder = &Diagnostics::of(parts).recorder;
     let member = recorder.member(group, id);
     let has_stopped_fetching = member.as_ref().is_some_and(|member| {
-        let since = member.closed.get().map(|closed| Timestamp(closed.0 - FETCHING_MS));
-        since.is_some_and(|since| recorder.has_stopped_fetching(&member.client_id, since))
+        let Some(closed) = member.closed.get() else { return false };
+        let period = Timestamp(closed.0 - ENDING_MS)..Timestamp(closed.0 + ENDING_MS);
+        recorder.has_stopped_fetching(&member.client_id, period)
     });
     judge(Facts {
         member: member.as_ref(),

@@ -1,0 +1,69 @@
+"""Clients of Python with their default timers. rig/default_clients.py describes the input and the output."""
+
+import asyncio
+import sys
+import threading
+
+CLOSING = threading.Event()
+
+
+def feed(address: str, name: str) -> None:
+    from confluent_kafka import Producer
+    producer = Producer({"bootstrap.servers": address, "log_level": 0})
+    while not CLOSING.wait(0.02):
+        for partition in range(3):
+            producer.produce(name, "record", "key", partition)
+        producer.poll(0)
+    producer.flush()
+
+
+def confluent(address: str, name: str, protocol: str = "classic") -> None:
+    from confluent_kafka import Consumer
+    consumer = Consumer({"bootstrap.servers": address, "group.id": name, "group.protocol": protocol, "log_level": 0})
+    consumer.subscribe([name])
+    while not CLOSING.is_set():
+        message = consumer.poll(0.1)
+        if message is not None and not message.error():
+            print(f"{message.partition()}\n", end="", flush=True)
+    consumer.close()
+
+
+def kafka_python(address: str, name: str) -> None:
+    from kafka import KafkaConsumer
+    consumer = KafkaConsumer(name, bootstrap_servers=address, group_id=name)
+    while not CLOSING.is_set():
+        for partition in consumer.poll(100):
+            print(partition.partition, flush=True)
+    consumer.close()
+
+
+async def aiokafka(address: str, name: str) -> None:
+    from aiokafka import AIOKafkaConsumer
+    async with AIOKafkaConsumer(name, bootstrap_servers=address, group_id=name) as consumer:
+        while not CLOSING.is_set():
+            for partition in await consumer.getmany(timeout_ms=100):
+                print(partition.partition, flush=True)
+
+
+def main() -> None:
+    kind, address, name = sys.argv[1:]
+    clients = {
+        "feed": lambda: feed(address, name),
+        "classic": lambda: confluent(address, name),
+        "consumer": lambda: confluent(address, name, "consumer"),
+        "kafka-python": lambda: kafka_python(address, name),
+        "aiokafka": lambda: asyncio.run(aiokafka(address, name)),
+    }
+    print("ready", flush=True)
+    threads = [threading.Thread(target=clients[kind]) for _ in range(int(input()))]
+    for thread in threads:
+        thread.start()
+    sys.stdin.read()
+    CLOSING.set()
+    for thread in threads:
+        thread.join()
+    print("closed")
+
+
+if __name__ == "__main__":
+    main()

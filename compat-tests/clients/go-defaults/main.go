@@ -1,0 +1,89 @@
+// Clients of Go with their default timers. rig/default_clients.py describes the input and the output.
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"strings"
+
+	"github.com/IBM/sarama"
+	"github.com/segmentio/kafka-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var clients = map[string]func(ctx context.Context, brokers []string, name string){
+	"franz-go": consumeWithFranz,
+	"kafka-go": consumeWithKafkaGo,
+	"sarama":   consumeWithSarama,
+}
+
+func main() {
+	brokers := strings.Split(os.Args[2], ",")
+	name := os.Args[3]
+	if os.Args[1] == "first-write" {
+		writer := kafka.Writer{Addr: kafka.TCP(brokers...), Topic: name, AllowAutoTopicCreation: true, BatchSize: 1, RequiredAcks: kafka.RequireAll}
+		fmt.Println(writer.WriteMessages(context.Background(), kafka.Message{Value: []byte("first")}))
+		return
+	}
+	fmt.Println("ready")
+	_, err := fmt.Scanln(new(int))
+	must(err)
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		cancel()
+	}()
+	clients[os.Args[1]](ctx, brokers, name)
+	fmt.Println("closed")
+}
+
+func consumeWithFranz(ctx context.Context, brokers []string, name string) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name))
+	must(err)
+	for ctx.Err() == nil {
+		client.PollFetches(ctx).EachRecord(func(record *kgo.Record) { fmt.Println(record.Partition) })
+	}
+	client.Close()
+}
+
+func consumeWithKafkaGo(ctx context.Context, brokers []string, name string) {
+	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: brokers, GroupID: name, Topic: name})
+	for ctx.Err() == nil {
+		if message, err := reader.FetchMessage(ctx); err == nil {
+			fmt.Println(message.Partition)
+		}
+	}
+	must(reader.Close())
+}
+
+func consumeWithSarama(ctx context.Context, brokers []string, name string) {
+	group, err := sarama.NewConsumerGroup(brokers, name, sarama.NewConfig())
+	must(err)
+	for ctx.Err() == nil {
+		if err := group.Consume(ctx, []string{name}, printer{}); err != nil {
+			log.Print(err)
+		}
+	}
+	must(group.Close())
+}
+
+type printer struct{}
+
+func (printer) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (printer) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (printer) ConsumeClaim(_ sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for message := range claim.Messages() {
+		fmt.Println(message.Partition)
+	}
+	return nil
+}
+
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
