@@ -39,6 +39,16 @@ def a_restarted_application_does_not_wait_for_its_predecessor(binary: Path, clie
         require("waits for up to" not in site.broker.log.read_text(), "a hint announces a wait that does not come")
 
 
+def the_old_process_can_end_after_the_new_one_has_joined(binary: Path, client: str) -> None:
+    with desk(binary) as site:
+        site.feed()
+        second = site.launch(client)
+        first = site.launch(client).start().wait_for(PARTITIONS)
+        second.start().wait_for_a_record()
+        first.signal(signal.SIGKILL)
+        second.wait_for(PARTITIONS, PATIENCE)
+
+
 def a_process_in_a_debugger_stays_until_it_is_killed(binary: Path, client: str) -> None:
     with desk(binary) as site:
         site.feed()
@@ -61,6 +71,27 @@ def a_client_that_only_reconnects_stays(binary: Path, client: str) -> None:
         site.proxy.start()
         second.start().wait_for_a_record()
         expect_no_removal(site)
+
+
+def a_member_that_a_rule_sends_away_stays(binary: Path) -> None:
+    url = f"127.0.0.1:{free_ports(1)[0]}"
+    with desk(binary, settings=["ottla.faults.enable=true", f"ottla.http.listener={url}"]) as site:
+        site.feed()
+        second = site.launch("java-classic")
+        site.launch("java-classic").start().wait_for(PARTITIONS)
+        software.sh([binary, "faults", "fail", "Heartbeat", "NOT_COORDINATOR", "--url", url])
+        second.start()
+        time.sleep(2 * STOPPED_SECONDS)
+        expect_no_removal(site)
+
+
+def streams_waits_for_a_late_source_topic_as_long_as_on_kafka(binary: Path) -> None:
+    with desk(binary) as site:
+        application = site.launch("java-streams").start()
+        until("the application joins", lambda: "joins the streams group" in site.broker.tail())
+        time.sleep(3)
+        site.feed()
+        application.wait_for(PARTITIONS, 2 * PATIENCE)
 
 
 def a_topic_for_three_brokers_works_on_one(binary: Path) -> None:
@@ -122,9 +153,10 @@ def connect_starts_with_its_default_of_three_replicas(binary: Path) -> None:
         until("it has written its session key", lambda: "HmacSHA" in site.tool("consume config --stop-at-end"))
 
 
-CLIENT_STEPS = [a_restarted_application_does_not_wait_for_its_predecessor, a_process_in_a_debugger_stays_until_it_is_killed, a_client_that_only_reconnects_stays]
+CLIENT_STEPS = [a_restarted_application_does_not_wait_for_its_predecessor, the_old_process_can_end_after_the_new_one_has_joined,
+                a_process_in_a_debugger_stays_until_it_is_killed, a_client_that_only_reconnects_stays]
 STEPS = [a_topic_for_three_brokers_works_on_one, a_node_that_is_down_lowers_nothing, the_first_write_of_kafka_go_creates_its_topic,
-         connect_starts_with_its_default_of_three_replicas]
+         connect_starts_with_its_default_of_three_replicas, a_member_that_a_rule_sends_away_stays, streams_waits_for_a_late_source_topic_as_long_as_on_kafka]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

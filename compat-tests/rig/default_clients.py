@@ -10,7 +10,7 @@ import signal
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from checks.applications import STREAMS
@@ -73,7 +73,7 @@ class Application:
 class Desk:
     """A broker, and what runs on it. With `has_proxy`, all connections pass through `proxy`."""
 
-    def __init__(self, stack: contextlib.ExitStack, binary: Path, is_dev: bool, has_proxy: bool = False) -> None:
+    def __init__(self, stack: contextlib.ExitStack, binary: Path, is_dev: bool, has_proxy: bool, more: Sequence[str]) -> None:
         self.stack = stack
         self.binary = binary
         self.replicas = "3" if is_dev else "1"
@@ -85,7 +85,7 @@ class Desk:
         settings = ["ottla.dev.enable=true"] if is_dev else ["group.initial.rebalance.delay.ms=0", "ottla.hints.enable=true"]
         settings.append(f"advertised.listeners=PLAINTEXT://{self.address},CONTROLLER://127.0.0.1:{controller}")
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-dev-"))
-        self.broker = stack.enter_context(Broker(directory, binary=binary, ports=[port, controller], settings=settings))
+        self.broker = stack.enter_context(Broker(directory, binary=binary, ports=[port, controller], settings=[*settings, *more]))
         self.proxy.start()
         stack.callback(self.proxy.stop)
         self.broker.format().start()
@@ -117,6 +117,6 @@ def run_tool(binary: Path, address: str, command: str, text: str = "") -> str:
 
 
 @contextlib.contextmanager
-def desk(binary: Path, is_dev: bool = True, has_proxy: bool = False) -> Iterator[Desk]:
+def desk(binary: Path, is_dev: bool = True, has_proxy: bool = False, settings: Sequence[str] = ()) -> Iterator[Desk]:
     with contextlib.ExitStack() as stack:
-        yield Desk(stack, binary, is_dev, has_proxy)
+        yield Desk(stack, binary, is_dev, has_proxy, settings)

@@ -121,6 +121,8 @@ pub enum Event<'a> {
 
     /// This node was named as a coordinator.
     CoordinatorFound(&'a ClusterImage),
+    /// A request for a group has found its coordinator elsewhere, loading or unable to commit.
+    CoordinatorFailed(ErrorCode),
     /// A client asks to become a member.
     Joining {
         group: &'a str,

@@ -10,7 +10,7 @@
 //! decides by `ottla.dev.enable`.
 
 use crate::sources::{Given, GivenSettings};
-use crate::{Type, Value, keys};
+use crate::{Config, FromValue as _, Scope, Type, Value, keys};
 
 pub const WITHOUT_FILE: [(&str, &str); 13] = [
     ("process.roles", "broker,controller"),
@@ -49,13 +49,13 @@ pub const DEV: [(&str, &str); 20] = [
     ("group.initial.rebalance.delay.ms", "50"),
     ("group.streams.initial.rebalance.delay.ms", "50"),
     ("group.consumer.heartbeat.interval.ms", "500"),
-    ("group.consumer.min.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.heartbeat.interval.ms", "1"),
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.share.heartbeat.interval.ms", "500"),
-    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.min.heartbeat.interval.ms", "1"),
     ("group.share.assignment.interval.ms", "0"),
     ("group.streams.heartbeat.interval.ms", "500"),
-    ("group.streams.min.heartbeat.interval.ms", "500"),
+    ("group.streams.min.heartbeat.interval.ms", "1"),
     ("group.streams.assignment.interval.ms", "0"),
     ("ottla.group.disconnect.timeout.ms", "1250"),
     ("ottla.hints.enable", "true"),
@@ -91,7 +91,17 @@ pub(crate) fn add_dev(settings: &mut GivenSettings) {
             Some((bound, value)) => bound.max(value).to_string(),
             None => value.to_owned(),
         };
-        settings.entry(key.to_owned()).or_insert(Given { text, origin: DEV_ORIGIN.to_owned() });
+        settings.entry(key.to_owned()).or_insert_with(|| Given { text, origin: DEV_ORIGIN.to_owned() });
+    }
+}
+
+impl Config {
+    /// The value and Kafka's default, if a row of [`DEV`] sets this number.
+    #[doc(hidden)]
+    pub fn shortened_by_dev(&self, name: &str) -> Option<(i32, i32)> {
+        let (_, row) = self.in_force(name).filter(|(_, it)| it.origin == DEV_ORIGIN)?;
+        let default = self.table().get(Scope::Broker, name)?.default.as_ref()?;
+        i32::from_value(&row.value).zip(i32::from_value(default))
     }
 }
 
@@ -106,7 +116,6 @@ fn lower_bound_key(key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Config;
 
     fn dev_with(settings: &[(&str, &str)]) -> Config {
         Config::from_overrides(&[&[("ottla.dev.enable", "true")], settings].concat()).unwrap()
@@ -127,7 +136,7 @@ mod tests {
     #[test]
     fn each_row_can_be_set_back_alone() {
         for (key, _) in DEV {
-            let default = crate::table().get(crate::Scope::Broker, key).unwrap().default.as_ref();
+            let default = crate::table().get(Scope::Broker, key).unwrap().default.as_ref();
             let default = default.unwrap().to_config_text();
             assert_eq!(dev_with(&[(key, &default)]).text(key), Some(default));
         }
@@ -146,6 +155,13 @@ mod tests {
         ] {
             assert_eq!(dev_with(&[(bound, value)]).text(key).as_deref(), Some(value));
         }
+    }
+
+    #[test]
+    fn a_heartbeat_can_be_shorter_than_its_row() {
+        let key = "group.streams.heartbeat.interval.ms";
+        assert_eq!(dev_with(&[(key, "100")]).shortened_by_dev(key), None);
+        assert_eq!(dev_with(&[]).shortened_by_dev(key), Some((500, 5000)));
     }
 
     #[test]

@@ -10,8 +10,8 @@ use crate::coordinator::group::command::GroupEvent;
 use crate::hints::{Hints, evidence};
 use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
 use crate::partition::waiters::Isolation;
-use crate::protocol::RawTaggedField;
 use crate::protocol::apis::Api;
+use crate::protocol::{ErrorCode, RawTaggedField};
 use crate::recorder::{Finding, Session};
 use crate::types::TopicPartition;
 use crate::{Diagnostics, charts, report};
@@ -33,7 +33,10 @@ impl Observer for Diagnostics {
                     if matches!(origin.api, Api::OffsetFetch) {
                         session.end_offset_fetch();
                     }
-                    if !summary.responded && summary.rule.is_some() {
+                    if summary.rule.is_some()
+                        && (!summary.responded
+                            || summary.error.is_some_and(|it| self.sends_away(it)))
+                    {
                         session.cut_off();
                     }
                     session.end_request(origin, summary, took);
@@ -138,6 +141,13 @@ impl Diagnostics {
         origin.connection.history.get_or_init(open).downcast_ref()
     }
 
+    /// After these errors a living member closes its connection. Only the removal of dead members is
+    /// misled by that.
+    fn sends_away(&self, error: ErrorCode) -> bool {
+        self.joins.is_some()
+            && matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable)
+    }
+
     fn member_seen(&self, origin: &Origin<'_>, group: &str, member: &str, request: MemberRequest) {
         if self.has_charts || self.hints.is_some() {
             self.recorder.use_group(group);
@@ -181,6 +191,9 @@ impl Diagnostics {
                 if isolation == Isolation::LastStable {
                     evidence::of_committed_fetch(hints, origin, session, &fetch.lock());
                 }
+            }
+            Event::CoordinatorFailed(error) if self.sends_away(error) => {
+                self.session(origin).inspect(|session| session.cut_off());
             }
             Event::Joining { group } => {
                 if let Some(joins) = &self.joins {

@@ -19,7 +19,7 @@ use crate::report::state::{Group, HEARTBEAT_MS, Member};
 /// A client that has lost its connection is usually back after this time.
 const RECONNECT_MS: i64 = 400;
 /// A new process can join so long before the old one ends.
-const OVERLAP_MS: i64 = 10_000;
+pub const OVERLAP_MS: i64 = 10_000;
 
 /// `session_timeout_ms` is that of members that do not name their own. `removes_dead` is true with
 /// `--dev`.

@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
 
+pub use self::dead_member::OVERLAP_MS;
 pub use self::watch::run;
 use crate::broker::faults::recent::cut;
 use crate::broker::log_limit::LogLimit;

@@ -59,8 +59,10 @@ pub struct Membership {
     pub client_id: Arc<str>,
     pub first_request: Timestamp,
     pub last_request: Timestamp,
-    /// The longest time before a heartbeat without a request.
-    pub longest_pause_ms: i64,
+    /// The times without a request before its last two heartbeats.
+    pub pauses_ms: [i64; 2],
+    /// Its first request on the connection of its last.
+    pub connected: Timestamp,
     pub first_assigned: Option<Timestamp>,
     /// When it was last sent its partitions.
     pub assigned: Timestamp,
@@ -69,7 +71,7 @@ pub struct Membership {
     pub rebalance_timeout: Option<Duration>,
     /// It waits for the response to its JoinGroup.
     pub is_joining: bool,
-    /// A rule has closed its connection, which says nothing about its process.
+    /// A rule has closed its connection, or the broker has sent it away. That says nothing about its process.
     pub was_cut_off: bool,
     /// Of the connection of its last request.
     pub closed: Arc<OnceLock<Timestamp>>,
@@ -232,7 +234,7 @@ impl Recorder {
 }
 
 impl Session {
-    /// Call it when a rule closes the connection.
+    /// Call it when a rule closes the connection, or an error makes the client do so.
     #[cold]
     pub fn cut_off(&self) {
         for (.., member) in self.recorder.groups.lock().members.iter_mut() {
@@ -258,7 +260,8 @@ impl Session {
                 client_id: Arc::clone(&self.connection.client_id),
                 first_request: wall,
                 last_request: wall,
-                longest_pause_ms: 0,
+                pauses_ms: [0; 2],
+                connected: wall,
                 assigned: Timestamp::NONE,
                 // Without a join, it had its partitions before this coordinator knew it.
                 first_assigned: (!matches!(request, MemberRequest::Join { .. }))
@@ -274,7 +277,10 @@ impl Session {
         members.update(index, now, budget, |membership| {
             let pause = wall.0 - membership.last_request.0;
             (membership.last_request, membership.was_cut_off) = (wall, false);
-            membership.closed = Arc::clone(&self.connection.closed);
+            if !Arc::ptr_eq(&membership.closed, &self.connection.closed) {
+                membership.closed = Arc::clone(&self.connection.closed);
+                membership.connected = wall;
+            }
             match request {
                 MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting } => {
                     membership.session_timeout = session_timeout;
@@ -288,7 +294,7 @@ impl Session {
                     membership.first_assigned.get_or_insert(wall);
                 }
                 MemberRequest::Other => {
-                    membership.longest_pause_ms = membership.longest_pause_ms.max(pause);
+                    membership.pauses_ms = [membership.pauses_ms[1], pause];
                 }
                 MemberRequest::Leave => {}
             }

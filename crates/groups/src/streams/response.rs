@@ -54,6 +54,11 @@ impl Status {
 }
 
 impl Heartbeat {
+    pub fn lacks_source_topics(&self) -> bool {
+        let code = StatusCode::MissingSourceTopics as i8;
+        self.response.status.iter().flatten().any(|status| status.status_code == code)
+    }
+
     /// Tells the member that it may not create these of the missing topics.
     pub fn note_unauthorized(&mut self, topics: &[&str]) {
         let code = StatusCode::MissingInternalTopics as i8;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::RequestContext;
+use crate::broker::events::Event;
 use crate::coordinator::group::GroupMachine;
 use crate::coordinator::group::command::Identity;
 use crate::protocol::{ErrorCode, Str};
@@ -19,7 +20,16 @@ impl RequestContext<'_> {
         group: &Arc<str>,
         command: C,
     ) -> Result<C::Answer, ErrorCode> {
-        self.broker.groups.submit(&self.image(), group, command).await
+        let answer = self.broker.groups.submit(&self.image(), group, command).await;
+        if let Err(error) = &answer {
+            self.emit_coordinator_error(*error);
+        }
+        answer
+    }
+
+    #[cold]
+    fn emit_coordinator_error(&self, error: ErrorCode) {
+        self.emit(|| Event::CoordinatorFailed(error));
     }
 }
 

@@ -9,6 +9,7 @@ use ottla_groups::{Kind, streams};
 use super::{code_and_text, internal_topics};
 use crate::RequestContext;
 use crate::broker::events::{Event, MemberRequest};
+use crate::config::keys;
 use crate::controller::invalid_name;
 use crate::coordinator::group::streams::StreamsHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
@@ -61,7 +62,22 @@ async fn beat(
             denied => heartbeat.note_unauthorized(denied),
         }
     }
+    if heartbeat.lacks_source_topics() {
+        restore_interval(context, &mut heartbeat.response);
+    }
     Ok(heartbeat.response)
+}
+
+/// Kafka Streams fails if a source topic is missing for two heartbeat intervals. `--dev` must not
+/// shorten that time.
+fn restore_interval(context: &RequestContext<'_>, response: &mut StreamsGroupHeartbeatResponse) {
+    let config = context.broker.config.current();
+    if let Some((short, usual)) = config.shortened_by_dev("group.streams.heartbeat.interval.ms")
+        && response.heartbeat_interval_ms == short
+        && usual < config.get(keys::GROUP_STREAMS_SESSION_TIMEOUT_MS)
+    {
+        response.heartbeat_interval_ms = usual;
+    }
 }
 
 /// The topics must have valid names, and the client must have the right to describe them.

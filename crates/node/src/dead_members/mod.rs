@@ -14,6 +14,7 @@ use crate::broker::BrokerParts;
 use crate::config::keys;
 use crate::coordinator::group::command::{ExpireMembers, ListMembers};
 use crate::diagnostics::Diagnostics;
+use crate::diagnostics::recorder::{Membership, Recorder};
 use crate::sys::clock::{sleep, within};
 use crate::types::Timestamp;
 
@@ -50,12 +51,27 @@ async fn remove_dead(parts: &BrokerParts, group: &Arc<str>, joined: Timestamp) -
     else {
         return true;
     };
+    let recorder = &Diagnostics::of(parts).recorder;
+    let known = Vec::from_iter(members.iter().map(|it| recorder.member(group, &it.id)));
+    let successors =
+        known.iter().flatten().filter(|it| it.first_request >= joined && it.closed.get().is_none());
+    let successor_connected = successors.map(|it| it.connected).min();
+    let timeout_ms = parts.config.current().get(keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS).into();
     let mut dead = Vec::new();
     let mut are_all_alive = true;
-    for member in members.into_iter().filter(|it| it.instance.is_none()) {
-        let verdict = verdict_on(parts, group, &member.id, joined);
+    for (identity, member) in members.into_iter().zip(&known).filter(|it| it.0.instance.is_none()) {
+        let verdict = judge(Facts {
+            member: member.as_ref(),
+            has_stopped_fetching: member
+                .as_ref()
+                .is_some_and(|it| has_stopped_fetching(recorder, it)),
+            joined,
+            successor_connected,
+            now: parts.clock.wall(),
+            timeout_ms,
+        });
         are_all_alive &= verdict == Verdict::Alive;
-        dead.extend((verdict == Verdict::Dead).then_some(member.id));
+        dead.extend((verdict == Verdict::Dead).then_some(identity.id));
     }
     if !dead.is_empty() {
         let expire = ExpireMembers { group: group.clone(), members: dead };
@@ -65,19 +81,8 @@ async fn remove_dead(parts: &BrokerParts, group: &Arc<str>, joined: Timestamp) -
     are_all_alive
 }
 
-fn verdict_on(parts: &BrokerParts, group: &str, id: &str, joined: Timestamp) -> Verdict {
-    let recorder = &Diagnostics::of(parts).recorder;
-    let member = recorder.member(group, id);
-    let has_stopped_fetching = member.as_ref().is_some_and(|member| {
-        let Some(closed) = member.closed.get() else { return false };
-        let period = Timestamp(closed.0 - ENDING_MS)..Timestamp(closed.0 + ENDING_MS);
-        recorder.has_stopped_fetching(&member.client_id, period)
-    });
-    judge(Facts {
-        member: member.as_ref(),
-        has_stopped_fetching,
-        joined,
-        now: parts.clock.wall(),
-        timeout_ms: parts.config.current().get(keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS).into(),
-    })
+fn has_stopped_fetching(recorder: &Recorder, member: &Membership) -> bool {
+    let Some(closed) = member.closed.get() else { return false };
+    let period = Timestamp(closed.0 - ENDING_MS)..Timestamp(closed.0 + ENDING_MS);
+    recorder.has_stopped_fetching(&member.client_id, period)
 }
