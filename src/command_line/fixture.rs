@@ -10,6 +10,8 @@ use ottla_config::flags::is_setting_variable;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+use super::CommandError;
+use crate::node::test_broker::port::fixed_address;
 use crate::sys::thread::{self, Priority};
 
 #[derive(Debug, Args)]
@@ -20,9 +22,23 @@ pub struct Fixture {
     /// Stop when stdin closes. With --json, also ignore KAFKA_... variables.
     #[arg(long)]
     pub stop_with_stdin: bool,
+    /// With --port=0, the first node serves clients at localhost:PORT. The libraries' option for a port.
+    #[arg(long, value_name = "PORT", hide = true)]
+    localhost_port: Option<u16>,
 }
 
 impl Fixture {
+    /// The first node's address for clients, unless any free port will do. `port` is that of `--port`.
+    pub fn fixed_address(&self, port: Option<u16>) -> Result<Option<String>, CommandError> {
+        match self.localhost_port {
+            Some(_) if port != Some(0) => {
+                Err(CommandError::Refused("--localhost-port needs --port=0".to_owned()))
+            }
+            None => Ok(None),
+            Some(fixed) => Ok(fixed_address(fixed)?),
+        }
+    }
+
     /// The names of the variables that must not reach a node. A line in `err` lists them. Those that
     /// one of the `overrides` refers to, as in `${env:NAME}`, stay.
     pub fn ignored_variables(

@@ -36,12 +36,13 @@ pub fn run(
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
     let Arguments { settings, temporary, verbose, fixture } = arguments;
+    let fixed_address = fixture.fixed_address(settings.port)?;
     let directory = temporary.then(local::temporary_directory).transpose()?;
     let ignored = fixture.ignored_variables(&settings.overrides, err);
     let mut sources = settings.sources();
     sources.env.retain(|(name, _)| !ignored.contains(name));
     let temporary_dir = directory.as_ref().map(|it| it.path());
-    let flags = settings.flags();
+    let flags = Flags { fixed_address: fixed_address.as_deref(), ..settings.flags() };
     let is_of_library =
         fixture.json && fixture.stop_with_stdin && *temporary && flags.port == Some(0);
     let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;

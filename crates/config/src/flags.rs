@@ -21,6 +21,8 @@ pub const TEMPORARY_CLUSTER: &str = "OTTLA_INTERNAL_TEMPORARY_CLUSTER";
 pub struct Flags<'a> {
     /// The port for clients; 0 for a free one on 127.0.0.1.
     pub port: Option<u16>,
+    /// With a `port` of 0, the HOST:PORT for clients, while all other ports stay free ones.
+    pub fixed_address: Option<&'a str>,
     /// The only log directory.
     pub data_dir: Option<&'a Path>,
     /// The same, unless an override names log directories.
@@ -55,12 +57,17 @@ impl Flags<'_> {
     pub(crate) fn apply(self, gathered: &mut Gathered) -> Result<(), ConfigError> {
         let Gathered { settings, warnings, .. } = gathered;
         if let Some(port) = self.port {
+            if self.fixed_address.is_some()
+                && let Some(other) = settings.get(LISTENERS)
+            {
+                return Err(conflict("a fixed port", LISTENERS, &other.origin));
+            }
             if settings.contains_key(LISTENERS) && !self.is_of_library {
                 warnings.push(format!(
                     "--port has no effect: {LISTENERS} ({OVERRIDE}) takes precedence"
                 ));
             }
-            set_port(settings, port)?;
+            set_port(settings, port, self.fixed_address)?;
         }
         if self.dev {
             enable_dev(settings);
@@ -119,6 +126,7 @@ impl Flags<'_> {
         let listeners = settings.get(LISTENERS).map_or("", |it| &it.text);
         // A broker on a free port is one of a test, and leaves the known port to others.
         let is_free = self.is_of_library
+            || self.fixed_address.is_some()
             || entries(listeners).next().is_some_and(|it| it.ends_with(":0"))
             || entries(listeners).any(|it| it.ends_with(":9404"));
         let address = if is_free { "127.0.0.1:0" } else { "127.0.0.1:9404" };
@@ -167,7 +175,11 @@ fn enable_dev(settings: &mut GivenSettings) {
     }
 }
 
-fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> {
+fn set_port(
+    settings: &mut GivenSettings,
+    port: u16,
+    fixed_address: Option<&str>,
+) -> Result<(), ConfigError> {
     let quorum =
         [keys::CONTROLLER_QUORUM_VOTERS.name, keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name];
     for key in [LISTENERS].into_iter().chain(quorum) {
@@ -183,7 +195,8 @@ fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> 
         return Err(conflict("--port", ADVERTISED, &other.origin));
     }
     let host = if port == 0 { "127.0.0.1" } else { "" };
-    let text = format!("PLAINTEXT://{host}:{port},CONTROLLER://127.0.0.1:0");
+    let address = fixed_address.map_or_else(|| format!("{host}:{port}"), str::to_owned);
+    let text = format!("PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
     settings.entry(LISTENERS.to_owned()).or_insert_with(|| Given { text, origin: "--port".into() });
     Ok(())
 }

@@ -46,6 +46,7 @@ pub struct Layout {
 
 impl Layout {
     pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
+        let mut fixed_address = arguments.fixture.fixed_address(Some(arguments.port))?;
         let control = bind_control(arguments)?;
         let needs_http = arguments.fixture.json || control.is_some();
         // The metrics of a secured cluster would be open to all users of this host.
@@ -61,7 +62,8 @@ impl Layout {
                 0 => reserved.reserve().map(|port| format!("127.0.0.1:{port}")),
                 first => Ok(format!("localhost:{}", first + distance + index)),
             };
-            let (address, controller) = (address(0)?, address(CONTROLLER_PORTS)?);
+            let controller = address(CONTROLLER_PORTS)?;
+            let address = fixed_address.take().map_or_else(|| address(0), Ok)?;
             // Only one cluster can have the usual ports, so no two choose the same.
             let usual = format!("127.0.0.1:{}", USUAL_HTTP_PORT + index);
             let has_usual = is_unasked && arguments.port == 9092 && !is_taken(&usual);
@@ -91,23 +93,11 @@ impl Layout {
         };
         let flag = if arguments.temporary { "--temporary" } else { "--directory" };
         as_log_dir(flag, &directory.join("node-1"))?;
-        let (is_temporary, mut overrides) = (arguments.temporary, arguments.overrides.clone());
-        let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
-            true => nodes.first()?.http.as_ref(),
-            false => given(arguments, name),
-        });
-        for (key, is_on) in [
-            (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
-            (keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE, is_unasked),
-        ] {
-            if is_on && given(arguments, key.name).is_none() {
-                overrides.push((key.name.to_owned(), "true".to_owned()));
-            }
-        }
+        let overrides = shared_settings(arguments, &nodes, is_unasked);
         let has_https = is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE);
         Ok(Self {
             directory,
-            is_temporary,
+            is_temporary: arguments.temporary,
             nodes,
             control,
             overrides,
@@ -163,6 +153,29 @@ impl Layout {
         }
         text
     }
+}
+
+/// The overrides, and the switches that they leave open.
+fn shared_settings(
+    arguments: &Arguments,
+    nodes: &[Addresses],
+    has_unasked_http: bool,
+) -> Vec<(String, String)> {
+    let mut settings = arguments.overrides.clone();
+    let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
+        true => nodes.first()?.http.as_ref(),
+        false => given(arguments, name),
+    });
+    for (key, is_on) in [
+        (keys::OTTLA_DEV_ENABLE, arguments.dev),
+        (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
+        (keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE, has_unasked_http),
+    ] {
+        if is_on && given(arguments, key.name).is_none() {
+            settings.push((key.name.to_owned(), "true".to_owned()));
+        }
+    }
+    settings
 }
 
 /// Text as a properties file needs it.

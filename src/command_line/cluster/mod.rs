@@ -60,6 +60,9 @@ pub struct Arguments {
     /// 9404, or free ports.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     http_port: Option<u16>,
+    /// Shorten Kafka's timers, for development and tests.
+    #[arg(long)]
+    dev: bool,
     /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
     #[arg(long)]
     schema_registry: bool,

@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use ottla_config::flags::Flags;
 
+use super::port::fixed_address;
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
 use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
@@ -57,7 +58,10 @@ impl TestCluster {
         let mut reserve = || -> io::Result<Vec<_>> {
             (0..count).map(|_| Ok(format!("127.0.0.1:{}", ports.reserve()?))).collect()
         };
-        let brokers = reserve()?;
+        let mut brokers = reserve()?;
+        if let Some(address) = fixed_address(builder.port)? {
+            brokers[0] = address;
+        }
         let controllers = reserve()?;
         let mut registries = if builder.has_registry { reserve()? } else { Vec::new() };
         ports.hand_over();

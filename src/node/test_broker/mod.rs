@@ -1,6 +1,7 @@
 //! Temporary brokers and clusters inside the process of a Rust test.
 
 mod cluster;
+pub(crate) mod port;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -119,6 +120,8 @@ pub struct TestBrokerBuilder {
     settings: Vec<(String, String)>,
     topics: Vec<String>,
     has_registry: bool,
+    is_dev: bool,
+    port: u16,
 }
 
 impl TestBrokerBuilder {
@@ -128,6 +131,19 @@ impl TestBrokerBuilder {
             true => self.topics.push(value.to_string()),
             false => self.settings.push((key.to_owned(), value.to_string())),
         }
+        self
+    }
+
+    /// Shortens Kafka's timers, as `ottla --dev` does. Settings take precedence.
+    pub fn dev(mut self) -> Self {
+        self.is_dev = true;
+        self
+    }
+
+    /// Serves clients at `localhost:PORT`; in a cluster, node 1 does. All other ports are free ones,
+    /// as this one is with 0. The start fails if it is in use.
+    pub fn port(mut self, port: u16) -> Self {
+        self.port = port;
         self
     }
 
@@ -145,9 +161,11 @@ impl TestBrokerBuilder {
 
     /// Starts a broker, and waits until it serves clients.
     pub fn start(self) -> Result<TestBroker, TestBrokerError> {
+        let fixed_address = port::fixed_address(self.port)?;
         let directory = local::temporary_directory()?;
         let flags = Flags {
             port: Some(0),
+            fixed_address: fixed_address.as_deref(),
             temporary_dir: Some(directory.path()),
             schema_registry: self.has_registry,
             is_of_library: true,
@@ -169,6 +187,9 @@ impl TestBrokerBuilder {
 
     fn sources(&self, defaults: Vec<(String, String)>) -> Sources {
         let mut overrides = defaults;
+        if self.is_dev {
+            overrides.push((keys::OTTLA_DEV_ENABLE.name.to_owned(), true.to_string()));
+        }
         overrides.push((keys::OTTLA_FAULTS_ENABLE.name.to_owned(), true.to_string()));
         overrides.push((keys::OTTLA_CREATE_TOPICS.name.to_owned(), self.topics.join(",")));
         overrides.extend_from_slice(&self.settings);

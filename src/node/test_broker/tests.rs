@@ -1,6 +1,6 @@
 //! Brokers and clusters as the tests of an application use them.
 
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::faults::{Effect, Rule};
@@ -25,6 +25,19 @@ fn a_broker_has_settings_topics_and_faults_and_leaves_nothing() {
     let directory = kafka._directory.path().to_owned();
     drop(kafka);
     assert!(!directory.exists());
+}
+
+#[test]
+fn a_broker_and_then_a_cluster_have_dev_mode_and_the_same_port() {
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let builder = || TestBroker::builder().dev().port(port);
+    let settings = || tool("configs", &format!("localhost:{port}"), "--describe --all --broker 1");
+    let broker = builder().start().unwrap();
+    assert!(settings().contains(" group.initial.rebalance.delay.ms=50 "));
+    assert!(builder().start_cluster(2).unwrap_err().to_string().contains("already in use"));
+    drop(broker);
+    let _cluster = builder().start_cluster(2).unwrap();
+    assert!(settings().contains(" group.initial.rebalance.delay.ms=50 "));
 }
 
 #[tokio::test]
