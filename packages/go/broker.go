@@ -37,7 +37,12 @@ type Cluster struct {
 // Option configures a broker or a cluster.
 type Option func(settings map[string]string)
 
-const topicsKey = "ottla.create.topics"
+const (
+	topicsKey = "ottla.create.topics"
+	devKey    = "ottla.dev.enable"
+	delayKey  = "group.initial.rebalance.delay.ms"
+	portFlag  = "--localhost-port" // kept among the settings, because an Option can change nothing else
+)
 
 // WithSetting adds a setting of the broker, such as "num.partitions".
 func WithSetting(key string, value any) Option {
@@ -56,6 +61,13 @@ func WithTopics(topics ...string) Option {
 func WithSchemaRegistry() Option {
 	return WithSetting("ottla.schema.registry.listener", "127.0.0.1:0")
 }
+
+// WithDev shortens Kafka's timers, as ottla --dev does. Settings take precedence.
+func WithDev() Option { return WithSetting(devKey, true) }
+
+// WithPort serves clients at localhost:PORT; in a cluster, node 1 does. All other ports are free ones, as this one is with 0.
+// The start fails if it is in use.
+func WithPort(port int) Option { return WithSetting(portFlag, port) }
 
 // Start returns when clients can connect. The broker ends with the test and its subtests.
 func Start(t testing.TB, options ...Option) *Broker {
@@ -111,22 +123,32 @@ func launchShared(subcommand []string, options []Option) (*Broker, error) {
 }
 
 func launch(subcommand []string, options []Option) (*Broker, error) {
-	settings := map[string]string{"ottla.faults.enable": "true", "group.initial.rebalance.delay.ms": "0"}
+	settings := map[string]string{"ottla.faults.enable": "true"}
 	for _, option := range options {
 		option(settings)
+	}
+	// As an override, this default would take precedence over that of dev mode.
+	if _, isSet := settings[delayKey]; !isSet && !isTrue(settings[devKey]) {
+		settings[delayKey] = "0"
+	}
+	if port, isSet := settings[portFlag]; isSet {
+		subcommand = append(subcommand, portFlag+"="+port)
+		delete(settings, portFlag)
 	}
 	started, err := run(subcommand, settings, startTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("ottla did not start: %w", err)
 	}
 	broker := &Broker{process: started, scheme: "http://"}
-	if strings.EqualFold(strings.TrimSpace(settings["ottla.http.ssl.enable"]), "true") {
+	if isTrue(settings["ottla.http.ssl.enable"]) {
 		broker.scheme = "https://"
 	}
 	broker.window.Store(&window{})
 	broker.LogIn(Credentials{})
 	return broker, nil
 }
+
+func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
 // Addrs returns HOST:PORT of each node, as franz-go, Sarama and kafka-go take them.
 func (b *Broker) Addrs() []string { return strings.Split(b.BootstrapServers(), ",") }

@@ -5,6 +5,7 @@ package ottlatest
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -79,6 +80,26 @@ func TestRulesFireAndRequestsAreListed(t *testing.T) {
 	}
 	broker.ClearRequests(t)
 	equal(t, len(broker.Requests(t)), 0)
+}
+
+func TestDevModeAndAFixedPort(t *testing.T) {
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	equal(t, err, nil)
+	port := free.Addr().(*net.TCPAddr).Port
+	equal(t, free.Close(), nil)
+	hasDelay := func(broker *Broker, delay string) {
+		t.Helper()
+		defer broker.Close()
+		output, err := exec.Command(binary(), "configs", "--bootstrap-server", fmt.Sprint("localhost:", port), "--describe", "--all", "--broker", "1").Output()
+		equal(t, err, nil)
+		_, rest, _ := strings.Cut(string(output), " "+delayKey+"=")
+		equal(t, strings.Fields(rest)[0], delay)
+	}
+	hasDelay(Start(t, WithPort(port), WithDev()), "50")
+	hasDelay(Start(t, WithPort(port), WithSetting(delayKey, 7), WithDev()), "7")
+	if runtime.GOOS != "windows" {
+		hasDelay(StartCluster(t, 1, WithPort(port)).Broker, "0")
+	}
 }
 
 func TestRulesAndBrokersEndWithTheirTest(t *testing.T) {

@@ -9,6 +9,10 @@ export interface BrokerOptions extends Credentials {
   settings?: Readonly<Record<string, string | number | boolean>>;
   /** Serves a schema registry at `schemaRegistryUrl`. */
   schemaRegistry?: boolean;
+  /** Shortens Kafka's timers, as `ottla --dev` does. Settings take precedence. */
+  dev?: boolean;
+  /** Serves clients at localhost:PORT; in a cluster, node 1 does. The start fails if it is in use. By default a free one. */
+  port?: number;
 }
 
 export interface ClusterOptions extends BrokerOptions {
@@ -26,17 +30,27 @@ export async function startCluster({ nodes = 3, login, token, tls, ...options }:
   return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]), { login, token, tls });
 }
 
-function overrides({ topics = [], settings = {}, schemaRegistry = false, ...unknown }: BrokerOptions): string[] {
+function overrides({ topics = [], settings = {}, schemaRegistry = false, dev = false, port = 0, ...unknown }: BrokerOptions): string[] {
   if (Object.keys(unknown).length > 0) {
-    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, login, token, tls, and for a cluster nodes`);
+    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, dev, port, login, token, tls, and for a cluster nodes`);
   }
   if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings || typeof schemaRegistry !== "boolean") {
     throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 }, schemaRegistry: true }');
   }
-  const all: Record<string, unknown> = { "ottla.faults.enable": true, "group.initial.rebalance.delay.ms": 0, ...settings };
+  if (typeof dev !== "boolean" || !Number.isInteger(port)) {
+    throw new TypeError("Expected options such as { dev: true, port: 9092 }");
+  }
+  const all: Record<string, unknown> = { "ottla.faults.enable": true, ...(dev && { "ottla.dev.enable": true }), ...settings };
+  // As an override, this default would take precedence over that of dev mode.
+  if (String(all["ottla.dev.enable"]).trim().toLowerCase() !== "true") {
+    all["group.initial.rebalance.delay.ms"] ??= 0;
+  }
   if (topics.length > 0) {
     all["ottla.create.topics"] = [...topics, all["ottla.create.topics"] ?? ""].join(",");
   }
   const flags = Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
+  if (port !== 0) {
+    flags.push(`--localhost-port=${port}`);
+  }
   return schemaRegistry ? [...flags, "--schema-registry"] : flags;
 }

@@ -5,6 +5,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync, rmdirSync } from "node:fs";
 import { Agent, request } from "node:http";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -45,6 +46,26 @@ test("rules fire and requests are listed", async () => {
   await assert.rejects(rules[1].hits(), { status: 404 });
   await broker.clearRequests();
   assert.deepEqual(await broker.requests(), []);
+});
+
+test("dev mode and a fixed port", async () => {
+  const free = createServer().listen(0, "127.0.0.1");
+  await once(free, "listening");
+  const { port } = free.address();
+  await once(free.close(), "close");
+  async function delayOf(start, options) {
+    await using broker = await start({ port, ...options });
+    await once(connect({ host: "localhost", port, autoSelectFamily: false }).end(), "close");
+    const args = ["configs", "--bootstrap-server", broker.bootstrapServers, "--describe", "--all", "--broker", "1"];
+    return execFileSync(process.env.OTTLA_BINARY, args, { encoding: "utf8" }).match(/ group.initial.rebalance.delay.ms=(\d+)/)[1];
+  }
+  assert.equal(await delayOf(startBroker, { dev: true }), "50");
+  assert.equal(await delayOf(startBroker, { dev: true, settings: { "group.initial.rebalance.delay.ms": 7 } }), "7");
+  if (!IS_WINDOWS) {
+    assert.equal(await delayOf(startCluster, { nodes: 1 }), "0");
+  }
+  await assert.rejects(startBroker({ dev: "false" }), TypeError);
+  await assert.rejects(startBroker({ port: 70_000 }), /65535/);
 });
 
 test("refusals name the cause", async () => {

@@ -25,13 +25,16 @@ else:
 
 
 @contextmanager
-def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], dict[str, Any]]]:
+def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool,
+        port: int = 0) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], dict[str, Any]]]:
     """The value is the process, its standard error, and the JSON that it prints when it is ready."""
     # The input is closed when this process ends, so the broker does not outlive a test that is killed.
     command = [_binary.find(), *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin",
                *(f"--override={key}={value}" for key, value in settings.items())]
     if schema_registry:
         command.append("--schema-registry")
+    if port:
+        command.append(f"--localhost-port={port}")
     # A file, because a pipe that nobody reads would block the broker.
     # In its own session, the broker can still remove its data when the test's process group is killed.
     with _log.create() as (output, errors), subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=output,

@@ -1,5 +1,6 @@
 """The fixtures for pytest."""
 
+import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -17,6 +18,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini("ottla_topics", "topics that Ottla's fixtures start with, one NAME[:PARTITIONS] per line", type="linelist")
     parser.addini("ottla_settings", "broker settings of Ottla's fixtures, one KEY=VALUE per line", type="linelist")
     parser.addini("ottla_schema_registry", "whether Ottla's fixtures serve a schema registry", type="bool", default=False)
+    parser.addini("ottla_dev", "whether Ottla's fixtures shorten Kafka's timers, as `ottla --dev` does", type="bool", default=False)
+    # pytest has this type since 8.4, and from 9 on refuses a number in TOML without it.
+    kind: Any = "int" if getattr(pytest, "version_tuple", ()) >= (8, 4) else None
+    parser.addini("ottla_port", "the port of the fixture `ottla` on localhost; by default a free one", type=kind, default=0)
 
 
 def _add_sections(plugins: pytest.PytestPluginManager) -> None:
@@ -31,12 +36,18 @@ def _options(config: pytest.Config) -> dict[str, Any]:
     except ValueError:
         # The fixture was imported without the plugin. If the options are set, pytest warns that they are unknown.
         return {}
-    options["schema_registry"] = config.getini("ottla_schema_registry")
+    for name in "schema_registry", "dev", "port":
+        options[name] = config.getini(f"ottla_{name}")
     for line in config.getini("ottla_settings"):
         key, separator, value = line.partition("=")
         if not separator:
             raise pytest.UsageError(f"ottla_settings: {line!r} is not KEY=VALUE")
-        options[key.strip()] = value.strip()
+        key = key.strip()
+        if key in ("dev", "port"):
+            # They are no settings, and a line from an old server.properties must not fix the port.
+            logging.getLogger("ottla").warning("ottla_settings: %s has no effect; the option is ottla_%s", key, key)
+        else:
+            options[key] = value.strip()
     return options
 
 
@@ -74,6 +85,7 @@ def ottla_faults(ottla: str) -> Iterator[Broker]:
 def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
     _add_sections(pytestconfig.pluginmanager)
-    with cluster(**_options(pytestconfig)) as nodes:
+    # The broker of the fixture `ottla` keeps `ottla_port` for the whole run.
+    with cluster(**{**_options(pytestconfig), "port": 0}) as nodes:
         nodes._begin_test()
         yield nodes

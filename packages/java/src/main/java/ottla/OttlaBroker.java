@@ -219,11 +219,12 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
 
     /** What to start: by default one broker without topics. */
     public static final class Builder {
-        private final Map<String, Object> settings = new LinkedHashMap<>(Map.of("ottla.faults.enable", true, "group.initial.rebalance.delay.ms", 0));
+        private final Map<String, Object> settings = new LinkedHashMap<>(Map.of("ottla.faults.enable", true));
         private final List<String> topics = new ArrayList<>();
         private List<String> subcommand = List.of();
         private boolean schemaRegistry;
         private int port;
+        private int localhostPort;
         private String authorization;
 
         private Builder() {}
@@ -252,6 +253,18 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             return this;
         }
 
+        /** Shortens Kafka's timers, as {@code ottla --dev} does. Settings take precedence. */
+        public Builder withDev() {
+            settings.putIfAbsent("ottla.dev.enable", true);
+            return this;
+        }
+
+        /** Serves clients at localhost:PORT; in a cluster, node 1 does. All other ports are free ones. The start fails if it is in use. */
+        public Builder withPort(int port) {
+            localhostPort = port;
+            return this;
+        }
+
         /** Serves a schema registry at {@link OttlaBroker#schemaRegistryUrl}. */
         public Builder withSchemaRegistry() {
             schemaRegistry = true;
@@ -276,7 +289,14 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
 
         /** Returns when clients can connect. If the start fails, an {@link UncheckedIOException} has the broker's reason. */
         public OttlaBroker start() {
+            if (port != 0 && localhostPort != 0) {
+                throw new IllegalArgumentException("Give the port to cluster() or to withPort(), not to both.");
+            }
             Map<String, Object> overrides = new LinkedHashMap<>(settings);
+            // As an override, this default would take precedence over that of dev mode.
+            if (!Boolean.parseBoolean(String.valueOf(settings.get("ottla.dev.enable")).strip())) {
+                overrides.putIfAbsent("group.initial.rebalance.delay.ms", 0);
+            }
             for (String topic : topics) {
                 overrides.merge("ottla.create.topics", topic, (earlier, next) -> earlier + "," + next);
             }
@@ -284,6 +304,9 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 List<String> command = new ArrayList<>(List.of(Binary.find()));
                 command.addAll(subcommand);
                 command.add("--port=" + port);
+                if (localhostPort != 0) {
+                    command.add("--localhost-port=" + localhostPort);
+                }
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
                 command.addAll(List.of("--temporary", "--json", "--stop-with-stdin"));
                 if (schemaRegistry) {

@@ -51,6 +51,18 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
         return this;
     }
 
+    /** See {@link OttlaBroker.Builder#withDev}. */
+    public OttlaExtension withDev() {
+        builder().withDev();
+        return this;
+    }
+
+    /** See {@link OttlaBroker.Builder#withPort}. */
+    public OttlaExtension withPort(int port) {
+        builder().withPort(port);
+        return this;
+    }
+
     /** Serves a schema registry at {@link #schemaRegistryUrl}. */
     public OttlaExtension withSchemaRegistry() {
         builder().withSchemaRegistry();

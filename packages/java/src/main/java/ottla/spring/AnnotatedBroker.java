@@ -22,6 +22,9 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
     static final boolean HAS_SPRING_KAFKA_TEST = ClassUtils.isPresent("ottla.spring.OttlaKafkaBroker", AnnotatedBroker.class.getClassLoader());
 
     static AnnotatedBroker start(EmbeddedOttla annotation, UnaryOperator<String> placeholders) {
+        if (annotation.port() != 0 && Arrays.stream(annotation.ports()).anyMatch(port -> port != 0)) {
+            throw new IllegalArgumentException("@EmbeddedOttla: set port or ports, not both");
+        }
         Properties settings = brokerProperties(annotation, placeholders);
         if (annotation.partitions() != 0) {
             settings.putIfAbsent("num.partitions", String.valueOf(annotation.partitions()));
@@ -34,6 +37,10 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
             String[] parts = split(setting, "=", "the setting \"" + setting + "\" is not KEY=VALUE");
             builder.with(parts[0].strip(), parts[1].strip());
             settings.put(parts[0].strip(), parts[1].strip());
+        }
+        builder.withPort(annotation.port());
+        if (annotation.dev()) {
+            builder.withDev();
         }
         if (annotation.schemaRegistry()) {
             builder.withSchemaRegistry();

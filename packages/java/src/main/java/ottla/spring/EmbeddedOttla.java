@@ -31,6 +31,12 @@ public @interface EmbeddedOttla {
     /** More than one node is a cluster. */
     int nodes() default 1;
 
+    /** Shortens Kafka's timers, as {@code ottla --dev} does. Settings take precedence. */
+    boolean dev() default false;
+
+    /** Serves clients at localhost:PORT; in a cluster, node 1 does. Unlike with {@link #ports}, the other nodes have free ports. */
+    int port() default 0;
+
     /** Serves a schema registry, and sets {@code spring.kafka.properties.schema.registry.url}. */
     boolean schemaRegistry() default false;
 

@@ -52,6 +52,9 @@ public class KraftBroker extends OttlaKafkaBroker implements BeanNameAware {
         if (ReplacedKafka.onClassPath() != ReplacedKafka.VERSION_4) {
             properties.putIfAbsent("ottla.kafka3.enable", true);
         }
+        if (BrokerChoice.isDev()) {
+            properties.putIfAbsent("ottla.dev.enable", true);
+        }
         if (!replacesTestKit()) {
             return super.startOttla(ports, properties);
         }

@@ -8,7 +8,9 @@ import java.net.ServerSocket;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
+import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.common.config.ConfigResource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
@@ -55,6 +57,30 @@ class ConstructedBrokerTest {
             broker.afterPropertiesSet();
             var topic = new NewTopic("small", 1, (short) 1).configs(Map.of("segment.bytes", "10000"));
             assertThat(broker.addTopicsWithResults(topic).get("small")).hasMessageContaining("segment.bytes");
+        } finally {
+            broker.destroy();
+        }
+    }
+
+    @Test
+    void aSystemPropertyTurnsDevModeOnAndThoseOfTheTestWin() throws Exception {
+        assertThat(rebalanceDelay(Map.of())).isEqualTo("0");
+        System.setProperty("ottla.adapter.dev", "true");
+        try {
+            assertThat(rebalanceDelay(Map.of())).isEqualTo("50");
+            assertThat(rebalanceDelay(Map.of("group.initial.rebalance.delay.ms", "7"))).isEqualTo("7");
+            assertThat(rebalanceDelay(Map.of("ottla.dev.enable", "false"))).isEqualTo("0");
+        } finally {
+            System.clearProperty("ottla.adapter.dev");
+        }
+    }
+
+    private static String rebalanceDelay(Map<String, String> properties) throws Exception {
+        var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperties(properties);
+        broker.afterPropertiesSet();
+        var node = new ConfigResource(ConfigResource.Type.BROKER, "0");
+        try (var admin = Admin.create(Map.of("bootstrap.servers", broker.getBrokersAsString()))) {
+            return admin.describeConfigs(List.of(node)).all().get().get(node).get("group.initial.rebalance.delay.ms").value();
         } finally {
             broker.destroy();
         }
