@@ -1,9 +1,10 @@
-"""Five failures that a correct application survives. They need `pip install pytest confluent-kafka` and Ottla's wheel.
+"""Six failures that a correct application survives. They need `pip install pytest confluent-kafka` and Ottla's wheel.
 
 With the variable NAIVE=1, each test also runs with a naive application, and fails."""
 
 import os
 import sys
+from contextlib import suppress
 
 import pytest
 from billing import writing_invoices
@@ -37,6 +38,23 @@ def test_rebalance_before_commit(ottla, ottla_faults, naive):
         send(ottla, "payments", "second")
         ottla_faults.wait_for_records("invoices", 2, in_this_test=True)
     assert read(ottla, "invoices") == ["first", "second"]
+
+
+def test_output_is_blocked(ottla, ottla_faults, naive):
+    def billing():
+        consumer = new_consumer(ottla, "billing")
+        consumer.subscribe(["payments"])
+        return writing_invoices(ottla, consumer, commits=True, ignores_errors=naive)
+
+    send(ottla, "payments", "first")
+    # Clients do not retry after this error, so the application has to deal with it. It may give up.
+    with ottla_faults.fail("Produce", "TOPIC_AUTHORIZATION_FAILED", topic="invoices") as rule, suppress(KafkaException), billing():
+        rule.wait()
+    # The application has stopped, so no commit is still to come.
+    assert committed(ottla, "billing", "payments") == 0, "a payment is committed without its invoice"
+    with billing():
+        ottla_faults.wait_for_commit("billing")
+    assert read(ottla, "invoices") == ["first"]
 
 
 def test_transaction_times_out(ottla, ottla_faults, naive):
@@ -103,6 +121,14 @@ def send(servers, topic, value, **options):
     producer = Producer({"bootstrap.servers": servers})
     producer.produce(topic, value, **options)
     producer.flush()
+
+
+def committed(servers, group, topic):
+    """The group's offset in a topic with one partition; 0 without a commit."""
+    consumer = new_consumer(servers, group)
+    [partition] = consumer.committed([TopicPartition(topic, 0)], timeout=60)
+    consumer.close()
+    return max(partition.offset, 0)
 
 
 def read(servers, topic):

@@ -7,6 +7,8 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
@@ -28,7 +30,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import ottla.junit.OttlaExtension;
 
-/** Five failures that a correct application survives. With the variable NAIVE=1, each test also runs with a naive one, and fails. */
+/** Six failures that a correct application survives. With the variable NAIVE=1, each test also runs with a naive one, and fails. */
 @Timeout(120)
 class FailuresTest {
     @RegisterExtension
@@ -69,6 +71,35 @@ class FailuresTest {
             pollUntil(consumer, processed, () -> processed.contains("second"));
         }
         assertEquals(List.of("first", "second"), processed);
+    }
+
+    @ParameterizedTest
+    @MethodSource("naive")
+    void outputIsBlocked(boolean naive) throws Exception {
+        send(OTTLA, new ProducerRecord<>("payments", "first"));
+        // Clients do not retry after this error, so the application has to deal with it. It may give up.
+        try (var rule = OTTLA.on("Produce").topic("invoices").fail("TOPIC_AUTHORIZATION_FAILED")) {
+            billOnePayment(naive);
+            assertEquals(1, rule.hits());
+        }
+        // The application has stopped, so no commit is still to come.
+        assertEquals(0, committed("billing", "payments"), "a payment is committed without its invoice");
+        billOnePayment(naive);
+        assertEquals(List.of("first"), read(OTTLA, "invoices"));
+    }
+
+    static void billOnePayment(boolean naive) throws InterruptedException {
+        try (var consumer = consumer(OTTLA, Map.of("group.id", "billing")); var producer = producer(OTTLA, Map.of())) {
+            var payments = new ArrayList<String>();
+            consumer.subscribe(List.of("payments"));
+            pollUntil(consumer, payments, () -> !payments.isEmpty());
+            var sent = producer.send(new ProducerRecord<>("invoices", payments.get(0)));
+            producer.flush(); // returns alike for a stored invoice and a refused one
+            if (!naive) sent.get();
+            consumer.commitSync();
+        } catch (ExecutionException error) {
+            System.out.println("not billed: " + error);
+        }
     }
 
     @ParameterizedTest
@@ -162,6 +193,15 @@ class FailuresTest {
     static void pollUntil(KafkaConsumer<String, String> consumer, List<String> values, BooleanSupplier isDone) {
         while (!isDone.getAsBoolean()) {
             consumer.poll(Duration.ofMillis(50)).forEach(record -> values.add(record.value()));
+        }
+    }
+
+    /** The group's offset in a topic with one partition; 0 without a commit. */
+    static long committed(String group, String topic) {
+        var partition = new TopicPartition(topic, 0);
+        try (var consumer = consumer(OTTLA, Map.of("group.id", group))) {
+            var commit = consumer.committed(Set.of(partition)).get(partition);
+            return commit == null ? 0 : commit.offset();
         }
     }
 
