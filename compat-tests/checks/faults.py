@@ -41,6 +41,7 @@ SUITE_SECONDS = 400
 FAILURES = {
     "lostresponse": r"\['?pen'?, '?book'?, '?book",
     "rebalancebeforecommit": r"\['?first'?, '?first",
+    "outputisblocked": "a payment is committed without its invoice",
     "transactiontimesout": r"\[\] == \['100 EUR'\]|but was: <\[\]>",
     "retentionovertakesconsumer": "records were skipped silently",
     "leaderdies": "acknowledged records are lost",
