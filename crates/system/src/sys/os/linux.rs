@@ -10,7 +10,6 @@ use memmap2::{Advice, MmapMut};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-use rustix::process::Signal;
 
 /// Kafka's processes have a niceness of 0; background threads have a lower priority.
 const BACKGROUND_NICENESS: i32 = 10;
@@ -144,14 +143,6 @@ pub fn avoid_huge_pages(map: &MmapMut) {
 /// Contrary to POSIX, Linux has a niceness for each thread.
 pub fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
-}
-
-/// Reads the mask of ignored signals from `/proc`, because `sigaction` needs unsafe code.
-pub fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }
 
 /// The hard limit is the real one.

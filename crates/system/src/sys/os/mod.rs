@@ -29,7 +29,9 @@ use rustix::io::Errno;
 use self::unix as family;
 #[cfg(windows)]
 use self::windows as family;
-pub use family::{children, descriptors, files, process, resolver, signals, sockets, terminal};
+pub use family::{
+    children, descriptors, files, foreground, process, resolver, signals, sockets, terminal,
+};
 
 pub const IS_WINDOWS: bool = cfg!(windows);
 
@@ -155,9 +157,6 @@ per_system! {
 
     /// Lowers the priority of the calling thread if that is possible, and never that of another.
     fn lower_thread_priority();
-
-    /// True if this process ignores SIGHUP, as under `nohup`.
-    fn ignores_hangup() -> bool;
 
     /// The most descriptors that a process can count on, even if its hard limit is higher.
     fn max_descriptors() -> u64;

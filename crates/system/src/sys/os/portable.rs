@@ -8,7 +8,6 @@ use rustix::fd::AsFd;
 use rustix::io::Errno;
 
 use super::descriptors::OPEN_MAX;
-pub(super) use super::signals::ignores_hangup;
 pub(super) use super::sockets::{prepare_socket, send};
 
 pub fn set_cork(_: &impl AsFd, _: bool) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Job control over child processes, for `ottla cluster`.
+//! Job control over child processes, for `ottla cluster` and `ottla run`.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;

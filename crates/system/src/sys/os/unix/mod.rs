@@ -3,6 +3,7 @@
 pub mod children;
 pub mod descriptors;
 pub mod files;
+pub mod foreground;
 pub mod process;
 pub mod resolver;
 pub mod signals;

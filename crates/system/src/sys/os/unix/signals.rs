@@ -1,14 +1,11 @@
 //! Signals that end a process.
 
 use std::io;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::sys::os;
 
 /// SIGTERM, SIGINT, and SIGHUP, which comes when the terminal is closed.
 pub struct Signals {
@@ -25,7 +22,7 @@ impl Signals {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hangup: (!os::ignores_hangup()).then(|| signal(hangup)).transpose()?,
+            hangup: (!is_ignored(SIGHUP)).then(|| signal(hangup)).transpose()?,
         })
     }
 
@@ -55,7 +52,7 @@ impl Quit {
 
 /// Lets the [`Signals`] store their number in a flag, instead of ending the process.
 pub fn store_in(flag: &Arc<AtomicUsize>) -> io::Result<()> {
-    let hangup = (!os::ignores_hangup()).then_some(SIGHUP);
+    let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
     for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
         signal_hook::flag::register_usize(signal, Arc::clone(flag), signal as usize)?;
     }
@@ -71,9 +68,13 @@ pub fn end_as(signal: i32) -> io::Result<()> {
     signal_hook::low_level::emulate_default_handler(signal)
 }
 
-/// A child inherits ignored signals, so it survives its own SIGHUP only if this process would.
-/// `sigaction` needs unsafe code.
-pub(in crate::sys::os) fn ignores_hangup() -> bool {
-    let child = Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).env_clear().output();
-    child.is_ok_and(|child| child.status.success())
+/// True if this process ignores the signal, as it does SIGHUP under `nohup`.
+#[expect(unsafe_code, reason = "neither rustix nor signal-hook tells a signal's action")]
+pub(super) fn is_ignored(signal: i32) -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the old one.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }

@@ -1,12 +1,17 @@
 //! Windows has no signals that stop or pause a child, so `ottla cluster` refuses to start.
 
 use std::io;
+use std::os::windows::process::CommandExt as _;
 use std::process::{Child, Command};
 
 use crate::sys::os::ChildSignal;
 
-pub fn spawn_in_own_group(_: &mut Command) -> io::Result<Child> {
-    Err(io::ErrorKind::Unsupported.into())
+/// A flag of `CreateProcess`.
+const DETACHED_PROCESS: u32 = 0x8;
+
+/// The child has no console, since even a group of its own would get Ctrl-Break from that.
+pub fn spawn_in_own_group(command: &mut Command) -> io::Result<Child> {
+    command.creation_flags(DETACHED_PROCESS).spawn()
 }
 
 pub fn signal(_: u32, _: ChildSignal) -> io::Result<()> {

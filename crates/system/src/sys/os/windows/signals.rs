@@ -52,7 +52,3 @@ pub fn store_in(flag: &Arc<AtomicUsize>) -> io::Result<()> {
 pub fn end_as(signal: i32) -> io::Result<()> {
     signal_hook::low_level::exit(128 + signal)
 }
-
-pub(in crate::sys::os) fn ignores_hangup() -> bool {
-    false
-}
