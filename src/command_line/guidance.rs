@@ -11,7 +11,7 @@ use ottla_config::nearest::nearest;
 use super::{Arguments, overview, tools};
 
 /// What other servers are started with.
-const START_WORDS: [&str; 7] = ["start", "run", "serve", "server", "up", "broker", "server-start"];
+const START_WORDS: [&str; 6] = ["start", "serve", "server", "up", "broker", "server-start"];
 
 /// All commands, with the tools among them. It describes them, and parses none.
 fn all_commands() -> Command {

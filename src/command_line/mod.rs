@@ -3,7 +3,7 @@
 //! [`run`] executes every command except the default one, for which it returns the configuration of
 //! the broker to start, unless that is one for tests.
 //!
-//! Exit codes: 0 on success, 1 on failure, 2 for invalid arguments.
+//! Exit codes: 0 on success, 1 on failure, 2 for invalid arguments. `ottla run` has its command's.
 
 mod cluster;
 mod config;
@@ -15,6 +15,7 @@ mod healthcheck;
 mod hints;
 mod overview;
 mod registry;
+mod run;
 mod serve;
 mod wait;
 
@@ -81,6 +82,8 @@ enum Command {
     Hints(hints::Arguments),
     /// Show the clients, topics, groups and open transactions of a running broker in a few lines.
     Report(wait::ReportArguments),
+    /// Run a command, such as a test suite, with a temporary broker.
+    Run(run::Arguments),
     /// Wait until a group has its partitions or has committed all records, or a topic has records.
     Wait(wait::WaitArguments),
     /// Run only a schema registry, for any Kafka cluster.
@@ -137,7 +140,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Action {
-    let arguments = by_name(arguments.into_iter().collect());
+    let arguments = with_file_named_run(by_name(arguments.into_iter().collect()));
     if let Some(code) = tools::run_named(&arguments, out, err) {
         return Action::Exit(code);
     }
@@ -185,6 +188,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
         Some(Command::Hints(arguments)) => Ok(hints::run(&arguments, out, err)),
         Some(Command::Report(arguments)) => Ok(wait::report(&arguments, out, err)),
+        Some(Command::Run(arguments)) => Ok(run::run(&arguments, err)),
         Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
@@ -217,6 +221,17 @@ fn by_name(mut arguments: Vec<OsString>) -> Vec<OsString> {
         *name = "ottla".into();
     }
     arguments
+}
+
+/// A properties file could be named `run` before that was a command. The command needs `-- COMMAND`,
+/// so no arguments are valid for both.
+fn with_file_named_run(arguments: Vec<OsString>) -> Vec<OsString> {
+    if arguments.get(1).is_none_or(|it| it != "run" || !Path::new(it).is_file()) {
+        return arguments;
+    }
+    let mut with_file = arguments.clone();
+    with_file[1] = "./run".into();
+    if Arguments::try_parse_from(with_file.clone()).is_ok() { with_file } else { arguments }
 }
 
 /// An output whose reader may close it early, as `head` does. That is not an error; the rest is
@@ -260,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_malformed_override_is_not_repeated() {
-        for command in [&[][..], &["config"], &["cluster"]] {
+        for command in [&[][..], &["config"], &["cluster"], &["run"]] {
             let (_, _, error) =
                 ottla(&[command, &["--override", "ssl.key.password:s3cret"]].concat());
             assert!(error.contains("KEY=VALUE") && !error.contains("s3cret"), "{error}");

@@ -19,6 +19,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Testing and debugging commands",
         &[
+            ("run", "Run a command, such as tests, with a temporary broker"),
             ("hints", "Show the mistakes of clients, and refused requests"),
             ("report", "Summarize clients, topics, groups and transactions"),
             ("wait", "Wait for a group's partitions or commits, or for records"),

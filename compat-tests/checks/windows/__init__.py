@@ -6,12 +6,13 @@ the simulated disk covers those. The check needs root on x86-64 Linux, and micro
 import argparse
 from pathlib import Path
 
-from checks.windows import build, command_line, data, examples, other_checks, processes
+from checks.windows import build, command_line, data, examples, other_checks, processes, run_command
 from rig import wine
 from rig.steps import run_steps, select_steps, total
 
 # These get the path of ottla.exe.
-PROGRAM_STEPS = [build.imports_only_system_libraries, *processes.STEPS, *command_line.STEPS, *data.STEPS, *other_checks.STEPS, *examples.STEPS]
+PROGRAM_STEPS = [build.imports_only_system_libraries, *processes.STEPS, *command_line.STEPS, *run_command.STEPS, *data.STEPS, *other_checks.STEPS,
+                 *examples.STEPS]
 SOURCE_STEPS = [build.clippy, build.cargo_test]
 
 

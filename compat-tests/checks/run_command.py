@@ -1,0 +1,315 @@
+"""Runs commands under `ottla run`: their variables, terminal, signals and exit codes, taken ports, and what is left behind.
+
+The steps beyond --quick need root for namespaces, or download Spring Boot."""
+
+import argparse
+import contextlib
+import os
+import pty
+import re
+import resource
+import select
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from rig import network, software
+from rig.broker import free_ports
+from rig.browser import same
+from rig.steps import expect, require, run_steps, select_steps, until
+from rig.terminal import TIMEOUT
+
+NO_BROKER = 125
+ROUND_TRIP = "echo book | ottla produce orders 2> /dev/null && ottla consume orders --stop-at-end"
+# Names each signal and its sender, who is 0 for a terminal. After SIGUSR1 it uses the broker.
+CATCHER = f"""
+import os, signal
+caught = [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1]
+signal.pthread_sigmask(signal.SIG_BLOCK, caught)
+print("ready", os.getppid(), flush=True)
+while (got := signal.sigwaitinfo(caught)).si_signo != signal.SIGUSR1:
+    print(signal.Signals(got.si_signo).name, got.si_pid, flush=True)
+os.system("{ROUND_TRIP}")
+"""
+SPRING = """
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.kafka.autoconfigure.KafkaProperties;
+
+class Show {
+    public static void main(String[] arguments) {
+        var environment = new org.springframework.core.env.StandardEnvironment();
+        var kafka = Binder.get(environment).bind("spring.kafka", KafkaProperties.class).get();
+        System.out.println(kafka.getBootstrapServers().get(0) + " " + kafka.getProperties().get("schema.registry.url"));
+    }
+}
+"""
+
+
+class User:
+    """Has `ottla` on the path, and an empty directory that is also the one for temporary data."""
+
+    def __init__(self, binary: Path, home: Path) -> None:
+        self.home = home
+        self.directory = home / "work"
+        self.directory.mkdir()
+        (home / "ottla").symlink_to(Path(binary).resolve())
+        self.variables = {"PATH": f"{home}:{os.environ['PATH']}", "TMPDIR": str(self.directory)}
+
+    @contextlib.contextmanager
+    def start(self, *command: str, **options: Any) -> Iterator[subprocess.Popen]:
+        pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+        with subprocess.Popen(command, cwd=self.directory, env=self.variables, text=True, **{**pipes, **options}) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def call(self, *command: str, code: int = 0, text: str = "", **options: Any) -> tuple[str, str]:
+        """The output and the errors of a command that must end with `code`."""
+        with self.start(*command, **options) as process:
+            output, errors = process.communicate(text, TIMEOUT)
+        require(process.returncode == code, f"{command} ended with {process.returncode}, not {code}\n{output}{errors}")
+        return output, errors
+
+    def run(self, script: str, *flags: str, port: int = 0, **options: Any) -> tuple[str, str]:
+        return self.call("ottla", "run", f"--port={port}", *flags, "--", "sh", "-c", script, **options)
+
+    def leftovers(self) -> list[Path]:
+        """The files in the directory, and on Linux the processes."""
+        found = list(self.directory.iterdir())
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if (process / "cwd").samefile(self.directory):
+                    found.append(process)
+        return found
+
+
+@contextlib.contextmanager
+def new_user(binary: Path) -> Iterator[User]:
+    with tempfile.TemporaryDirectory() as home:
+        user = User(binary, Path(home))
+        yield user
+        same(user.leftovers(), [])
+
+
+def read_until(descriptor: int, pattern: str) -> re.Match:
+    """Reads no further than the match."""
+    text = ""
+    while not (found := re.search(pattern, text)):
+        byte = select.select([descriptor], [], [], TIMEOUT)[0] and os.read(descriptor, 1)
+        require(byte, f"{pattern!r} is not in {text!r}")
+        text += byte.decode(errors="replace")
+    return found
+
+
+def default_signals() -> None:
+    """The check itself may run in the background, or under nohup."""
+    for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTSTP:
+        signal.signal(number, signal.SIG_DFL)
+
+
+def the_tools_find_a_ready_broker_and_the_output_is_the_commands(binary: Path) -> None:
+    with new_user(binary) as user:
+        stale = dict.fromkeys(["OTTLA_BOOTSTRAP_SERVER", "OTTLA_FAULTS_URL", "OTTLA_SCHEMA_REGISTRY", "KAFKA_BOOTSTRAP_SERVERS"], "")
+        user.variables.update(stale, KAFKA_TOPIC="orders", RUST_LOG="debug")
+        script = """set -e; ottla schemas list > /dev/null; ottla produce $KAFKA_TOPIC 2> /dev/null; ottla wait records orders 1
+                    ottla consume orders --stop-at-end; ottla faults reset > /dev/null
+                    test $KAFKA_BOOTSTRAP_SERVERS = $OTTLA_BOOTSTRAP_SERVER; echo own >&2"""
+        flags = ["--dev", "--schema-registry", "--override=ottla.create.topics=orders", "--override=auto.create.topics.enable=false"]
+        same(user.run(script, *flags, text="book\n"), ("book\n", "own\n"))
+
+
+def only_options_configure_the_broker(binary: Path) -> None:
+    with new_user(binary) as user:
+        user.variables.update(KAFKA_NUM_PARTITIONS="many")
+        output, errors = user.run("echo $KAFKA_NUM_PARTITIONS", "--override=num.partitons=3")
+        same(output, "many\n")
+        expect(r"^ottla: .*num.partitons.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n$", errors)
+        expect("Invalid value none", user.run("touch ran", "--override=num.partitions=none", code=NO_BROKER)[1])
+        expect("--port cannot", user.run("touch ran", "--override=listeners=PLAINTEXT://127.0.0.1:0", code=NO_BROKER)[1])
+        expect("not from a file", user.run("touch ran", "server.properties", code=2)[1])
+
+
+def the_exit_code_is_the_commands_and_a_failure_has_the_report(binary: Path) -> None:
+    with new_user(binary) as user:
+        output, errors = user.run(f"{ROUND_TRIP}; exit 7", code=7)
+        same(output, "book\n")
+        expect("(?s)The broker's report.*orders", errors)
+        user.run("kill -KILL $$", code=128 + signal.SIGKILL)
+        same(user.run("kill -INT $$", code=-signal.SIGINT, preexec_fn=default_signals), ("", ""))
+        for program, code in [("./absent", 127), (os.devnull, 126)]:
+            expect(f"Cannot start.*{program}", user.call("ottla", "run", "--port=0", "--", program, code=code)[1])
+
+
+def a_taken_port_keeps_the_command_from_running(binary: Path) -> None:
+    with new_user(binary) as user:
+        [port] = free_ports(1)
+        with socket.create_server(("127.0.0.1", port)):
+            expect(f"Port {port} is in use", user.run("touch ran", port=port, code=NO_BROKER)[1])
+        # The side that closes first keeps the port in TIME_WAIT.
+        with user.start("ottla", "run", f"--port={port}", "--", "sh", "-c", f"echo ready; cat; {ROUND_TRIP}") as first:
+            read_until(first.stdout.fileno(), "ready\n")
+            with socket.create_connection(("127.0.0.1", port)):
+                first.communicate(timeout=TIMEOUT)
+        same(user.run(ROUND_TRIP, port=port), ("book\n", ""))
+
+
+def signals_are_passed_on_and_the_broker_stays(binary: Path) -> None:
+    software.need_linux("the sender of a signal")
+    with new_user(binary) as user, user.start("ottla", "run", "--port=0", "--", sys.executable, "-c", CATCHER, preexec_fn=default_signals) as ottla:
+        read_until(ottla.stdout.fileno(), "ready.*\n")
+        for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM:
+            ottla.send_signal(number)
+            read_until(ottla.stdout.fileno(), f"^{number.name} {ottla.pid}\n")
+        ottla.send_signal(signal.SIGUSR1)
+        same(ottla.communicate(timeout=TIMEOUT), ("book\n", ""))
+
+
+def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path) -> None:
+    software.need_linux("the sender of a signal")
+    screen, device = pty.openpty()
+    streams = dict.fromkeys(["stdin", "stdout", "stderr"], device)
+    with open(screen, "wb", buffering=0) as keyboard, open(device, "rb"), new_user(binary) as user:
+        user.variables.update(CATCHER=f"print('typed', input('? ')){CATCHER}", HISTFILE="")
+        with user.start("setsid", "--ctty", "bash", "--norc", "--noediting", preexec_fn=default_signals, **streams) as shell:
+            keyboard.write(f'ottla run --port=0 -- {sys.executable} -c "$CATCHER"\n'.encode())
+            read_until(screen, r"\? ")
+            keyboard.write(b"\x1a")
+            read_until(screen, "Stopped")
+            keyboard.write(b"fg; exit\npen\n")
+            ottla = int(read_until(screen, r"typed pen\s+ready (\d+)\s")[1])
+            # Two signals that come at the same time can merge.
+            for _ in range(10):
+                keyboard.write(b"\x03")
+                same(read_until(screen, r"SIGINT (\d+)\s")[1], "0")
+            os.kill(ottla, signal.SIGUSR1)
+            require("SIGINT" not in read_until(screen, "book").string, "Ctrl-C came twice")
+            same(shell.wait(TIMEOUT), 0)
+
+
+def the_command_inherits_signals_limits_and_descriptors(binary: Path) -> None:
+    software.need_linux("/proc")
+
+    def unusual() -> None:
+        for number in signal.SIGHUP, signal.SIGINT, signal.SIGCHLD:
+            signal.signal(number, signal.SIG_IGN)
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR2, signal.SIGCHLD])
+        resource.setrlimit(resource.RLIMIT_NOFILE, (200, 1000))
+
+    with new_user(binary) as user:
+        for show in ["grep", "-E", "SigBlk|SigIgn|open files", "/proc/self/status", "/proc/self/limits"], ["ls", "/proc/self/fd"]:
+            same(user.call("ottla", "run", "--port=0", "--", *show, preexec_fn=unusual), user.call(*show, preexec_fn=unusual))
+
+
+def a_kill_leaves_nothing(binary: Path) -> None:
+    software.need_linux("the end of a command with its parent")
+    command = ["ottla", "run", "--port=0", "--", "sh", "-c", "echo ready; exec cat"]
+    for kill in os.kill, os.killpg:
+        with new_user(binary) as user, user.start(*command, start_new_session=True) as ottla:
+            read_until(ottla.stdout.fileno(), "ready\n")
+            kill(ottla.pid, signal.SIGKILL)
+            until("nothing is left", lambda: not user.leftovers(), pause=0.02)
+
+
+def the_end_of_the_broker_is_said_at_once(binary: Path) -> None:
+    software.need_linux("/proc")
+    with new_user(binary) as user, user.start("ottla", "run", "--port=0", "--", "sh", "-c", "echo $$; read line; exit 3") as ottla:
+        command = int(read_until(ottla.stdout.fileno(), r"\d+\n")[0])
+        [broker] = {int(path.name) for path in user.leftovers() if path.name.isdigit()} - {ottla.pid, command}
+        os.kill(broker, signal.SIGKILL)
+        read_until(ottla.stderr.fileno(), "The broker ended unexpectedly.\n")
+        same(ottla.communicate(timeout=TIMEOUT), ("", ""))
+        same(ottla.returncode, 3)
+
+
+def a_file_named_run_is_still_a_properties_file(binary: Path) -> None:
+    with new_user(binary) as user:
+        file = user.directory / "run"
+        file.write_text("process.roles=broker\nnode.id=none\n")
+        expect("Invalid value none", user.call("ottla", "run", code=1)[1])
+        user.run("rm run")
+
+
+def an_inner_run_has_its_own_broker(binary: Path) -> None:
+    with new_user(binary) as user:
+        same(user.run(f"ottla run --port=0 -- sh -c '{ROUND_TRIP}' && {ROUND_TRIP}"), ("book\nbook\n", ""))
+
+
+def data_and_log_are_kept_on_request(binary: Path) -> None:
+    with new_user(binary) as user:
+        data = f"--data-dir={user.home / 'data'}"
+        same(user.run(ROUND_TRIP, data), ("book\n", ""))
+        output, errors = user.run(ROUND_TRIP, data, "--verbose", "--override=ottla.dev.enable=false")
+        same(output, "book\nbook\n")
+        expect("(?s)Kafka Server started.*shut down completed", errors)
+
+
+def need_namespaces() -> None:
+    software.need_linux("namespaces")
+    software.need("ip")
+    if reason := network.missing():
+        raise software.Missing(reason)
+
+
+def the_usual_ports_are_on_both_loopback_addresses_or_refused(binary: Path) -> None:
+    need_namespaces()
+    software.need("kcat")
+    with network.loopback_only(), new_user(binary) as user:
+        for host in "127.0.0.1", "0.0.0.0", "::1", "::":
+            for port in 9092, 8081:
+                with socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET):
+                    expect(f"Port {port} is in use", user.call("ottla", "run", "--schema-registry", "--", "touch", "ran", code=NO_BROKER)[1])
+        (user.home / "hosts").write_text("::1 localhost\n127.0.0.1 localhost\n")
+        with_hosts = ["unshare", "--mount", "sh", "-c", 'mount --bind ../hosts /etc/hosts && exec "$@"', "sh"]
+        script = "for host in localhost 127.0.0.1 '[::1]'; do echo book | kcat -P -b $host:9092 -t orders || exit; done; ss -Hltn"
+        output, _ = user.call(*with_hosts, "ottla", "run", "--schema-registry", "--", "sh", "-c", script)
+        bound = {re.sub(r"\d{5}$", "free", line.split()[3]) for line in output.splitlines()}
+        same(bound, {"127.0.0.1:9092", "[::1]:9092", "127.0.0.1:8081", "[::1]:8081", "127.0.0.1:free"})
+
+
+def the_first_process_of_a_container_reaps_orphans(binary: Path) -> None:
+    need_namespaces()
+    container = ["unshare", "--pid", "--kill-child", "--mount-proc"]
+    script = "orphan=$(sh -c 'sleep 0.1 & echo $!'); while test -e /proc/$orphan; do sleep 0.02; done; kill $PPID; exec sleep 600"
+    with new_user(binary) as user:
+        user.call(*container, "ottla", "run", "--port=0", "--", "sh", "-c", script, code=128 + signal.SIGTERM)
+
+
+def spring_boot_reads_the_variables(binary: Path) -> None:
+    jars = software.jars("org.springframework.boot:spring-boot-kafka:4.0.7")
+    with new_user(binary) as user:
+        (user.home / "Show.java").write_text(SPRING)
+        user.variables.update(SPRING_KAFKA_BOOTSTRAP_SERVERS="", SPRING_KAFKA_BOOTSTRAPSERVERS="")
+        output, _ = user.run(f"java -cp '{jars}/*' ../Show.java && echo $OTTLA_BOOTSTRAP_SERVER $OTTLA_SCHEMA_REGISTRY", "--schema-registry")
+        same(*output.splitlines())
+
+
+QUICK_STEPS = [
+    the_tools_find_a_ready_broker_and_the_output_is_the_commands,
+    only_options_configure_the_broker,
+    the_exit_code_is_the_commands_and_a_failure_has_the_report,
+    a_taken_port_keeps_the_command_from_running,
+    signals_are_passed_on_and_the_broker_stays,
+    ctrl_c_arrives_once_and_ctrl_z_stops_the_job,
+    the_command_inherits_signals_limits_and_descriptors,
+    a_kill_leaves_nothing,
+    the_end_of_the_broker_is_said_at_once,
+    a_file_named_run_is_still_a_properties_file,
+    an_inner_run_has_its_own_broker,
+    data_and_log_are_kept_on_request,
+]
+OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables]
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--quick", action="store_true", help="only the steps that need neither root nor downloads")
+    parser.add_argument("--step", action="append", metavar="TEXT", help="only the steps with this in their names; can be repeated")
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    return run_steps(select_steps(QUICK_STEPS if arguments.quick else QUICK_STEPS + OTHER_STEPS, arguments.step), software.ottla())

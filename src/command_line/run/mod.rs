@@ -1,0 +1,114 @@
+//! `ottla run -- COMMAND`: a temporary broker for the time of one command.
+//!
+//! This process is a test library for programs that have none. `options.rs` chooses the broker's
+//! settings, `broker.rs` runs it as a child, `variables.rs` tells the command where it is, and
+//! `sys/os/*/foreground.rs` passes on signals and the exit code.
+
+mod broker;
+mod options;
+mod variables;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::process::ExitStatus;
+
+use clap::Args;
+
+use self::broker::BrokerProcess;
+use self::options::Options;
+use super::CommandError;
+use crate::sys::os::foreground::{self, Foreground};
+
+/// The exit codes of `env`, `timeout` and `docker run`.
+const NO_BROKER: u8 = 125;
+const NOT_EXECUTABLE: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
+const USAGE: &str = "error: put the command after `--`, as in `ottla run -- npm test`. It takes \
+                     settings from --override, not from a file. To start only a broker, run \
+                     `ottla` alone, or `ottla server.properties`.";
+
+const AFTER_HELP: &str = "\
+Example: ottla run -- npm test
+
+The broker is at localhost:9092, and in KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS and
+OTTLA_BOOTSTRAP_SERVER. The exit code is the command's, or 125 if the broker does not start.";
+
+#[derive(Debug, Args)]
+#[command(override_usage = "ottla run [OPTIONS] -- <COMMAND>...", after_help = AFTER_HELP)]
+pub struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    /// A properties file, or a command without `--`. Both get a better error than clap's.
+    #[arg(hide = true)]
+    misplaced: Vec<OsString>,
+    /// The program and its arguments.
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+/// Returns the exit code, unless it ends this process as the command has ended.
+pub fn run(arguments: &Arguments, err: &mut dyn Write) -> u8 {
+    let ([], [program, rest @ ..]) = (&arguments.misplaced[..], &arguments.command[..]) else {
+        let _ = writeln!(err, "{USAGE}");
+        return 2;
+    };
+    match run_with_broker(&arguments.options, program, rest, err) {
+        Ok(Ok(status)) => foreground::end_like(status),
+        Ok(Err(error)) => {
+            say(&format!("Cannot start {program:?}: {error}"), err);
+            if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
+        }
+        Err(error) => {
+            say(&format!("The command did not run. {error}"), err);
+            NO_BROKER
+        }
+    }
+}
+
+/// The inner result is the command's. The broker and its data are gone when this returns.
+fn run_with_broker(
+    options: &Options,
+    program: &OsString,
+    arguments: &[OsString],
+    err: &mut dyn Write,
+) -> Result<io::Result<ExitStatus>, CommandError> {
+    let mut foreground = Foreground::prepare()?;
+    options.check_ports()?;
+    let (broker, ready) = BrokerProcess::start(options)?;
+    // The whole log has them already.
+    if !options.verbose {
+        for warning in ready.warnings.iter().chain(&variables::ignored_settings(options)) {
+            say(warning, err);
+        }
+    }
+    let http = ready.http().map(|address| format!("{}://{address}", options.http_scheme()));
+    let mut command = foreground::command(program);
+    command.args(arguments).envs(variables::for_command(&ready, http.as_deref()));
+    let result = foreground.run(&mut command);
+    if let Ok(status) = result
+        && !status.success()
+        && !foreground::was_interrupted(status)
+        && broker.is_running()
+        && let Some(url) = http
+    {
+        print_report(status, &url, err);
+    }
+    drop(broker);
+    Ok(result)
+}
+
+fn print_report(status: ExitStatus, url: &str, err: &mut dyn Write) {
+    let mut report = Vec::new();
+    let mut failure = Vec::new();
+    let command = ["ottla", "report", "--timeout=10", "--url", url].map(OsString::from);
+    super::run(command, &mut report, &mut failure);
+    let title = if report.is_empty() { "There is no report" } else { "The broker's report" };
+    say(&format!("The command failed ({status}). {title}:"), err);
+    let _ = err.write_all(&[report, failure].concat());
+}
+
+/// The prefix tells these lines from the command's. A closed output must not stop the clean-up.
+fn say(text: &str, err: &mut dyn Write) {
+    let _ = err.write_all(format!("ottla: {text}\n").as_bytes());
+}

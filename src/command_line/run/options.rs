@@ -1,0 +1,116 @@
+//! The options of `ottla run`, and the broker's arguments that follow from them.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::command_line::{CommandError, key_and_value};
+use crate::config::keys;
+use crate::network::is_port_taken;
+
+const KAFKA_PORT: u16 = 9092;
+const REGISTRY_PORT: u16 = 8081;
+
+const LISTENERS: &str = keys::LISTENERS.name;
+const REGISTRY: &str = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
+
+#[derive(Debug, Args)]
+pub struct Options {
+    /// Port instead of 9092; 0 is a free one.
+    #[arg(long)]
+    port: Option<u16>,
+    /// Keep the data in this directory.
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
+    /// Also serve a schema registry, usually on port 8081.
+    #[arg(long)]
+    schema_registry: bool,
+    /// A setting of the broker. Can be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub overrides: Vec<(String, String)>,
+    /// Print the broker's log to stderr.
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// The default. --override ottla.dev.enable=false gives Kafka's timers.
+    #[arg(long)]
+    dev: bool,
+    /// The default: remove the data at the end.
+    #[arg(long, conflicts_with = "data_dir")]
+    temporary: bool,
+}
+
+impl Options {
+    fn given(&self, key: &str) -> Option<&str> {
+        self.overrides.iter().rfind(|it| it.0 == key).map(|it| it.1.trim())
+    }
+
+    /// The defaults that no override replaces, and the overrides.
+    fn settings(&self) -> Vec<(&str, String)> {
+        let port = self.port.unwrap_or(KAFKA_PORT);
+        // A listener on `localhost` also has `::1` where the name stands for that. A port that is
+        // free on 127.0.0.1 need not be free there.
+        let address = |fixed: u16| match port {
+            0 => "127.0.0.1:0".to_owned(),
+            _ => format!("localhost:{fixed}"),
+        };
+        let mut all = vec![
+            (LISTENERS, format!("PLAINTEXT://{},CONTROLLER://127.0.0.1:0", address(port))),
+            (keys::OTTLA_HTTP_LISTENER.name, "127.0.0.1:0".to_owned()),
+            (keys::OTTLA_FAULTS_ENABLE.name, "true".to_owned()),
+        ];
+        all.extend(self.schema_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
+        all.retain(|(key, _)| self.given(key).is_none());
+        all.extend(self.overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
+        all
+    }
+
+    /// Stricter than the broker, which waits for a port and can do without `::1`. Whoever has the port
+    /// there would get the records of a test.
+    pub fn check_ports(&self) -> Result<(), CommandError> {
+        if self.port.is_some() && self.given(LISTENERS).is_some() {
+            return Err(CommandError::Refused(format!(
+                "--port cannot be used with {LISTENERS} (--override); remove one of them"
+            )));
+        }
+        let is_taken =
+            |port: &u16| ["127.0.0.1", "::1"].iter().any(|host| is_port_taken(host, *port));
+        for (key, value) in self.settings() {
+            let option = match key {
+                LISTENERS if self.given(key).is_some() => format!("--override {key}"),
+                LISTENERS => "--port (0 is a free one)".to_owned(),
+                REGISTRY => format!("--override {key}=localhost:PORT"),
+                _ => continue,
+            };
+            let mut ports =
+                value.split(',').filter_map(|it| it.rsplit_once(':')?.1.trim().parse().ok());
+            if let Some(port) = ports.find(is_taken) {
+                return Err(CommandError::Refused(format!(
+                    "Port {port} is in use. Stop the program that has it, or choose another port \
+                     with {option}."
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The command line of the test libraries, in which `listeners` takes precedence over the port.
+    pub fn broker_arguments(&self) -> Vec<OsString> {
+        let mut all = Vec::from(["--json", "--stop-with-stdin", "--dev"].map(OsString::from));
+        match &self.data_dir {
+            Some(directory) => {
+                all.push(OsString::from_iter(["--data-dir=".as_ref(), directory.as_os_str()]));
+            }
+            None => all.extend(["--temporary".into(), "--port=0".into()]),
+        }
+        for (key, value) in self.settings() {
+            all.push(format!("--override={key}={value}").into());
+        }
+        all
+    }
+
+    pub fn http_scheme(&self) -> &'static str {
+        let tls = self.given(keys::OTTLA_HTTP_SSL_ENABLE.name);
+        if tls.is_some_and(|it| it.eq_ignore_ascii_case("true")) { "https" } else { "http" }
+    }
+}

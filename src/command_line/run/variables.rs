@@ -1,0 +1,49 @@
+//! The environment of the command.
+
+use ottla_config::explanation;
+
+use super::broker::Ready;
+use super::options::Options;
+
+const SERVERS: [&str; 4] = [
+    "OTTLA_BOOTSTRAP_SERVER",
+    // Quarkus.
+    "KAFKA_BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_BOOTSTRAP_SERVERS",
+    // Spring Boot prefers this spelling, so an inherited value would win over the usual one.
+    "SPRING_KAFKA_BOOTSTRAPSERVERS",
+];
+
+const REGISTRY: [&str; 3] = [
+    "OTTLA_SCHEMA_REGISTRY",
+    "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL",
+    // Quarkus.
+    "MP_MESSAGING_CONNECTOR_SMALLRYE_KAFKA_SCHEMA_REGISTRY_URL",
+];
+
+const HTTP: &str = "OTTLA_FAULTS_URL";
+
+/// The variables that are added or replaced.
+pub fn for_command<'a>(ready: &'a Ready, http: Option<&'a str>) -> Vec<(&'static str, &'a str)> {
+    let mut all = Vec::from(SERVERS.map(|name| (name, ready.bootstrap_servers.as_str())));
+    // The tools refuse an empty value. Without any, `ottla faults reset` could reach another broker.
+    all.push((HTTP, http.unwrap_or_default()));
+    if let Some(url) = &ready.schema_registry {
+        all.extend(REGISTRY.map(|name| (name, url.as_str())));
+    }
+    all
+}
+
+/// A warning about the variables that the user may have meant for the broker. Others, such as
+/// `KAFKA_TOPIC`, are plainly the application's.
+pub fn ignored_settings(options: &Options) -> Option<String> {
+    let is_setting = |name: &str| name == "KAFKA_CREATE_TOPICS" || explanation::find(name).is_ok();
+    // As in `${env:NAME}`.
+    let is_used = |name: &str| options.overrides.iter().any(|it| it.1.contains(name));
+    let all = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let names =
+        Vec::from_iter(all.filter(|it| it.starts_with("KAFKA_") && is_setting(it) && !is_used(it)));
+    (!names.is_empty()).then(|| {
+        format!("Only the command gets {}. For the broker, use --override.", names.join(", "))
+    })
+}
