@@ -244,9 +244,16 @@ def data_and_log_are_kept_on_request(binary: Path) -> None:
     with new_user(binary) as user:
         data = f"--data-dir={user.home / 'data'}"
         same(user.run(ROUND_TRIP, data), ("book\n", ""))
-        output, errors = user.run(ROUND_TRIP, data, "--verbose", "--override=ottla.dev.enable=false")
+        output, errors = user.run(ROUND_TRIP, data, "--verbose")
         same(output, "book\nbook\n")
         expect("(?s)Kafka Server started.*shut down completed", errors)
+
+
+def dev_mode_is_on_unless_an_override_turns_it_off(binary: Path) -> None:
+    describe = "ottla configs --describe --all --broker 1"
+    with new_user(binary) as user:
+        expect(" ottla.dev.enable=true", user.run(describe)[0])
+        expect(" ottla.dev.enable=false", user.run(describe, "--override=ottla.dev.enable=false")[0])
 
 
 def need_namespaces() -> None:
@@ -302,6 +309,7 @@ QUICK_STEPS = [
     a_file_named_run_is_still_a_properties_file,
     an_inner_run_has_its_own_broker,
     data_and_log_are_kept_on_request,
+    dev_mode_is_on_unless_an_override_turns_it_off,
 ]
 OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables]
 

@@ -6,7 +6,7 @@ import socket
 import subprocess
 from pathlib import Path
 
-from checks.run_command import NO_BROKER, default_signals, read_until
+from checks.run_command import NO_BROKER, read_until
 from checks.windows.program import SECONDS, installed
 from rig import wine
 from rig.browser import same
@@ -31,7 +31,8 @@ def run_finds_scripts_and_passes_on_exit_codes(binary: Path) -> None:
         os.environ["WINEPATH"] = wine.windows_path(programs)
         # Node installs both.
         (programs / "npm").write_text("#!/bin/sh\n")
-        (programs / "npm.cmd").write_text("@ottla topics create %1 -b localhost:9092\n@ottla topics list\n", newline="\r\n")
+        # In the working directory, cmd would find the launcher.
+        (programs / "npm.cmd").write_text('@cd "%~dp0"\n@ottla topics create %1 -b localhost:9092\n@ottla topics list\n', newline="\r\n")
         expect(r"(?m)^test$", ottla.run("run", "--", "npm", "test"))
         (ottla.directory / "mvnw.cmd").write_text("@exit 7\r\n")
         for name in "mvnw", "./mvnw", "mvnw.cmd":
@@ -50,16 +51,18 @@ def run_keeps_its_broker_after_ctrl_c_but_not_after_a_kill(binary: Path) -> None
     with installed(binary) as ottla:
         before = set(wine.temporary_directory().iterdir())
         os.environ["WINEPATH"] = wine.windows_path(ottla.exe.parent)
-        command = [ottla.launcher, "run", "--", wine.windows_path(python), "-c", CATCHER]
+        command = ["env", "--default-signal=INT", ottla.launcher, "run", "--", wine.windows_path(python), "-c", CATCHER]
         for number in signal.SIGINT, signal.SIGKILL:
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True,
-                                       preexec_fn=default_signals)
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True)
             read_until(process.stdout.fileno(), "ready")
-            os.killpg(process.pid, number)
             if number == signal.SIGINT:
+                os.killpg(process.pid, number)
                 read_until(process.stdout.fileno(), "caught 1")
-            same(process.wait(SECONDS), 0 if number == signal.SIGINT else -number)
-            until("the data is gone", lambda: set(wine.temporary_directory().iterdir()) == before)
+                same(process.wait(SECONDS), 0)
+            else:
+                process.kill()
+                process.wait(SECONDS)
+            until(f"the data is gone after {number.name}", lambda: set(wine.temporary_directory().iterdir()) == before)
 
 
 STEPS = [run_finds_scripts_and_passes_on_exit_codes, run_keeps_its_broker_after_ctrl_c_but_not_after_a_kill]
