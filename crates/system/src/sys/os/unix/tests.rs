@@ -39,9 +39,9 @@ fn the_variable_selects_the_portable_form_in_debug_builds() {
 #[test]
 fn an_ignored_hangup_is_detected() {
     in_own_process("trap '' HUP", || {
-        assert!(super::signals::is_ignored(SIGHUP));
+        assert!(signals::is_ignored(SIGHUP));
         signal_hook::flag::register(SIGHUP, Arc::default()).unwrap();
-        assert!(!super::signals::is_ignored(SIGHUP));
+        assert!(!signals::is_ignored(SIGHUP));
     });
 }
 
