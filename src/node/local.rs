@@ -4,7 +4,6 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-pub use ottla_config::defaults::replication_settings;
 use socket2::{Domain, Socket, Type};
 
 use crate::config::{Config, ConfigError, keys};

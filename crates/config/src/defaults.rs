@@ -91,7 +91,9 @@ pub(crate) fn add_dev(settings: &mut GivenSettings) {
             Some((bound, value)) => bound.max(value).to_string(),
             None => value.to_owned(),
         };
-        settings.entry(key.to_owned()).or_insert_with(|| Given { text, origin: DEV_ORIGIN.to_owned() });
+        settings
+            .entry(key.to_owned())
+            .or_insert_with(|| Given { text, origin: DEV_ORIGIN.to_owned() });
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
+use ottla_config::defaults::replication_settings;
 use ottla_config::flags::{as_log_dir, may_write_unasked};
 
 use super::Arguments;
@@ -12,7 +13,7 @@ use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
 use crate::config::{Key, keys};
 use crate::network::is_port_taken;
-use crate::node::local::{ReservedPorts, replication_settings};
+use crate::node::local::ReservedPorts;
 use crate::sys::predecessor::once_free;
 use crate::sys::random::Random;
 

@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::command_line::{CommandError, key_and_value};
 use crate::config::keys;
-use crate::network::is_port_taken;
+use crate::node::test_broker::port::taken_on;
 
 const KAFKA_PORT: u16 = 9092;
 const REGISTRY_PORT: u16 = 8081;
@@ -73,8 +73,6 @@ impl Options {
                 "--port cannot be used with {LISTENERS} (--override); remove one of them"
             )));
         }
-        let is_taken =
-            |port: &u16| ["127.0.0.1", "::1"].iter().any(|host| is_port_taken(host, *port));
         for (key, value) in self.settings() {
             let option = match key {
                 LISTENERS if self.given(key).is_some() => format!("--override {key}"),
@@ -84,7 +82,7 @@ impl Options {
             };
             let mut ports =
                 value.split(',').filter_map(|it| it.rsplit_once(':')?.1.trim().parse().ok());
-            if let Some(port) = ports.find(is_taken) {
+            if let Some(port) = ports.find(|port| taken_on(*port).is_some()) {
                 return Err(CommandError::Refused(format!(
                     "Port {port} is in use. Stop the program that has it, or choose another port \
                      with {option}."

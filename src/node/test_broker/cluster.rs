@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::{Arc, mpsc};
 
+use ottla_config::defaults::replication_settings;
 use ottla_config::flags::Flags;
 
 use super::port::fixed_address;
@@ -74,7 +75,7 @@ impl TestCluster {
                 ("controller.quorum.voters".to_owned(), voters.join(",")),
                 ("listeners".to_owned(), format!("PLAINTEXT://{broker},CONTROLLER://{controller}")),
             ];
-            let replication = local::replication_settings(count.into());
+            let replication = replication_settings(count.into());
             defaults.extend(replication.map(|(key, value)| (key.to_owned(), value.to_string())));
             let registry_key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name.to_owned();
             defaults.extend(registries.pop().map(|address| (registry_key, address)));

@@ -16,8 +16,13 @@ pub fn fixed_address(port: u16) -> io::Result<Option<String>> {
     Ok(Some(format!("localhost:{port}")))
 }
 
+/// The loopback address on which another program has the port, if any.
+pub fn taken_on(port: u16) -> Option<&'static str> {
+    ["127.0.0.1", "::1"].into_iter().find(|host| is_port_taken(host, port))
+}
+
 fn check_free(port: u16) -> io::Result<()> {
-    let Some(host) = ["127.0.0.1", "::1"].into_iter().find(|host| is_port_taken(host, port)) else {
+    let Some(host) = taken_on(port) else {
         return Ok(());
     };
     let reason = format!(
