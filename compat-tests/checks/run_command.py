@@ -9,6 +9,7 @@ import pty
 import re
 import resource
 import select
+import shutil
 import signal
 import socket
 import subprocess
@@ -142,6 +143,11 @@ def the_exit_code_is_the_commands_and_a_failure_has_the_report(binary: Path) -> 
         expect("(?s)The broker's report.*orders", errors)
         user.run("kill -KILL $$", code=128 + signal.SIGKILL)
         same(user.run("kill -INT $$", code=-signal.SIGINT, preexec_fn=default_signals), ("", ""))
+        # Neither a test runner that catches Ctrl-C nor a closed pipe is a failure to explain.
+        same(user.run("trap 'exit 2' INT; kill -INT $PPID; while sleep 0.05; do :; done", code=2, preexec_fn=default_signals), ("", ""))
+        same(user.run("kill -PIPE $$", code=128 + signal.SIGPIPE), ("", ""))
+        # Yarn 1 removes the first `--`.
+        same(user.call("ottla", "run", "--port=0", "echo", "-v", "--", "--port"), ("-v -- --port\n", ""))
         for program, code in [("./absent", 127), (os.devnull, 126)]:
             expect(f"Cannot start.*{program}", user.call("ottla", "run", "--port=0", "--", program, code=code)[1])
 
@@ -170,14 +176,14 @@ def signals_are_passed_on_and_the_broker_stays(binary: Path) -> None:
         same(ottla.communicate(timeout=TIMEOUT), ("book\n", ""))
 
 
-def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path) -> None:
+def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path, launcher: str = "ottla") -> None:
     software.need_linux("the sender of a signal")
     screen, device = pty.openpty()
     streams = dict.fromkeys(["stdin", "stdout", "stderr"], device)
     with open(screen, "wb", buffering=0) as keyboard, open(device, "rb"), new_user(binary) as user:
         user.variables.update(CATCHER=f"print('typed', input('? ')){CATCHER}", HISTFILE="")
         with user.start("setsid", "--ctty", "bash", "--norc", "--noediting", preexec_fn=default_signals, **streams) as shell:
-            keyboard.write(f'ottla run --port=0 -- {sys.executable} -c "$CATCHER"\n'.encode())
+            keyboard.write(f'{launcher} run --port=0 -- {sys.executable} -c "$CATCHER"\n'.encode())
             read_until(screen, r"\? ")
             keyboard.write(b"\x1a")
             read_until(screen, "Stopped")
@@ -190,6 +196,16 @@ def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path) -> None:
             os.kill(ottla, signal.SIGUSR1)
             require("SIGINT" not in read_until(screen, "book").string, "Ctrl-C came twice")
             same(shell.wait(TIMEOUT), 0)
+
+
+def ctrl_c_arrives_once_through_the_launcher_of_npm(binary: Path) -> None:
+    software.need("node")
+    with tempfile.TemporaryDirectory() as package:
+        launcher = shutil.copy(software.REPOSITORY / "packages/npm/ottla", package)
+        # In place of the compiled library. With the variable, the launcher stays the parent, as on Node 20.
+        Path(package, "dist").mkdir()
+        Path(package, "dist/binary.js").write_text("exports.findBinary = () => process.env.OTTLA_BINARY;")
+        ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary, f"OTTLA_BINARY={binary} node {launcher}")
 
 
 def the_command_inherits_signals_limits_and_descriptors(binary: Path) -> None:
@@ -311,7 +327,8 @@ QUICK_STEPS = [
     data_and_log_are_kept_on_request,
     dev_mode_is_on_unless_an_override_turns_it_off,
 ]
-OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables]
+OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables,
+               ctrl_c_arrives_once_through_the_launcher_of_npm]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

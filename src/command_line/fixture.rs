@@ -14,6 +14,9 @@ use super::CommandError;
 use crate::node::test_broker::port::fixed_address;
 use crate::sys::thread::{self, Priority};
 
+/// Begins the line that lists them.
+pub const IGNORED_VARIABLES: &str = "A broker for tests ignores the variables";
+
 #[derive(Debug, Args)]
 pub struct Fixture {
     /// Print the addresses as JSON, and the log to stderr.
@@ -53,7 +56,7 @@ impl Fixture {
         let is_named = |name: &str| overrides.iter().any(|it| it.1.contains(&format!(":{name}}}")));
         let names: Vec<_> = names.filter(|it| is_setting_variable(it) && !is_named(it)).collect();
         if !names.is_empty() {
-            let _ = writeln!(err, "A broker for tests ignores the variables {}.", names.join(", "));
+            let _ = writeln!(err, "{IGNORED_VARIABLES} {}.", names.join(", "));
         }
         names
     }

@@ -17,6 +17,7 @@ use serde::Deserialize;
 use super::options::Options;
 use super::say;
 use crate::command_line::CommandError;
+use crate::command_line::fixture::IGNORED_VARIABLES;
 use crate::logging::is_for_report;
 use crate::sys::os::children;
 use crate::sys::thread::{self, Priority};
@@ -144,7 +145,7 @@ fn read_log(log: PipeReader, is_verbose: bool) -> String {
     for line in BufReader::new(log).split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
         // Errors in the settings, and panics, have neither time nor level.
-        let is_plain = !line.starts_with('[');
+        let is_plain = !line.starts_with('[') && !line.starts_with(IGNORED_VARIABLES);
         if is_verbose {
             let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
         } else if is_plain || is_for_report(&line, Timestamp(0)) {

@@ -10,6 +10,7 @@ mod variables;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitStatus;
 
 use clap::Args;
@@ -39,17 +40,18 @@ OTTLA_BOOTSTRAP_SERVER. The exit code is the command's, or 125 if the broker doe
 pub struct Arguments {
     #[command(flatten)]
     options: Options,
-    /// A properties file, or a command without `--`. Both get a better error than clap's.
-    #[arg(hide = true)]
-    misplaced: Vec<OsString>,
     /// The program and its arguments.
-    #[arg(last = true)]
+    // Yarn 1 and `npm exec` remove the `--`.
+    #[arg(trailing_var_arg = true)]
     command: Vec<OsString>,
 }
 
 /// Returns the exit code, unless it ends this process as the command has ended.
 pub fn run(arguments: &Arguments, err: &mut dyn Write) -> u8 {
-    let ([], [program, rest @ ..]) = (&arguments.misplaced[..], &arguments.command[..]) else {
+    let is_settings =
+        |word: &OsString| Path::new(word).extension().is_some_and(|it| it == "properties");
+    let Some((program, rest)) = arguments.command.split_first().filter(|it| !is_settings(it.0))
+    else {
         let _ = writeln!(err, "{USAGE}");
         return 2;
     };
@@ -57,6 +59,9 @@ pub fn run(arguments: &Arguments, err: &mut dyn Write) -> u8 {
         Ok(Ok(status)) => foreground::end_like(status),
         Ok(Err(error)) => {
             say(&format!("Cannot start {program:?}: {error}"), err);
+            if program.to_string_lossy().contains([' ', '=']) {
+                say("No shell reads the command. For one, use `ottla run -- sh -c '…'`.", err);
+            }
             if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
         }
         Err(error) => {
@@ -88,7 +93,7 @@ fn run_with_broker(
     let result = foreground.run(&mut command);
     if let Ok(status) = result
         && !status.success()
-        && !foreground::was_interrupted(status)
+        && !foreground.was_interrupted(status)
         && broker.is_running()
         && let Some(url) = http
     {

@@ -8,8 +8,9 @@ use std::io;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use libc::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, siginfo_t};
+use libc::{SIGCHLD, SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, siginfo_t};
 use parking_lot::Mutex;
 use rustix::io::retry_on_intr;
 use rustix::process::{self, Pid, Signal, WaitOptions};
@@ -32,6 +33,7 @@ enum Stage {
 pub struct Foreground {
     stage: Arc<Mutex<Stage>>,
     ignored_children: bool,
+    got_interrupt: Arc<AtomicBool>,
 }
 
 impl Foreground {
@@ -44,6 +46,10 @@ impl Foreground {
         }
         // A child inherits that a signal is ignored only if no handler has replaced that.
         let handled = PASSED_ON.into_iter().filter(|signal| !is_ignored(*signal));
+        let got_interrupt = Arc::default();
+        if !is_ignored(SIGINT) {
+            signal_hook::flag::register(SIGINT, Arc::clone(&got_interrupt))?;
+        }
         let mut signals = SignalsInfo::<WithRawSiginfo>::new(handled)?;
         let stage = Arc::new(Mutex::new(Stage::Before));
         let seen = Arc::clone(&stage);
@@ -56,7 +62,7 @@ impl Foreground {
                 }
             }
         })?;
-        Ok(Self { stage, ignored_children })
+        Ok(Self { stage, ignored_children, got_interrupt })
     }
 
     /// Runs the command to its end.
@@ -69,6 +75,13 @@ impl Foreground {
         let status = if process::getpid().is_init() { reap_until(pid) } else { child.wait() };
         *self.stage.lock() = Stage::After;
         status
+    }
+
+    /// True if Ctrl-C or a closed pipe has ended the command. Test runners catch the first, and choose
+    /// their own exit codes.
+    pub fn was_interrupted(&self, status: ExitStatus) -> bool {
+        let signal = status.signal().or_else(|| Some(status.code()? - 128));
+        self.got_interrupt.load(Ordering::Relaxed) || matches!(signal, Some(SIGINT | SIGPIPE))
     }
 
     #[expect(unsafe_code, reason = "only the child can make these calls, between fork and exec")]
@@ -131,11 +144,6 @@ fn reap_until(command: Pid) -> io::Result<ExitStatus> {
 /// The program that a shell would start for this word.
 pub fn command(program: &OsStr) -> Command {
     Command::new(program)
-}
-
-/// True if Ctrl-C has ended the command.
-pub fn was_interrupted(status: ExitStatus) -> bool {
-    status.signal() == Some(SIGINT) || status.code() == Some(128 + SIGINT)
 }
 
 /// The exit code that passes the status on. Where none can, it ends this process.

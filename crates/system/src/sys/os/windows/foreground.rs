@@ -26,6 +26,10 @@ impl Foreground {
         self._handlers = Some((ctrl_c()?, ctrl_break()?));
         command.status()
     }
+
+    pub fn was_interrupted(&self, status: ExitStatus) -> bool {
+        status.code() == Some(STATUS_CONTROL_C_EXIT.cast_signed())
+    }
 }
 
 /// The standard library tries only `.exe`, but `npm` is `npm.cmd`, beside a script `npm` for Unix.
@@ -52,10 +56,6 @@ fn find(program: &Path) -> Option<PathBuf> {
         }
     }
     None
-}
-
-pub fn was_interrupted(status: ExitStatus) -> bool {
-    status.code() == Some(STATUS_CONTROL_C_EXIT.cast_signed())
 }
 
 #[expect(clippy::disallowed_methods, reason = "`main` can return only 8 of the 32 bits")]
