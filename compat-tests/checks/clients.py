@@ -116,6 +116,15 @@ ROW_SECONDS = 600
 FEATURES = ["eligible.leader.replicas.version=0"]
 # The first member of a group does not wait for others.
 SETTINGS = ["group.initial.rebalance.delay.ms=0"]
+# Most rows expect the refusal of too many replicas, and later list all topics. The check `dev` covers that row of --dev.
+DEV_SETTINGS = ["ottla.dev.enable=true", "ottla.fewer.replicas.enable=false"]
+# The cells that show what --dev changes.
+DEV_DIFFERENCES = {
+    ("aiokafka", "describe"): "it asks for an unknown topic in a way that creates it, and gets that topic",
+    ("ui", "brokers"): "it counts the broker's settings",
+    ("kafka-tools", "configs-broker"): "it lists the broker's timers",
+    ("kafka-tools", "configs-groups"): "it lists a group's timers",
+}
 
 say_lock = threading.Lock()
 
@@ -123,6 +132,10 @@ say_lock = threading.Lock()
 def say(text):
     with say_lock:
         print(text, flush=True)
+
+
+def settings_for(arguments):
+    return DEV_SETTINGS if arguments.dev else SETTINGS
 
 
 def cells(output):
@@ -134,7 +147,7 @@ def cells(output):
 def run_row(name, command, arguments, binary):
     """Runs a row against a new broker or cluster; returns {operation: (status, detail)}, including the check of the files."""
     directory = Path(tempfile.mkdtemp(prefix=f"ottla-{name}-"))
-    settings = [*SETTINGS, *SETTINGS_OF.get(name, [])]
+    settings = [*settings_for(arguments), *SETTINGS_OF.get(name, [])]
     seen = {}
     begun = time.monotonic()
     if arguments.nodes > 1:
@@ -187,7 +200,7 @@ def run_security(commands, arguments, binary):
     seen = {name: dict.fromkeys(security_columns.OPERATIONS, ("FAIL", "not run")) for name in commands}
     for old, plan in plans.items():
         directory, begun = Path(tempfile.mkdtemp(prefix="ottla-security-")), time.monotonic()
-        with security_columns.SecuredBroker(directory, arguments.kafka, binary, list(plan), SETTINGS) as broker:
+        with security_columns.SecuredBroker(directory, arguments.kafka, binary, list(plan), settings_for(arguments)) as broker:
             if old:
                 broker.coordinates = KAFKA_3_9
             try:
@@ -209,7 +222,7 @@ def run_groups(commands, arguments, binary):
     if not commands:
         return {}
     directory, begun = Path(tempfile.mkdtemp(prefix="ottla-group-columns-")), time.monotonic()
-    with group_columns.GroupBroker(directory, arguments.kafka, binary, SETTINGS) as broker:
+    with group_columns.GroupBroker(directory, arguments.kafka, binary, settings_for(arguments)) as broker:
         broker.format().start().set_up()
         # Much of their time is spent waiting for heartbeats.
         with concurrent.futures.ThreadPoolExecutor(2 * arguments.jobs) as pool:
@@ -250,10 +263,10 @@ def difference(expected, seen):
     return "\n".join(f"      {line}" for line in list(lines)[2:40])
 
 
-def judge(name, seen, nodes, directory):
+def judge(name, seen, nodes, directory, is_dev=False):
     """Compares a row with its expectation; returns how many cells passed, failed and were skipped. The expectation is that of one node: of
     several, only what works and what does not is compared, because details name replicas and leaders."""
-    expected, known = read_table(directory / f"{name}.tsv"), read_known()
+    expected, known = read_table(directory / f"{name}.tsv"), read_known() | (DEV_DIFFERENCES if is_dev else {})
     passed = failed = skipped = 0
     for operation in dict.fromkeys([*expected, *seen]):
         cell, wanted = seen.get(operation, ("FAIL", "not run")), expected.get(operation, ("FAIL", "nothing recorded"))
@@ -287,6 +300,7 @@ def options(parser):
     parser.add_argument("--row", action="append", choices=ROWS | GROUPS, help="only this row (may be given again)")
     parser.add_argument("--columns", choices=("general", "security", "groups"), help="only these columns; all but the general ones need one node")
     parser.add_argument("--kafka", action="store_true", help="run the rows against Apache Kafka instead of Ottla")
+    parser.add_argument("--dev", action="store_true", help="start Ottla with --dev")
     parser.add_argument("--record", action="store_true", help="write the expectation (only with --kafka)")
     parser.add_argument("--release", action="store_true", help="test the release build")
     parser.add_argument("--binary", type=Path, help="test this program instead of building one")
@@ -348,7 +362,7 @@ def run(arguments):
             table(results)
             if arguments.record:
                 record(results, directory)
-            counts += [judge(name, seen, arguments.nodes, directory) for name, seen in results.items()]
+            counts += [judge(name, seen, arguments.nodes, directory, arguments.dev) for name, seen in results.items()]
     passed, failed, skipped = total(counts)
     if not (arguments.row or arguments.kafka or arguments.binary or arguments.nodes > 1 or matrix.is_current(*recorded())):
         say("The table in docs/compatibility.md is outdated: run compat-tests/run --table")

@@ -1,6 +1,6 @@
 """What `--dev` changes for real clients with their default timers, and what it must leave alone.
 
-bench/dev has the times. To run another check with the switch, set KAFKA_OTTLA_DEV_ENABLE=true."""
+bench/dev has the times, and `clients --dev` runs the matrix. To run another check with the switch, set KAFKA_OTTLA_DEV_ENABLE=true."""
 
 import argparse
 import re
