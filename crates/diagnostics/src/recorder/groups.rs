@@ -61,7 +61,7 @@ pub struct Membership {
     pub last_request: Timestamp,
     /// The times without a request before its last two heartbeats.
     pub pauses_ms: [i64; 2],
-    /// Its first request on the connection of its last.
+    /// Its first request since it has last lost its connection.
     pub connected: Timestamp,
     pub first_assigned: Option<Timestamp>,
     /// When it was last sent its partitions.
@@ -277,10 +277,11 @@ impl Session {
         members.update(index, now, budget, |membership| {
             let pause = wall.0 - membership.last_request.0;
             (membership.last_request, membership.was_cut_off) = (wall, false);
-            if !Arc::ptr_eq(&membership.closed, &self.connection.closed) {
-                membership.closed = Arc::clone(&self.connection.closed);
+            // Another connection alone is no loss: franz-go has one for joins and one for heartbeats.
+            if membership.closed.get().is_some() {
                 membership.connected = wall;
             }
+            membership.closed = Arc::clone(&self.connection.closed);
             match request {
                 MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting } => {
                     membership.session_timeout = session_timeout;
