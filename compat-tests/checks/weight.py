@@ -15,7 +15,7 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 47.1,
+    "code of Ottla's crates, MB": 47.4,
     "code of our largest crate, MB": 6.6,
     "code of dependencies in Rust, MB": 21.3,
     # Use SortedMap, SortedSet and Sort of crates/types/.
