@@ -29,18 +29,18 @@ def port() -> int:
 
 def test_only_the_port_for_clients_is_fixed_and_it_can_be_used_again(port: int) -> None:
     address = f"localhost:{port}"
-    with ottla.broker_with_faults(port=port, schema_registry=True) as broker:
+    with ottla.broker_with_faults(fixed_port=port, schema_registry=True) as broker:
         assert setting(address, "listeners") == f"PLAINTEXT://{address},CONTROLLER://127.0.0.1:0"
         assert not broker.schema_registry_url.endswith(":8081")
         assert setting(address, DELAY) == "0"
         lingering = socket.create_connection(("localhost", port))
-    with lingering, ottla.broker(port=port, dev=True):
+    with lingering, ottla.broker(fixed_port=port, dev=True):
         assert setting(address, DELAY) == "50"
 
 
 @needs_cluster
 def test_a_cluster_has_the_port_and_a_setting_wins_over_dev_mode(port: int) -> None:
-    with ottla.cluster(2, port=port, dev=True, group_initial_rebalance_delay_ms=7) as cluster:
+    with ottla.cluster(2, fixed_port=port, dev=True, group_initial_rebalance_delay_ms=7) as cluster:
         assert cluster.bootstrap_servers.startswith(f"localhost:{port},127.0.0.1:")
         assert setting(f"localhost:{port}", DELAY) == "7"
 
@@ -50,12 +50,19 @@ def test_a_port_that_is_taken_only_for_ipv6_fails_the_start() -> None:
         other = socket.create_server(("::1", 0), family=socket.AF_INET6)
     except OSError:  # This computer has no IPv6.
         other = socket.create_server(("127.0.0.1", 0))
-    with other, pytest.raises(RuntimeError, match="is already in use on"), ottla.broker(port=other.getsockname()[1]):
+    with other, pytest.raises(RuntimeError, match="is already in use on"), ottla.broker(fixed_port=other.getsockname()[1]):
         pass
 
 
+def test_the_setting_of_old_kafka_versions_fixes_no_port(port: int, caplog: pytest.LogCaptureFixture) -> None:
+    settings = {"port": port}
+    with socket.create_server(("127.0.0.1", port)), ottla.broker(**settings) as address:
+        assert not address.endswith(f":{port}")
+    assert "unknown key port" in caplog.text
+
+
 def test_a_port_is_refused_beside_listeners(port: int) -> None:
-    with pytest.raises(RuntimeError, match="port cannot be used with listeners"), ottla.broker(port=port, listeners="PLAINTEXT://127.0.0.1:0"):
+    with pytest.raises(RuntimeError, match="port cannot be used with listeners"), ottla.broker(fixed_port=port, listeners="PLAINTEXT://127.0.0.1:0"):
         pass
 
 

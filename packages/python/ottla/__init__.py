@@ -18,39 +18,39 @@ _Started = TypeVar("_Started", bound=Broker)
 
 
 @contextmanager
-def broker(*, topics: Sequence[str] = (), dev: bool = False, port: int = 0, **settings: object) -> Iterator[str]:
+def broker(*, topics: Sequence[str] = (), dev: bool = False, fixed_port: int = 0, **settings: object) -> Iterator[str]:
     """Starts a broker on a free port, with its data in a temporary directory, and stops it at the end.
 
     `topics` exist from the start: `["orders:3", "payments"]` gives the first one three partitions.
-    `dev` shortens Kafka's timers, as `ottla --dev` does. With `port`, it serves clients at localhost:PORT, or fails if that is in use.
+    `dev` shortens Kafka's timers, as `ottla --dev` does. With `fixed_port`, it serves clients at localhost:PORT, or fails if that is in use.
     Settings have underscores in place of dots, such as `num_partitions=3`. The value is HOST:PORT."""
     if "schema_registry" in settings:
         raise TypeError("broker() gives only an address: use broker_with_faults(schema_registry=True), which has schema_registry_url")
-    with _start(Broker, [], _overrides(topics, dev, settings), port) as started:
+    with _start(Broker, [], _overrides(topics, dev, settings), fixed_port) as started:
         yield started.bootstrap_servers
 
 
 @contextmanager
-def broker_with_faults(*, topics: Sequence[str] = (), dev: bool = False, port: int = 0, schema_registry: bool = False,
+def broker_with_faults(*, topics: Sequence[str] = (), dev: bool = False, fixed_port: int = 0, schema_registry: bool = False,
                        login: tuple[str, str] | None = None, token: str | None = None, tls: ssl.SSLContext | None = None,
                        **settings: object) -> Iterator[Broker]:
     """Like `broker`, but the broker fails on demand. With `schema_registry`, it serves one at its `schema_registry_url`.
 
     A secured broker needs `login`, `token` or `tls`, as `Faults` does."""
     overrides = _overrides(topics, dev, {"ottla_faults_enable": "true", "ottla_http_listener": "127.0.0.1:0", **settings})
-    with _start(Broker, [], overrides, port, schema_registry, login=login, token=token, tls=tls) as started:
+    with _start(Broker, [], overrides, fixed_port, schema_registry, login=login, token=token, tls=tls) as started:
         yield started
 
 
 @contextmanager
-def cluster(nodes: int = 3, *, topics: Sequence[str] = (), dev: bool = False, port: int = 0, schema_registry: bool = False,
+def cluster(nodes: int = 3, *, topics: Sequence[str] = (), dev: bool = False, fixed_port: int = 0, schema_registry: bool = False,
             login: tuple[str, str] | None = None, token: str | None = None, **settings: object) -> Iterator[Cluster]:
-    """Starts nodes that fail on demand, and stops them at the end. Topics have up to three replicas by default. `port` is that of node 1."""
+    """Starts nodes that fail on demand, and stops them at the end. Topics have up to three replicas by default. `fixed_port` is that of node 1."""
     overrides = _overrides(topics, dev, {"ottla_faults_enable": "true", **settings})
     # As an override, this default would take precedence over that of dev mode.
     if not _is_true(overrides.get("ottla.dev.enable")):
         overrides.setdefault("group.initial.rebalance.delay.ms", 0)
-    with _start(Cluster, ["cluster", f"--nodes={nodes}"], overrides, port, schema_registry, login=login, token=token) as started:
+    with _start(Cluster, ["cluster", f"--nodes={nodes}"], overrides, fixed_port, schema_registry, login=login, token=token) as started:
         yield started
 
 

@@ -36,16 +36,18 @@ def _options(config: pytest.Config) -> dict[str, Any]:
     except ValueError:
         # The fixture was imported without the plugin. If the options are set, pytest warns that they are unknown.
         return {}
-    for name in "schema_registry", "dev", "port":
+    for name in "schema_registry", "dev":
         options[name] = config.getini(f"ottla_{name}")
+    # `port` is a setting of old Kafka versions, which tests may still pass.
+    options["fixed_port"] = config.getini("ottla_port")
     for line in config.getini("ottla_settings"):
         key, separator, value = line.partition("=")
         if not separator:
             raise pytest.UsageError(f"ottla_settings: {line!r} is not KEY=VALUE")
         key = key.strip()
-        if key in ("dev", "port"):
-            # They are no settings, and a line from an old server.properties must not fix the port.
-            logging.getLogger("ottla").warning("ottla_settings: %s has no effect; the option is ottla_%s", key, key)
+        if key == "dev":
+            # It is no setting, and any text would turn the option on.
+            logging.getLogger("ottla").warning("ottla_settings: dev has no effect; the option is ottla_dev")
         else:
             options[key] = value.strip()
     return options
@@ -86,6 +88,6 @@ def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
     _add_sections(pytestconfig.pluginmanager)
     # The broker of the fixture `ottla` keeps `ottla_port` for the whole run.
-    with cluster(**{**_options(pytestconfig), "port": 0}) as nodes:
+    with cluster(**{**_options(pytestconfig), "fixed_port": 0}) as nodes:
         nodes._begin_test()
         yield nodes
