@@ -23,6 +23,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 
@@ -58,6 +59,9 @@ struct Settings {
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
+    /// Start with the topics, schemas and records of this folder.
+    #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
+    seed: Option<String>,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -115,6 +119,7 @@ impl Settings {
             port: self.port,
             data_dir: self.data_dir.as_deref(),
             dev: self.dev,
+            seed: self.seed.as_deref(),
             schema_registry: self.schema_registry,
             ..Flags::default()
         }

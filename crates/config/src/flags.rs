@@ -33,6 +33,8 @@ pub struct Flags<'a> {
     pub schema_registry: bool,
     /// Use the defaults for development.
     pub dev: bool,
+    /// The folder that a new cluster loads.
+    pub seed: Option<&'a str>,
     /// For a command that advertises nothing: do not check that the computer's name resolves.
     pub skips_lookup: bool,
     /// A test library has chosen the flags. They are only defaults, and no warning names them.
@@ -71,6 +73,9 @@ impl Flags<'_> {
         }
         if self.dev {
             enable_dev(settings);
+        }
+        if let Some(folder) = self.seed {
+            set_seed(settings, folder)?;
         }
         let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
         if self.schema_registry && settings.get(registry).is_none_or(|it| it.text.is_empty()) {
@@ -172,6 +177,14 @@ fn enable_dev(settings: &mut GivenSettings) {
     let key = keys::OTTLA_DEV_ENABLE.name;
     if settings.get(key).is_none_or(|it| it.origin != OVERRIDE) {
         settings.insert(key.into(), Given { text: "true".into(), origin: "--dev".into() });
+    }
+}
+
+fn set_seed(settings: &mut GivenSettings, folder: &str) -> Result<(), ConfigError> {
+    let key = keys::OTTLA_SEED_DIR.name;
+    match settings.insert(key.into(), Given { text: folder.into(), origin: "--seed".into() }) {
+        Some(other) if other.origin == OVERRIDE => Err(conflict("--seed", key, OVERRIDE)),
+        _ => Ok(()),
     }
 }
 

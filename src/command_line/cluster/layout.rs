@@ -163,6 +163,7 @@ fn shared_settings(
     has_unasked_http: bool,
 ) -> Vec<(String, String)> {
     let mut settings = arguments.overrides.clone();
+    settings.extend(arguments.seed.clone().map(|it| (keys::OTTLA_SEED_DIR.name.to_owned(), it)));
     let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
         true => nodes.first()?.http.as_ref(),
         false => given(arguments, name),

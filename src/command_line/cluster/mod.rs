@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use tokio::net::TcpListener;
 
 use self::control::Control;
@@ -63,6 +64,9 @@ pub struct Arguments {
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
+    /// Start with the topics, schemas and records of this folder.
+    #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
+    seed: Option<String>,
     /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
     #[arg(long)]
     schema_registry: bool,

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 use crate::command_line::{CommandError, key_and_value};
 use crate::config::keys;
@@ -23,6 +24,9 @@ pub struct Options {
     /// Keep the data in this directory.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
+    /// Start with the topics, schemas and records of this folder.
+    #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
+    seed: Option<String>,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -101,6 +105,7 @@ impl Options {
             }
             None => all.extend(["--temporary".into(), "--port=0".into()]),
         }
+        all.extend(self.seed.iter().map(|folder| format!("--seed={folder}").into()));
         for (key, value) in self.settings() {
             all.push(format!("--override={key}={value}").into());
         }
