@@ -145,7 +145,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Action {
-    let arguments = with_file_named_run(by_name(arguments.into_iter().collect()));
+    let arguments = with_file_named_as_command(by_name(arguments.into_iter().collect()));
     if let Some(code) = tools::run_named(&arguments, out, err) {
         return Action::Exit(code);
     }
@@ -228,14 +228,17 @@ fn by_name(mut arguments: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
-/// A properties file could be named `run` before that was a command. The command needs `-- COMMAND`,
-/// so no arguments are valid for both.
-fn with_file_named_run(arguments: Vec<OsString>) -> Vec<OsString> {
-    if arguments.get(1).is_none_or(|it| it != "run" || !Path::new(it).is_file()) {
+/// A properties file could be named `run` or `export` before these were commands. They need a further
+/// word, so no arguments are valid for both.
+fn with_file_named_as_command(arguments: Vec<OsString>) -> Vec<OsString> {
+    if !arguments
+        .get(1)
+        .is_some_and(|it| (it == "run" || it == "export") && Path::new(it).is_file())
+    {
         return arguments;
     }
     let mut with_file = arguments.clone();
-    with_file[1] = "./run".into();
+    with_file[1] = Path::new(".").join(&arguments[1]).into();
     if Arguments::try_parse_from(with_file.clone()).is_ok() { with_file } else { arguments }
 }
 

@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("topics", "List, create, describe, alter and delete topics"),
             ("groups", "List groups, show their lag, and reset their offsets"),
             ("schemas", "List, show, register and check schemas"),
+            ("export", "Write a cluster to a folder, for --seed"),
         ],
     ),
     (

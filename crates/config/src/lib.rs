@@ -41,6 +41,7 @@ pub mod providers;
 pub mod rules;
 mod runtime;
 mod secrets;
+pub mod seed;
 mod sources;
 pub mod tiering;
 pub mod topic;

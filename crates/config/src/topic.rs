@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Config, Definition, FromValue, Scope, Value, keys};
+use super::{Config, Definition, FromValue, Scope, Value, keys, seed};
 use crate::log::compaction::cleaner::CleanerLimits;
 use crate::log::{CleanupPolicy, LogConfig, TieringConfig};
 use crate::records::batch::TimestampType;
@@ -88,7 +88,10 @@ pub fn log_config(overrides: &Overrides, config: &Config) -> LogConfig {
             bytes => bytes.unsigned_abs(),
         },
         retention_bytes: topic.get("retention.bytes", defaults.retention_bytes),
-        retention_ms: topic.get("retention.ms", defaults.retention_ms),
+        retention_ms: match seed::suspends_retention(overrides) {
+            true => -1,
+            false => topic.get("retention.ms", defaults.retention_ms),
+        },
         max_message_bytes: topic.size("max.message.bytes", defaults.max_message_bytes),
         file_delete_delay_ms: topic.get("file.delete.delay.ms", defaults.file_delete_delay_ms),
         delete_retention_ms: topic.get("delete.retention.ms", defaults.delete_retention_ms),

@@ -31,11 +31,16 @@ pub fn parse_list(text: &str) -> Result<Vec<TopicAtStart>, String> {
 
 /// Reads the content of a file; lines that begin with `#` are comments.
 pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
-    let lines = natural_lines(text).into_iter().map(str::trim).enumerate();
+    let topics = parse_lines(text).map_err(|(line, reason)| format!("line {line}: {reason}"))?;
+    Ok(topics.into_iter().map(|(_, topic)| topic).collect())
+}
+
+/// The same, with the line of each topic or of the error.
+#[doc(hidden)]
+pub fn parse_lines(text: &str) -> Result<Vec<(usize, TopicAtStart)>, (usize, String)> {
+    let lines = (1..).zip(natural_lines(text).into_iter().map(str::trim));
     let topics = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    topics
-        .map(|(index, line)| parse(line).map_err(|reason| format!("line {}: {reason}", index + 1)))
-        .collect()
+    topics.map(|(number, line)| Ok((number, parse(line).map_err(|it| (number, it))?))).collect()
 }
 
 fn parse(text: &str) -> Result<TopicAtStart, String> {

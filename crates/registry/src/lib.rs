@@ -12,6 +12,7 @@
 //! written first; `store` explains how the log decides that. The HTTP server is the caller's.
 
 mod content;
+mod draft;
 mod error;
 mod record;
 mod request;
@@ -31,12 +32,13 @@ use ottla_client::ClientSettings;
 use ottla_system::sys::clock::Clock;
 use ottla_system::sys::thread::{Priority, run_with_stack};
 
+pub use self::draft::Draft;
 use self::error::{Code, Error};
 pub use self::request::{Request, Response, Right, Rights};
 pub use self::rules::Defaults;
 use self::rules::{Call, Decision, Stop};
 use self::store::Store;
-pub use self::store::TopicSettings;
+pub use self::store::{TOPIC_CONFIGS, TopicSettings};
 pub use self::tasks::Level;
 use self::tasks::{Results, Task};
 
@@ -91,6 +93,31 @@ impl Registry {
     /// The response to any request. A change is committed before this returns with success.
     pub fn respond(&self, request: &Request, rights: &dyn Rights, deadline: Duration) -> Response {
         self.run(request, rights, deadline).unwrap_or_else(Response::from)
+    }
+
+    /// Brings back the versions and settings of a draft. With `is_exact`, other versions are deleted
+    /// softly, so that their ids stay readable, and other settings and modes are removed.
+    pub fn restore(&self, draft: &Draft, is_exact: bool) -> Result<(), String> {
+        let deadline = self.deadline();
+        let next = || {
+            let replica = self.store.replica();
+            Ok::<_, Error>((draft.next_changes(&replica.state, is_exact)?, replica.end))
+        };
+        let write_all = || {
+            self.store.wait_until_loaded(deadline)?;
+            self.store.catch_up(deadline)?;
+            if next()?.0.is_empty() {
+                return Ok(());
+            }
+            let mut turn = self.store.take_turn(deadline)?;
+            while let (records, end) = next()?
+                && !records.is_empty()
+            {
+                turn.append(end, &records)?;
+            }
+            Ok(())
+        };
+        write_all().map_err(|error: Error| error.message)
     }
 
     fn run(

@@ -179,7 +179,7 @@ pub fn claimed_id(value: &[u8]) -> Option<(String, i32)> {
     Some((value.get("subject")?.as_str()?.to_owned(), value.get("id")?.as_i64()?.try_into().ok()?))
 }
 
-fn decode_entry(bytes: &[u8]) -> Option<Entry> {
+pub fn decode_entry(bytes: &[u8]) -> Option<Entry> {
     let value: SchemaValue = serde_json::from_slice(bytes).ok()?;
     let content = Content::new(
         value.schema_type.as_deref().map_or(Some(Format::Avro), Format::from_name)?,

@@ -3,7 +3,7 @@
 //!
 //! Options, output and exit codes are Kafka's; `compat-tests/checks/tools.py` compares them with
 //! the Java tools. Each tool has a parser for its options and a function that does the work. This
-//! module has what they share. `ottla produce`, `consume` and `schemas` are Ottla's own.
+//! module has what they share. `ottla produce`, `consume`, `schemas` and `export` are Ottla's own.
 
 mod client_config;
 mod cluster;
@@ -11,6 +11,8 @@ mod console;
 mod daily_help;
 mod dates;
 mod escape;
+mod export;
+pub mod folder;
 mod groups;
 mod json;
 mod json_output;
@@ -102,6 +104,7 @@ const TOOLS: &[Entry] = &[
 /// Kafka has no such tools, so they have no names with `kafka-`.
 const NATIVE_TOOLS: &[Entry] = &[
     entry::<records::consume::Options>("consume"),
+    entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),
     entry::<schemas::command::Options>("schemas"),
 ];

@@ -29,8 +29,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 pub use self::replica::End;
 use self::replica::Replica;
-pub use self::topic::TopicSettings;
 use self::topic::{Failure, Topic};
+pub use self::topic::{TOPIC_CONFIGS, TopicSettings};
 use self::writer::Writer;
 use crate::error::{Code, Error};
 use crate::record::Record;

@@ -42,6 +42,10 @@ const FETCH_BYTES: i32 = 1 << 20;
 const TOPIC_RESOURCE: i8 = 2;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
+/// The settings of a new topic.
+pub const TOPIC_CONFIGS: [(&str, &str); 2] =
+    [(CLEANUP_POLICY, "compact"), ("unclean.leader.election.enable", "false")];
+
 /// Where a registry keeps its state.
 #[derive(Clone, Debug)]
 pub struct TopicSettings {
@@ -202,12 +206,11 @@ impl Topic {
             value: Some(value.into()),
             ..Default::default()
         };
-        let configs = [(CLEANUP_POLICY, "compact"), ("unclean.leader.election.enable", "false")];
         let topics = vec![CreatableTopic {
             name: name.as_str().into(),
             num_partitions: 1,
             replication_factor: brokers.min(*wanted),
-            configs: configs.map(config).into(),
+            configs: TOPIC_CONFIGS.map(config).into(),
             ..Default::default()
         }];
         let request = CreateTopicsRequest { topics, timeout_ms: WAIT_MS, ..Default::default() };

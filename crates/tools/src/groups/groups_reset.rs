@@ -1,11 +1,11 @@
 //! `--reset-offsets` of the tools for groups: finds the new offsets, and prints them.
 
-use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use super::group_options::print_error;
+use super::offsets_file::{self, export};
 use crate::client::groups::{Group, GroupType, committed};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
@@ -399,85 +399,12 @@ fn within_log(
     Ok(offsets)
 }
 
-/// Writes what [`from_file`] reads.
-fn export(
-    rows: impl Iterator<Item = [String; 4]>,
-    is_only: bool,
-    out: impl io::Write,
-) -> io::Result<()> {
-    let mut writer = csv::Writer::from_writer(out);
-    for row in rows {
-        writer.write_record(row.iter().skip(usize::from(is_only)))?;
-    }
-    writer.flush()
-}
-
-/// Parses lines of `TOPIC,PARTITION,OFFSET` for one group, or of `GROUP,TOPIC,PARTITION,OFFSET`. The
-/// first line decides, so that a stray comma does not pass for a line of another group.
+/// The offsets of one group in a file.
 fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
-    let mut reader = csv::ReaderBuilder::new();
-    let mut reader = reader.has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let (mut offsets, mut has_groups) = (Offsets::new(), None);
-    let (mut record, mut end) = (csv::StringRecord::new(), 0);
-    let failed = |problem: String| Failure::Client(unparseable(problem));
-    while reader.read_record(&mut record).map_err(|error| failed(error.to_string()))? {
-        // A record's text includes the line ends before it.
-        let rest = text.get(end..).unwrap_or_default().trim_start_matches(['\r', '\n']);
-        end = usize::try_from(reader.position().byte()).unwrap_or(text.len());
-        let wrong = |problem: &str| {
-            let number = 1 + text.matches('\n').count() - rest.matches('\n').count();
-            failed(format!(
-                "Line {number} {problem}: {:?}",
-                rest.lines().next().unwrap_or_default()
-            ))
-        };
-        if !closes_quotes(text.get(text.len() - rest.len()..end).unwrap_or_default()) {
-            return Err(wrong("has no closing quote at the end of a value"));
-        }
-        if record.as_slice().trim().is_empty() {
-            continue;
-        }
-        let has_groups = *has_groups.get_or_insert(!is_only || record.len() > 3);
-        let mut cells = record.iter();
-        let of = if has_groups { cells.next().unwrap_or_default() } else { group };
-        let parsed = match Vec::from_iter(cells.map(unquoted))[..] {
-            [topic, partition, offset] => partition.parse().ok().zip(offset.parse().ok()).map(
-                |(partition, offset): (i32, i64)| (TopicPartition::new(topic, partition), offset),
-            ),
-            _ => None,
-        };
-        let form = if has_groups { "GROUP," } else { "" };
-        let (name, offset) =
-            parsed.ok_or_else(|| wrong(&format!("is not {form}TOPIC,PARTITION,OFFSET")))?;
-        if of == group || of.trim() == group {
-            offsets.insert(name, offset);
-        }
-    }
-    Ok(offsets)
-}
-
-/// After a space, quotes are part of the value in CSV. No topic or number has any.
-fn unquoted(cell: &str) -> &str {
-    let cell = cell.trim();
-    cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(cell)
-}
-
-/// Whether each value of a record that begins with a quote also ends with one. The library does not
-/// check that: it reads on to the next quote, or to the end of the file.
-fn closes_quotes(mut rest: &str) -> bool {
-    loop {
-        let is_quoted = rest.trim_start().starts_with('"');
-        // A quote within a value is doubled, so this takes it for an end and a start.
-        while let Some(value) = rest.trim_start().strip_prefix('"') {
-            let Some((_, after)) = value.split_once('"') else { return false };
-            rest = after;
-        }
-        match rest.split_once(',').map_or((rest, None), |(value, next)| (value, Some(next))) {
-            (after, _) if is_quoted && !after.trim().is_empty() => return false,
-            (_, Some(next)) => rest = next,
-            (_, None) => return true,
-        }
-    }
+    let rows = offsets_file::parse(text, is_only.then_some(group))
+        .map_err(|(line, problem)| unparseable(format!("Line {line} {problem}")))?;
+    let own = rows.into_iter().filter(|row| row.group == group || row.group.trim() == group);
+    Ok(own.map(|row| (row.name, row.offset)).collect())
 }
 
 #[cfg(test)]

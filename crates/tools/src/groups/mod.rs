@@ -8,6 +8,7 @@ pub mod groups_reset;
 mod json_output;
 mod layout;
 pub mod list;
+pub mod offsets_file;
 pub mod share_groups;
 pub mod streams_describe;
 pub mod streams_groups;

@@ -215,3 +215,26 @@ pub fn without_blanks(json: &[u8]) -> Vec<u8> {
     });
     kept
 }
+
+/// The reverse of [`without_blanks`], with a line for each member and item.
+pub(crate) fn indented(json: &[u8]) -> Vec<u8> {
+    let mut nesting = Nesting::default();
+    let mut text = Vec::new();
+    for (at, byte) in json.iter().enumerate() {
+        nesting.advance(*byte);
+        text.push(*byte);
+        let depth = match (byte, json.get(at + 1)) {
+            _ if nesting.is_in_string => continue,
+            (b'{' | b'[', Some(b'}' | b']')) => continue,
+            (b'{' | b'[' | b',', _) | (_, None) => nesting.depth,
+            (_, Some(b'}' | b']')) => nesting.depth.saturating_sub(1),
+            _ => {
+                text.extend((*byte == b':').then_some(b' '));
+                continue;
+            }
+        };
+        text.push(b'\n');
+        text.resize(text.len() + 2 * depth, b' ');
+    }
+    text
+}

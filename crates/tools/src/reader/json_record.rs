@@ -27,6 +27,25 @@ const RPK_END: [&str; 3] = ["timestamp", "partition", "offset"];
 type Result<T, E = String> = std::result::Result<T, E>;
 type Header = (Vec<u8>, Option<Vec<u8>>);
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// Base64 or null.
+    #[default]
+    Bytes,
+    Text,
+    Json,
+}
+
+impl Form {
+    fn of(json: Option<&Node<'_>>) -> Self {
+        match json {
+            Some(Node::String(_)) => Self::Text,
+            Some(other) if !is_bytes(other) => Self::Json,
+            _ => Self::Bytes,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct JsonRecord {
     key: Option<Vec<u8>>,
@@ -39,6 +58,8 @@ pub struct JsonRecord {
     pub offset: Option<i64>,
     /// The value is JSON other than text or base64, which no exact export has.
     pub has_json_value: bool,
+    /// How the key and the value are written.
+    pub(crate) forms: [Form; 2],
     /// Why it may differ from the record that was exported.
     pub doubt: Option<&'static str>,
 }
@@ -77,6 +98,7 @@ impl JsonRecord {
             topic: fields.get("topic").and_then(Node::as_str).map(str::to_owned),
             offset: fields.get("offset").and_then(|it| it.as_number()?.parse().ok()),
             has_json_value: value.is_some_and(|it| !is_bytes(it)),
+            forms: [fields.get("key"), value].map(Form::of),
             doubt: None,
         };
         record.doubt = record.find_loss(&fields, text)?;

@@ -31,7 +31,7 @@ use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.
-const MAX_LAST: i64 = 1_000_000;
+pub const MAX_LAST: i64 = 1_000_000;
 /// After a signal, the time to finish a write, to commit and to leave the group.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 const SIGNAL_POLL: Duration = Duration::from_millis(100);
@@ -125,7 +125,7 @@ fn offset(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn time(text: &str) -> Result<i64, &'static str> {
+pub fn time(text: &str) -> Result<i64, &'static str> {
     past_millis(text, wall_now())
 }
 

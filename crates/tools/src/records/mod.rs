@@ -18,7 +18,7 @@ mod line_writer;
 pub mod lines;
 mod printer;
 pub mod produce;
-mod range;
+pub mod range;
 mod record_sender;
 mod remote_log_metadata;
 mod schema_formatter;

@@ -1,4 +1,4 @@
-//! Finds the offsets at which `ottla consume` begins and ends.
+//! Finds the offsets at which `ottla consume` and `ottla export` begin and end.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -103,9 +103,18 @@ impl Bounds {
         settings: &FetchSettings,
         count: u32,
     ) -> Result<Offsets, ClientError> {
-        let read_committed = settings.read_committed;
-        let settings = FetchSettings { reset: Reset::Earliest, ..settings.clone() };
-        let mut reader = Consumer::new(client.fork(), source, settings, None)?;
+        let own = FetchSettings { reset: Reset::Earliest, ..settings.clone() };
+        let mut reader = Consumer::new(client.fork(), source, own, None)?;
+        self.last_with(&mut reader, settings.read_committed, count)
+    }
+
+    /// The same with a consumer that exists.
+    pub fn last_with(
+        &self,
+        reader: &mut Consumer,
+        read_committed: bool,
+        count: u32,
+    ) -> Result<Offsets, ClientError> {
         let mut offsets = self.ends.clone();
         for (name, first) in &mut offsets {
             let mut missing = count as usize;

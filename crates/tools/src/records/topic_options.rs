@@ -125,7 +125,7 @@ pub fn look_up(client: &mut Client, name: &str, is_expected: bool) -> Result<Opt
     }
 }
 
-fn explain(name: &str, error: ClientError) -> Failure {
+pub fn explain(name: &str, error: ClientError) -> Failure {
     match error {
         ClientError::Unreachable { .. } => Failure::Told(format!(
             "{error}\nStart a broker with `ottla`, or name one with --bootstrap-server or \

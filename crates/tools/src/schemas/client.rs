@@ -310,7 +310,7 @@ impl<'t> RegistryClient<'t> {
         Ok(subjects)
     }
 
-    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
         serde_json::from_slice(&self.call("GET", path, &[])?).map_err(|_| malformed())
     }
 
@@ -347,7 +347,7 @@ fn shortened(message: &str) -> String {
 }
 
 /// A subject as a part of a path.
-pub(super) fn segment(subject: &str) -> Result<String, RegistryError> {
+pub(crate) fn segment(subject: &str) -> Result<String, RegistryError> {
     // A proxy that decodes and simplifies the path would lead these to another route.
     if subject.is_empty() || subject == "." || subject.split(['/', '\\']).any(|part| part == "..") {
         return Err(invalid(&format!("{subject:?} cannot be used as a subject")));
@@ -356,7 +356,7 @@ pub(super) fn segment(subject: &str) -> Result<String, RegistryError> {
 }
 
 /// The `:.context:` in front of a subject, or nothing.
-pub(super) fn context_of(subject: &str) -> &str {
+pub(crate) fn context_of(subject: &str) -> &str {
     let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
     rest.and_then(|(_, name)| subject.strip_suffix(name)).unwrap_or_default()
 }

@@ -11,7 +11,7 @@ use super::{Part, RegistryClient, RegistryError, SchemaFile};
 use crate::client::producer::NewRecord;
 
 /// In place of a message: the one that is no part of another, and an error if there are several.
-const OUTERMOST: &str = "*";
+pub const OUTERMOST: &str = "*";
 
 /// Encodes one part of records with one version of a subject, or with a file.
 pub struct Encoder {

@@ -4,7 +4,7 @@
 //! a [`RegistryClient`] for that schema and prints the record as JSON; an [`Encoder`] does the reverse.
 //! The client speaks Confluent's REST API, to a [`RemoteRegistry`] or to one in this process.
 
-mod client;
+pub(crate) mod client;
 pub(crate) mod command;
 pub(crate) mod copier;
 mod decoder;
@@ -26,6 +26,7 @@ pub use ottla_schemas::{Format, Notation};
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;
+pub(crate) use self::encoder::OUTERMOST;
 pub use self::encoding::Encoding;
 pub use self::file::SchemaFile;
 pub use self::loader::{Loader, Project};

@@ -1,0 +1,37 @@
+//! What the settings know of a seed folder, and what its load stores in the cluster's metadata.
+
+use std::path::{Path, PathBuf};
+
+use crate::topic::Overrides;
+use crate::{Config, keys};
+
+/// In a folder, the files of schemas.
+pub const SCHEMAS: &str = "schemas";
+/// In a folder, the versions and settings of subjects.
+pub const SUBJECTS: &str = "subjects.jsonl";
+
+/// A dynamic default of all brokers from before the first write of a load until all is on disk. No
+/// client is served meanwhile, so it is the order to delete all topics if the load does not end.
+pub const LOADING: &str = "ottla.seed.loading";
+
+/// A setting of topics that have got records: their `retention.ms` at that time.
+pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";
+/// Its value for a topic without a `retention.ms` of its own.
+pub const INHERITED: &str = "default";
+
+/// The folder that a new cluster loads.
+pub fn folder(config: &Config) -> Option<PathBuf> {
+    config.get(keys::OTTLA_SEED_DIR).filter(|it| !it.is_empty()).map(PathBuf::from)
+}
+
+/// True if a node with this folder serves a schema registry by default.
+pub fn has_schemas(folder: &str) -> bool {
+    !folder.is_empty() && [SCHEMAS, SUBJECTS].iter().any(|it| Path::new(folder).join(it).exists())
+}
+
+/// A seed's records are as old as their source. `retention.ms=-1` would keep them too, but only until
+/// an application or a script declares the topic's usual settings.
+pub(crate) fn suspends_retention(own: &Overrides) -> bool {
+    let present = own.get("retention.ms").map_or(INHERITED, |it| it.trim());
+    own.get(SUSPENDED_RETENTION).is_some_and(|it| **it == *present)
+}

@@ -1,0 +1,213 @@
+//! `ottla export`: writes the topics and schemas of a cluster, and on request its records and offsets,
+//! to a folder for `--seed`.
+//!
+//! It only reads. It joins no group, and asks only about topics and groups that the cluster has listed,
+//! since other questions can create topics. What the cluster refuses is a *gap*: the export goes on, to
+//! name all of them, and then writes nothing unless it has `--partial`.
+
+mod records;
+mod staging;
+mod subjects;
+mod topics;
+
+use std::fmt::Display;
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::{Parser, value_parser};
+
+use self::staging::Staging;
+use crate::client::consumer::{FetchSettings, Reset};
+use crate::client::{Client, ClientError};
+use crate::client_config::ClientConfig;
+use crate::escape::visible;
+use crate::folder::INCOMPLETE;
+use crate::pattern::Pattern;
+use crate::progress::Progress;
+use crate::records::consume::{MAX_LAST, time};
+use crate::records::topic_options::{ClusterOptions, explain};
+use crate::schemas::options::RegistryOption;
+use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals};
+
+/// Names in one message.
+const MAX_LISTED: usize = 10;
+
+/// Write the topics and schemas of a cluster to a folder, for `ottla --seed`. It only reads.
+#[derive(Debug, Parser)]
+#[command(after_help = "Examples:
+  ottla export kafka/ --command-config team.properties --last 1000
+  ottla export kafka/ --all-records --records-of 'countries|rates' --groups
+  ottla --dev --seed kafka/")]
+pub struct Options {
+    /// The folder. The files of an earlier export are replaced, and others stay.
+    folder: PathBuf,
+    /// Takes only this topic; may be repeated.
+    #[arg(short, long, value_name = "NAME")]
+    topic: Vec<String>,
+    /// Takes only the topics whose whole name matches, besides those of --topic.
+    #[arg(long, value_name = "REGEX")]
+    include: Option<String>,
+    /// Leaves out the topics whose whole name matches.
+    #[arg(long, value_name = "REGEX")]
+    exclude: Option<String>,
+    /// Takes the last N records of each partition.
+    #[arg(long, group = "records", value_name = "N", value_parser = value_parser!(u32).range(..=MAX_LAST))]
+    last: Option<u32>,
+    /// Takes the records since a time: 10m, 2h30m, 7d, 2026-01-31T12:00Z, or milliseconds since 1970.
+    #[arg(long, group = "records", value_name = "TIME", value_parser = time)]
+    since: Option<i64>,
+    /// Takes all records.
+    #[arg(long, group = "records")]
+    all_records: bool,
+    /// Takes records only from the topics whose whole name matches.
+    #[arg(long, value_name = "REGEX", requires = "records")]
+    records_of: Option<String>,
+    /// Takes the offsets of all consumer groups.
+    #[arg(long)]
+    groups: bool,
+    /// Takes the offsets of this group; may be repeated.
+    #[arg(short, long, value_name = "NAME", conflicts_with = "groups")]
+    group: Vec<String>,
+    /// Takes no schemas, even if a registry is named.
+    #[arg(long, conflicts_with = "schema_registry")]
+    no_schemas: bool,
+    /// Writes the folder even if parts cannot be read. Its incomplete.txt lists them.
+    #[arg(long)]
+    partial: bool,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    #[command(flatten)]
+    registry: RegistryOption,
+}
+
+/// An export in progress.
+struct Export<'e> {
+    options: &'e Options,
+    client: Client,
+    files: Staging,
+    progress: Progress,
+    gaps: Vec<String>,
+    err: &'e mut dyn Write,
+}
+
+impl Tool for Options {
+    const SYNTAX: Syntax = Syntax::Native;
+
+    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        let records_of = pattern(self.records_of.as_deref())?;
+        let mut config = ClientConfig::new(&self.cluster.properties()?);
+        let cluster = self.cluster.name(&config)?;
+        let is_registry_named = self.registry.urls(&config).is_some();
+        let registry = self.registry.client(&mut config)?;
+        // The file of an application must not make the export create topics, skip records, or turn
+        // aborted ones into real ones.
+        let fetching = FetchSettings {
+            reset: Reset::None,
+            read_committed: true,
+            creates_topics: false,
+            ..config.fetching(&FetchSettings::default())?
+        };
+        let mut client = self.cluster.client(config, "ottla-export")?;
+        client.metadata(Some(&[])).map_err(|error| explain("", error))?;
+        stop_on_signals(&client)?;
+        writeln!(console.err, "Reading from {cluster}.")?;
+        let files = Staging::begin(&self.folder)?;
+        let progress = Progress::new(true);
+        let mut export =
+            Export { options: &self, client, files, progress, gaps: Vec::new(), err: console.err };
+
+        let topics = export.topics()?;
+        // Each part is read before what it refers to: offsets, their records, and their schemas.
+        let offsets = export.offsets(&topics.partitions)?;
+        // A wrong login should not show only after gigabytes. The registry of this computer says
+        // nothing about another cluster.
+        let has_registry = !self.no_schemas
+            && (is_registry_named || cluster.is_default() && topics.has_registry)
+            && export.reaches(&registry)?;
+        let mut chosen = topics.partitions.clone();
+        chosen.retain(|name, _| {
+            self.takes_records() && records_of.as_ref().is_none_or(|it| it.is_match(name))
+        });
+        if records_of.is_some() && chosen.is_empty() {
+            return Err(Failure::told("No topic matches --records-of."));
+        }
+        let records = export.records(&chosen, &offsets, &fetching)?;
+        let subjects = if has_registry { export.subjects(&registry)? } else { 0 };
+        if !has_registry && !is_registry_named && !self.no_schemas {
+            export.tell("No schemas were read. Name a registry with --schema-registry or the setting schema.registry.url.");
+        }
+        export.finish()?;
+        let folder = self.folder.display();
+        let counts =
+            crate::folder::summary(topics.partitions.len(), subjects, records, offsets.len());
+        writeln!(console.err, "Wrote {counts} to {folder}.")?;
+        Ok(())
+    }
+}
+
+impl Options {
+    fn takes_records(&self) -> bool {
+        self.all_records || self.last.is_some() || self.since.is_some()
+    }
+}
+
+fn pattern(text: Option<&str>) -> Result<Option<Pattern>, Failure> {
+    text.map(Pattern::new).transpose().map_err(Failure::Usage)
+}
+
+fn listed(names: &[String]) -> String {
+    match names.split_at_checked(MAX_LISTED) {
+        Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(", "), more.len()),
+        _ => names.join(", "),
+    }
+}
+
+impl Export<'_> {
+    fn tell(&mut self, text: &str) {
+        let _ = writeln!(self.err, "{}", visible(text));
+    }
+
+    fn warn(&mut self, text: &str) {
+        self.tell(&format!("Warning: {text}."));
+    }
+
+    fn gap(&mut self, what: &str, reason: &dyn Display) {
+        let text = format!("Cannot read {what}: {reason}");
+        self.tell(&text);
+        self.gaps.push(visible(&text) + "\n");
+    }
+
+    /// A refusal is about one thing. After any other error, each further one would wait for its timeout.
+    fn unless_refused(&mut self, what: &str, error: ClientError) -> Result<(), Failure> {
+        self.check_signal()?;
+        if !matches!(error, ClientError::Refused(_)) {
+            return Err(Failure::Told(format!(
+                "Cannot read {what}: {error}\nThe folder is unchanged."
+            )));
+        }
+        self.gap(what, &error);
+        Ok(())
+    }
+
+    fn check_signal(&self) -> Result<(), Failure> {
+        match self.client.is_stopping() {
+            true => Err(Failure::told("The export was interrupted. The folder is unchanged.")),
+            false => Ok(()),
+        }
+    }
+
+    fn finish(mut self) -> Result<(), Failure> {
+        self.check_signal()?;
+        if !self.gaps.is_empty() {
+            if !self.options.partial {
+                return Err(Failure::told(
+                    "The folder is unchanged, since the export would be incomplete. Leave those parts out, as with \
+                     --exclude, or accept that with --partial.",
+                ));
+            }
+            self.files.write(INCOMPLETE, self.gaps.concat().as_bytes())?;
+            self.warn(&format!("the export is incomplete; {INCOMPLETE} lists what it lacks"));
+        }
+        self.files.commit()
+    }
+}

@@ -1,0 +1,241 @@
+//! Replaces the files of the previous export with those of a new one, all or none.
+//!
+//! The folder itself cannot be replaced: it can be a mount point or a repository, and has files that
+//! people wrote. So `.exported` lists the export's own files, and new ones wait in `.export/new`. Renaming
+//! that to `.export/ready` commits them. They are then moved into place, by the next export if this one is
+//! killed. Meanwhile `topics.txt` is missing, so that no mixture can be loaded.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Component, Path, PathBuf};
+
+use crate::Failure;
+use crate::folder::{ENTRIES, TOPICS, in_file};
+use crate::sys::os::files;
+use crate::types::SortedSet;
+
+const MANIFEST: &str = ".exported";
+const WORK: &str = ".export";
+const NEW: &str = ".export/new";
+const READY: &str = ".export/ready";
+/// It also hides from git what a killed export has left.
+const LOCK: &str = ".export/.gitignore";
+
+/// Dropping it removes what is not committed.
+pub struct Staging {
+    folder: PathBuf,
+    is_new_folder: bool,
+    previous: SortedSet<String>,
+    written: SortedSet<String>,
+    lock: Option<File>,
+}
+
+pub struct StagedFile {
+    path: PathBuf,
+    file: BufWriter<File>,
+}
+
+fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, Failure> {
+    result.map_err(|error| Failure::Told(in_file(path, error)))
+}
+
+fn unless_missing<T: Default>(path: &Path, result: io::Result<T>) -> Result<T, Failure> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => at(path, result),
+    }
+}
+
+impl Staging {
+    pub fn begin(folder: &Path) -> Result<Self, Failure> {
+        let is_new_folder = !folder.exists();
+        at(folder, fs::create_dir_all(folder.join(WORK)))?;
+        let path = &folder.join(LOCK);
+        let mut lock =
+            at(path, File::options().create(true).write(true).truncate(false).open(path))?;
+        // Some shared file systems have no locks.
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(Failure::Told(in_file(folder, "another export is writing to it.")));
+        }
+        at(path, lock.write_all(b"*\n"))?;
+        move_into_place(folder)?;
+        let new = &folder.join(NEW);
+        unless_missing(new, fs::remove_dir_all(new))?;
+        let previous = manifest(folder)?;
+        Ok(Self {
+            folder: folder.to_owned(),
+            is_new_folder,
+            previous,
+            written: SortedSet::new(),
+            lock: Some(lock),
+        })
+    }
+
+    /// `name` is a path within the folder, with slashes.
+    pub fn create(&mut self, name: &str) -> Result<StagedFile, Failure> {
+        let last = &self.folder.join(name);
+        // On macOS and Windows, it can be the file of a topic that was renamed to another case.
+        let is_own = || {
+            self.previous.contains(name)
+                || self.previous.iter().any(|it| it.eq_ignore_ascii_case(name))
+        };
+        let exists = unless_missing(last, last.symlink_metadata().map(|_| true))?;
+        if exists && !is_own() {
+            let reason = "no export has written it, so it is not replaced. Remove it, or choose another folder.";
+            return Err(Failure::Told(in_file(last, reason)));
+        }
+        self.written.insert(name.to_owned());
+        StagedFile::create(self.folder.join(NEW).join(name))
+    }
+
+    pub fn write(&mut self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+        let mut file = self.create(name)?;
+        file.write(bytes)?;
+        file.finish()
+    }
+
+    pub fn commit(self) -> Result<(), Failure> {
+        self.decide()?;
+        move_into_place(&self.folder)
+    }
+
+    fn decide(&self) -> Result<(), Failure> {
+        debug_assert!(self.written.contains(TOPICS));
+        let new = &self.folder.join(NEW);
+        let mut file = StagedFile::create(new.join(MANIFEST))?;
+        self.written.iter().try_for_each(|name| file.write(format!("{name}\n").as_bytes()))?;
+        file.finish()?;
+        at(new, fs::rename(new, self.folder.join(READY)))
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // What stays is removed by the next export.
+        let _ = fs::remove_dir_all(self.folder.join(NEW));
+        if !self.folder.join(READY).exists() {
+            let _ = fs::remove_file(self.folder.join(LOCK));
+        }
+        self.lock = None;
+        let _ = fs::remove_dir(self.folder.join(WORK));
+        if self.is_new_folder {
+            let _ = fs::remove_dir(&self.folder);
+        }
+    }
+}
+
+impl StagedFile {
+    fn create(path: PathBuf) -> Result<Self, Failure> {
+        create_parent(&path)?;
+        Ok(Self {
+            file: BufWriter::with_capacity(256 << 10, at(&path, File::create_new(&path))?),
+            path,
+        })
+    }
+
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        at(&self.path, self.file.write_all(bytes))
+    }
+
+    pub fn finish(mut self) -> Result<(), Failure> {
+        at(&self.path, self.file.flush().and_then(|()| files::sync(self.file.get_ref())))
+    }
+}
+
+fn create_parent(path: &Path) -> Result<(), Failure> {
+    path.parent().map_or(Ok(()), |parent| at(parent, fs::create_dir_all(parent)))
+}
+
+/// It can come from someone else's commit, so it only names what an export can write.
+fn manifest(folder: &Path) -> Result<SortedSet<String>, Failure> {
+    let path = &folder.join(MANIFEST);
+    let is_possible = |name: &&str| {
+        let path = Path::new(name);
+        ENTRIES.iter().any(|it| path.starts_with(it))
+            && path.components().all(|it| matches!(it, Component::Normal(_)))
+    };
+    Ok(unless_missing(path, fs::read_to_string(path))?
+        .lines()
+        .filter(is_possible)
+        .map(str::to_owned)
+        .collect())
+}
+
+/// Completes a committed export, if there is one. It can be repeated from any point.
+fn move_into_place(folder: &Path) -> Result<(), Failure> {
+    let ready = &folder.join(READY);
+    let remove =
+        |name: &str| unless_missing(&folder.join(name), fs::remove_file(folder.join(name)));
+    let place = |name: &str| {
+        let path = &folder.join(name);
+        create_parent(path)?;
+        unless_missing(path, fs::rename(ready.join(name), path))
+    };
+    if ready.join(MANIFEST).exists() {
+        remove(TOPICS)?;
+        for name in manifest(folder)?.difference(&manifest(ready)?) {
+            remove(name)?;
+            // This fails for directories that are not empty.
+            let parents = Path::new(name).ancestors().skip(1).filter(|it| it.file_name().is_some());
+            parents.for_each(|it| drop(fs::remove_dir(folder.join(it))));
+        }
+        place(MANIFEST)?;
+    }
+    if ready.join(TOPICS).exists() {
+        manifest(folder)?.iter().filter(|name| *name != TOPICS).try_for_each(|name| place(name))?;
+        place(TOPICS)?;
+    }
+    unless_missing(ready, fs::remove_dir_all(ready))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn staged(folder: &Path, text: &str, names: &[&str]) -> Staging {
+        let mut staging = Staging::begin(folder).unwrap();
+        names.iter().for_each(|name| staging.write(name, text.as_bytes()).unwrap());
+        staging
+    }
+
+    fn texts<const N: usize>(folder: &Path, names: [&str; N]) -> [String; N] {
+        names.map(|name| fs::read_to_string(folder.join(name)).unwrap_or_default())
+    }
+
+    #[test]
+    fn only_the_files_of_the_previous_export_are_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = &root.path().join("kafka");
+        staged(folder, "1", &[TOPICS, "records/a.jsonl", "schemas/a/1.avsc"]).commit().unwrap();
+        for name in ["records/own.jsonl", "../outside"] {
+            fs::write(folder.join(name), "own").unwrap();
+        }
+        let [listed] = texts(folder, [MANIFEST]);
+        fs::write(folder.join(MANIFEST), listed + "records/../../outside\n").unwrap();
+        let mut second = staged(folder, "2", &[TOPICS]);
+        assert!(second.create("records/own.jsonl").is_err());
+        assert!(Staging::begin(folder).is_err());
+        second.commit().unwrap();
+        let names = [TOPICS, "records/a.jsonl", "records/own.jsonl", "../outside"];
+        assert_eq!(texts(folder, names), ["2", "", "own", "own"]);
+        assert!(!folder.join("schemas").exists() && !folder.join(WORK).exists());
+    }
+
+    #[test]
+    fn an_export_that_ends_among_its_moves_cannot_be_loaded_and_is_completed() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path();
+        let names = [TOPICS, "records/a.jsonl", "records/b.jsonl"];
+        staged(folder, "1", &names[..2]).commit().unwrap();
+        drop(staged(folder, "dropped", &names));
+        assert_eq!(texts(folder, names), ["1", "1", ""]);
+
+        let second = staged(folder, "2", &names);
+        fs::create_dir(folder.join(names[2])).unwrap();
+        assert!(second.commit().is_err());
+        assert_eq!(texts(folder, names), ["", "2", ""]);
+        fs::remove_dir(folder.join(names[2])).unwrap();
+        drop(Staging::begin(folder).unwrap());
+        assert_eq!(texts(folder, names), ["2", "2", "2"]);
+    }
+}

@@ -1,0 +1,199 @@
+//! Chooses the topics of an export, and writes them with their settings.
+
+use std::fmt::Write as _;
+
+use super::{Export, listed, pattern};
+use crate::Failure;
+use crate::client::{ClientError, check};
+use crate::cluster::configs::{Entry, Resource, describe};
+use crate::config::{Scope, Value, table};
+use crate::folder::TOPICS;
+use crate::types::{Sort as _, SortedMap};
+
+const HEADING: &str = "# Written by `ottla export`, which replaces it. Each line is NAME:PARTITIONS and the topic's settings.\n";
+const REGISTRY_TOPIC: &str = "_schemas";
+/// Those of Kafka, and of the monitoring and licences of vendors.
+const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
+/// The source of a setting in DescribeConfigs.
+const OWN: i8 = 1;
+const TOPICS_PER_REQUEST: usize = 100;
+
+/// The number of partitions of each topic.
+pub type Partitions = SortedMap<String, usize>;
+
+pub struct Topics {
+    pub partitions: Partitions,
+    /// The cluster has the topic of a schema registry.
+    pub has_registry: bool,
+}
+
+impl Export<'_> {
+    pub(super) fn topics(&mut self) -> Result<Topics, Failure> {
+        let topics = self.choose_topics()?;
+        let names = Vec::from_iter(topics.partitions.keys());
+        let mut text = HEADING.to_owned();
+        let mut left_out = SortedMap::<String, Vec<String>>::new();
+        for names in names.chunks(TOPICS_PER_REQUEST) {
+            self.progress
+                .show(format_args!("Reading the settings of {} topics", topics.partitions.len()));
+            for (name, mut entries) in names.iter().zip(self.settings(names)?) {
+                let _ = write!(text, "{name}:{}", topics.partitions[*name]);
+                entries.order_by(|a, b| a.name.cmp(&b.name));
+                for entry in &entries {
+                    let key = &entry.name;
+                    match value_to_write(entry) {
+                        Ok(Some(value)) => _ = write!(text, " {key}={value}"),
+                        Ok(None) => {}
+                        Err(reason) => left_out
+                            .entry(format!("{key} is left out, since {reason}"))
+                            .or_default()
+                            .push((*name).clone()),
+                    }
+                }
+                text.push('\n');
+            }
+        }
+        for (warning, names) in left_out {
+            self.warn(&format!("{warning} ({})", listed(&names)));
+        }
+        self.files.write(TOPICS, text.as_bytes())?;
+        Ok(topics)
+    }
+
+    fn choose_topics(&mut self) -> Result<Topics, Failure> {
+        let named = &self.options.topic;
+        let include = pattern(self.options.include.as_deref())?;
+        let exclude = pattern(self.options.exclude.as_deref())?;
+        let all = self.client.topics()?;
+        let exists = |name: &str| all.iter().any(|it| it.name.as_deref() == Some(name));
+        for name in named.iter().filter(|name| !exists(name)) {
+            self.gap(
+                &format!("the topic {name}"),
+                &"it does not exist, or you may not describe it.",
+            );
+        }
+        let mut partitions = Partitions::new();
+        let mut internal = Vec::new();
+        for topic in &all {
+            let name = topic.name.as_deref().unwrap_or_default().to_owned();
+            let is_named = named.contains(&name);
+            let is_included = include.as_ref().map_or(named.is_empty(), |it| it.is_match(&name));
+            if !is_named && (!is_included || exclude.as_ref().is_some_and(|it| it.is_match(&name)))
+            {
+                continue;
+            }
+            let is_reserved = topic.is_internal || name == REGISTRY_TOPIC;
+            if is_reserved && is_named {
+                return Err(Failure::Usage(format!("{name} is internal, and cannot be exported")));
+            } else if is_reserved {
+                continue;
+            } else if !is_named && INTERNAL_PREFIXES.iter().any(|it| name.starts_with(it)) {
+                internal.push(name);
+            } else if topic.partitions.is_empty() {
+                let error = check(topic.error_code, None).err().unwrap_or(ClientError::NotKafka);
+                self.gap(&format!("the topic {name}"), &error);
+            } else {
+                partitions.insert(name, topic.partitions.len());
+            }
+        }
+        if !internal.is_empty() {
+            self.tell(&format!(
+                "Left out as internal, unless --topic names them: {}.",
+                listed(&internal)
+            ));
+        }
+        // Kafka hides topics from a user without rights, whose export would empty the folder.
+        if partitions.is_empty() && self.gaps.is_empty() {
+            self.gap("any topic", &"none exists or matches, or you may not describe them.");
+        }
+        Ok(Topics { partitions, has_registry: exists(REGISTRY_TOPIC) })
+    }
+
+    /// A topic whose settings cannot be read has none.
+    fn settings(&mut self, names: &[&String]) -> Result<Vec<Vec<Entry>>, Failure> {
+        let resources = names.iter().map(|name| Resource::Topic(name.as_str().into()));
+        match (describe(&mut self.client, resources.collect(), false), names) {
+            (Ok(all), _) => Ok(all),
+            (Err(error), [name]) => {
+                self.unless_refused(&format!("the settings of {name} (DescribeConfigs)"), error)?;
+                Ok(vec![Vec::new()])
+            }
+            (Err(ClientError::Refused(_)), _) => {
+                let each = names.chunks(1).map(|one| self.settings(one));
+                Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+}
+
+/// `[P]` The error says why a topic's own setting is left out.
+fn value_to_write(entry: &Entry) -> Result<Option<String>, &'static str> {
+    let key = &*entry.name;
+    // Blanks separate settings, and only lists can have any.
+    let text: String = entry.value.as_deref().unwrap_or_default().split_whitespace().collect();
+    let definition = table().get(Scope::Topic, key);
+    let value = definition.map(|it| it.parse(&text).ok());
+    if entry.config_source != OWN {
+        // A default of the brokers only counts if it changes what clients can write or will read.
+        let counts = match (key, value.flatten(), definition.and_then(|it| it.default.as_ref())) {
+            ("max.message.bytes", Some(Value::Int(size)), Some(Value::Int(usual))) => size > *usual,
+            ("cleanup.policy" | "message.timestamp.type", Some(value), Some(usual)) => {
+                value != *usual
+            }
+            _ => false,
+        };
+        return Ok(counts.then_some(text));
+    }
+    match value {
+        None => Err("Kafka 4.4 has no such setting"),
+        _ if entry.is_sensitive || entry.value.is_none() => {
+            Err("the cluster does not tell its value")
+        }
+        Some(None) => Err("Kafka 4.4 refuses its value"),
+        Some(Some(Value::Boolean(true))) if key == "remote.storage.enable" => {
+            Err("it needs the cluster's remote storage")
+        }
+        _ if key.ends_with(".throttled.replicas") && !text.is_empty() => {
+            Err("it names the cluster's brokers")
+        }
+        _ => Ok(Some(text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_settings_that_hold_on_another_cluster_are_written() {
+        const OF_BROKER: i8 = 4;
+        for (key, value, config_source, expected) in [
+            ("cleanup.policy", "compact, delete", OWN, Ok(Some("compact,delete"))),
+            ("cleanup.policy", "delete", OF_BROKER, Ok(None)),
+            ("cleanup.policy", "compact", OF_BROKER, Ok(Some("compact"))),
+            ("max.message.bytes", "1000012", OF_BROKER, Ok(None)),
+            ("max.message.bytes", "2097164", OF_BROKER, Ok(Some("2097164"))),
+            ("min.insync.replicas", "2", OF_BROKER, Ok(None)),
+            ("confluent.tier.enable", "true", OF_BROKER, Ok(None)),
+            ("confluent.value.schema.validation", "true", OWN, Err(())),
+            ("message.format.version", "2.8", OWN, Err(())),
+            ("segment.bytes", "100", OWN, Err(())),
+            ("remote.storage.enable", "true", OWN, Err(())),
+            ("leader.replication.throttled.replicas", "0:1", OWN, Err(())),
+        ] {
+            let entry = Entry {
+                name: key.into(),
+                value: Some(value.into()),
+                config_source,
+                ..Default::default()
+            };
+            let written = value_to_write(&entry);
+            assert_eq!(
+                written.as_ref().map(Option::as_deref).map_err(|_| ()),
+                expected,
+                "{key}={value}"
+            );
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Collects the records of a topic in batches, and finds where its groups go on reading. `[P]`
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_records::compression::Compression;
+
+use crate::client::producer::{Batch, NewRecord};
+use crate::groups::offsets_file::Row;
+use crate::types::{Sort as _, Timestamp, TopicPartition};
+
+/// A batch ends at this size. A consumer gets whole batches, whatever it asks for.
+const BATCH_BYTES: usize = 32 << 10;
+/// The memory for all partitions together.
+const BUFFER_BYTES: usize = 2 << 20;
+
+/// What the cluster has made of a topic's line.
+#[derive(Clone, Copy, Debug)]
+pub struct Target {
+    pub partitions: i32,
+    pub is_compacted: bool,
+    /// `LogAppendTime`, with which all records of a batch have one timestamp.
+    pub has_append_time: bool,
+}
+
+/// The next records of a partition.
+#[derive(Debug)]
+pub struct Chunk {
+    pub name: TopicPartition,
+    pub batches: Bytes,
+    pub records: i64,
+    /// The groups that go on within or right after them, and how many of them each has read.
+    pub groups: Vec<(String, i64)>,
+}
+
+#[derive(Default)]
+struct Partition {
+    batches: Vec<u8>,
+    open: Option<(Batch<()>, Timestamp)>,
+    records: i64,
+    groups: Vec<(String, i64)>,
+    /// In the source, the offset after the last record.
+    next_offset: i64,
+    /// The groups that have read all so far, with their offsets in the source. The lowest is last.
+    ahead: Vec<(String, i64)>,
+}
+
+impl Partition {
+    fn close_batch(&mut self) {
+        if let Some((batch, _)) = self.open.take() {
+            // Only compression can fail.
+            self.batches
+                .extend_from_slice(&batch.encode(Compression::NONE, false).unwrap_or_default());
+        }
+    }
+
+    /// The next record is the first unread one of the groups up to this offset.
+    fn reach(&mut self, offset: i64) {
+        while let Some((group, _)) = self.ahead.pop_if(|it| it.1 <= offset) {
+            self.groups.push((group, self.records));
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.batches.len() + self.open.as_ref().map_or(0, |it| it.0.size())
+    }
+}
+
+pub(super) struct Chunker<'t> {
+    topic: &'t str,
+    has_append_time: bool,
+    partitions: Vec<Partition>,
+    bytes: usize,
+}
+
+impl<'t> Chunker<'t> {
+    /// The caller checks the partitions, also those of records.
+    pub fn new(topic: &'t str, target: Target, offsets: &[Row]) -> Self {
+        let mut partitions = Vec::from_iter((0..target.partitions).map(|_| Partition::default()));
+        for row in offsets {
+            partitions[row.name.partition as usize].ahead.push((row.group.clone(), row.offset));
+        }
+        partitions.iter_mut().for_each(|it| it.ahead.order_by(|a, b| b.1.cmp(&a.1)));
+        Self { topic, has_append_time: target.has_append_time, partitions, bytes: 0 }
+    }
+
+    /// `offset` is that in the source. Returns chunks when the buffer is full.
+    pub fn push(
+        &mut self,
+        partition: i32,
+        offset: Option<i64>,
+        record: &NewRecord<'_>,
+        time: Timestamp,
+    ) -> Vec<Chunk> {
+        let partition = &mut self.partitions[partition as usize];
+        let offset = offset.unwrap_or(partition.next_offset);
+        partition.next_offset = offset.saturating_add(1);
+        partition.reach(offset);
+        self.bytes -= partition.size();
+        // A large record may only just fit into a segment.
+        let size = record.key.into_iter().chain(record.value).map(<[u8]>::len).sum::<usize>();
+        let ends = |(batch, first): &(Batch<()>, Timestamp)| {
+            batch.size() + size > BATCH_BYTES || self.has_append_time && *first != time
+        };
+        if partition.open.as_ref().is_some_and(ends) {
+            partition.close_batch();
+        }
+        partition.open.get_or_insert_with(|| (Batch::new(Duration::ZERO), time)).0.push(
+            record,
+            time,
+            (),
+        );
+        partition.records += 1;
+        self.bytes += partition.size();
+        if self.bytes < BUFFER_BYTES { Vec::new() } else { self.flush() }
+    }
+
+    /// The remaining groups have read everything.
+    pub fn finish(mut self) -> Vec<Chunk> {
+        self.partitions.iter_mut().for_each(|it| it.reach(i64::MAX));
+        self.flush()
+    }
+
+    fn flush(&mut self) -> Vec<Chunk> {
+        self.bytes = 0;
+        let used = (0..)
+            .zip(&mut self.partitions)
+            .filter(|(_, it)| it.records > 0 || !it.groups.is_empty());
+        let chunks = used.map(|(index, partition)| {
+            partition.close_batch();
+            Chunk {
+                name: TopicPartition::new(self.topic, index),
+                batches: std::mem::take(&mut partition.batches).into(),
+                records: std::mem::take(&mut partition.records),
+                groups: std::mem::take(&mut partition.groups),
+            }
+        });
+        chunks.collect()
+    }
+}

@@ -1,0 +1,195 @@
+//! A cluster as a folder, which `ottla export` writes and `--seed` reads. `docs/seed.md` has the format,
+//! which later releases must go on reading.
+//!
+//! [`Folder::open`] reads and checks all but the records. Those can exceed the memory, so
+//! [`Folder::read_records`] hands them on in chunks.
+
+mod chunks;
+pub(crate) mod names;
+mod records;
+pub(crate) mod subjects;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+
+pub use self::chunks::{Chunk, Target};
+pub use self::records::Sink;
+pub use self::subjects::Subjects;
+pub use self::topics::Topic;
+use crate::config::definition::Table;
+pub(crate) use crate::config::seed::{SCHEMAS, SUBJECTS};
+use crate::groups::offsets_file;
+use crate::reader::{Item, Layout, ReadError, Reader};
+use crate::text_file::decoded;
+use crate::types::{Sort as _, SortedMap, SortedSet};
+
+pub(crate) const TOPICS: &str = "topics.txt";
+pub(crate) const RECORDS: &str = "records";
+pub(crate) const OFFSETS: &str = "offsets.csv";
+/// What an export with `--partial` could not read.
+pub(crate) const INCOMPLETE: &str = "incomplete.txt";
+pub(crate) const ENTRIES: [&str; 6] = [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, INCOMPLETE];
+
+/// Of the JSON of one record. It must fit into a request to another node.
+pub(crate) const MAX_LINE_BYTES: usize = 96 << 20;
+
+/// An error is a sentence that begins with file and line.
+type Result<T, E = String> = std::result::Result<T, E>;
+
+pub struct Folder {
+    path: PathBuf,
+    pub topics: SortedMap<String, Topic>,
+    pub subjects: Subjects,
+    pub warnings: Vec<String>,
+}
+
+impl Folder {
+    /// `table` has the settings that topics can have.
+    pub fn open(path: &Path, table: &Table) -> Result<Self> {
+        let mut warnings = Vec::new();
+        fs::read_dir(path).map_err(|error| in_file(path, error))?;
+        for (name, other) in entries(path)? {
+            if name == INCOMPLETE {
+                warnings.push(in_file(&other, "the export lacks what this file lists"));
+            } else if !ENTRIES.contains(&&*name) {
+                warnings.push(in_file(
+                    &other,
+                    format!("it is not read, only {}", ENTRIES[..5].join(", ")),
+                ));
+            }
+        }
+        let topics = topics::read(&path.join(TOPICS), table, &mut warnings)?;
+        let subjects = Subjects::read(path, &mut warnings)?;
+        let mut folder = Self { path: path.to_owned(), topics, subjects, warnings };
+        folder.find_records()?;
+        folder.read_offsets()?;
+        Ok(folder)
+    }
+
+    /// An error at the line of this topic, if it is one of the folder.
+    pub fn topic_error(&self, name: &str, reason: String) -> String {
+        match self.topics.get(name) {
+            Some(topic) => at_line(&self.path.join(TOPICS), topic.line, reason),
+            None => reason,
+        }
+    }
+
+    fn find_records(&mut self) -> Result<()> {
+        for (name, path) in entries(&self.path.join(RECORDS))? {
+            let Some((stem, "jsonl" | "ndjson" | "json")) = name.rsplit_once('.') else {
+                return Err(in_file(&path, "expected a file with the name TOPIC.jsonl"));
+            };
+            let topic = self.topic(&names::decoded(stem)).map_err(|it| in_file(&path, it))?;
+            if let Some(other) = topic.records.replace(path.clone()) {
+                return Err(in_file(&path, format!("{} is for the same topic", other.display())));
+            }
+        }
+        Ok(())
+    }
+
+    fn read_offsets(&mut self) -> Result<()> {
+        let path = &self.path.join(OFFSETS);
+        if !path.exists() {
+            return Ok(());
+        }
+        let rows = offsets_file::parse(&read_text(path)?, None)
+            .map_err(|(line, problem)| at_line(path, line, format!("it {problem}")))?;
+        let mut seen = SortedSet::new();
+        for row in rows {
+            if row.offset < 0 {
+                return Err(at_line(path, row.line, "offsets count from 0"));
+            } else if !seen.insert(format!("{} {}", row.name, row.group)) {
+                return Err(at_line(
+                    path,
+                    row.line,
+                    format!("the group has an offset for {} already", row.name),
+                ));
+            } else if row.group.trim() != row.group {
+                self.warnings.push(at_line(
+                    path,
+                    row.line,
+                    format!("the blanks belong to the group's name, {:?}", row.group),
+                ));
+            }
+            self.topic(&row.name.topic)
+                .map_err(|it| at_line(path, row.line, it))?
+                .offsets
+                .push(row);
+        }
+        Ok(())
+    }
+
+    fn topic(&mut self, name: &str) -> Result<&mut Topic> {
+        self.topics.get_mut(name).ok_or_else(|| format!("{TOPICS} has no topic {name:?}"))
+    }
+}
+
+/// What a folder has, for a message.
+pub fn summary(topics: usize, subjects: usize, records: usize, groups: usize) -> String {
+    let [topics, subjects, records, groups] =
+        [(topics, "topic"), (subjects, "subject"), (records, "record"), (groups, "group")]
+            .map(|(count, noun)| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
+    format!("{topics}, {subjects}, {records} and {groups}")
+}
+
+pub(crate) fn in_file(path: &Path, reason: impl Display) -> String {
+    format!("{}: {reason}", path.display())
+}
+
+fn at_line(path: &Path, line: usize, reason: impl Display) -> String {
+    format!("{}, line {line}: {reason}", path.display())
+}
+
+fn read_text(path: &Path) -> Result<String> {
+    fs::read(path)
+        .map_err(|error| error.to_string())
+        .and_then(decoded)
+        .map_err(|it| in_file(path, it))
+}
+
+/// The names and paths in a directory, in order, without notes and what editors and systems leave there.
+fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let listed = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed.map_err(|error| in_file(directory, error))?,
+    };
+    let mut all = Vec::new();
+    for entry in listed {
+        let entry = entry.map_err(|error| in_file(directory, error))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_other = name.starts_with(['.', '#'])
+            || name.ends_with('~')
+            || name.ends_with(".md")
+            || ["README", "README.txt", "Thumbs.db", "desktop.ini"].contains(&&*name);
+        all.extend((!is_other).then(|| (name, entry.path())));
+    }
+    all.order();
+    Ok(all)
+}
+
+/// Gets the text of a JSON object, and the line on which it begins.
+type TakeObject<'t> = &'t mut dyn FnMut(&[u8], usize) -> Result<()>;
+
+/// Reads a file of JSON objects that each begin on a new line, or of their array.
+fn read_objects(path: &Path, take: TakeObject<'_>) -> Result<()> {
+    let failed = |error: io::Error| in_file(path, error);
+    let located = |error: ReadError| at_line(path, error.place.line, error.reason);
+    let mut file = BufReader::with_capacity(256 << 10, File::open(path).map_err(failed)?);
+    let mut reader = Reader::new(Layout::Records, MAX_LINE_BYTES);
+    let mut take = |Item { place, text, .. }: Item<'_>| {
+        let text =
+            text.map_err(|len| format!("it has {len} bytes, and the limit is {MAX_LINE_BYTES}"));
+        text.and_then(|text| take(text, place.line)).map_err(|reason| place.error(reason))
+    };
+    while let piece @ [_, ..] = file.fill_buf().map_err(failed)? {
+        let len = piece.len();
+        reader.push(piece, &mut take).map_err(located)?;
+        file.consume(len);
+    }
+    reader.finish(&mut take).map_err(located)
+}

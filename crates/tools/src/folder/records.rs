@@ -1,0 +1,175 @@
+//! The files in `records/`, whose lines are those of `ottla produce --json`.
+//!
+//! If a topic has the subject `TOPIC-key` or `TOPIC-value`, that part of a record is encoded:
+//!
+//! | written as | in a line with `offset`, as exports have | in other lines |
+//! |---|---|---|
+//! | base64, null, or a string with a schema id | no | no |
+//! | another string | no: the source has such a record | yes |
+//! | other JSON | yes | yes |
+
+use std::path::Path;
+
+use super::chunks::{Chunk, Chunker, Target};
+use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
+use crate::client::partitioner::partition_of;
+use crate::client::producer::NewRecord;
+use crate::reader::{Form, JsonRecord};
+use crate::records::topic_options::check_partition;
+use crate::schemas::{Encoder, Part};
+use crate::types::Timestamp;
+
+/// Gets each chunk. An error ends the reading.
+pub type Sink<'s> = &'s mut dyn FnMut(Chunk) -> Result<()>;
+
+impl Folder {
+    /// Records without a timestamp get `now`. Returns warnings.
+    pub fn read_records(
+        &self,
+        topic: &Topic,
+        target: Target,
+        now: Timestamp,
+        sink: Sink<'_>,
+    ) -> Result<Vec<String>> {
+        let name = &topic.definition.name;
+        for row in &topic.offsets {
+            check_partition(row.name.partition, target.partitions)
+                .map_err(|reason| at_line(&self.path.join(OFFSETS), row.line, reason))?;
+        }
+        let mut chunker = Chunker::new(name, target, &topic.offsets);
+        let Some(path) = &topic.records else {
+            return chunker.finish().into_iter().try_for_each(sink).map(|()| Vec::new());
+        };
+        let mut warnings = Warnings { path, given: Vec::new() };
+        let mut schemas =
+            [Part::Key, Part::Value].map(|part| PartSchema::of(&self.subjects, name, part));
+        read_objects(path, &mut |text, line| {
+            let json = JsonRecord::parse(text, line)?;
+            let mut buffers: [Buffers; 2] = Default::default();
+            let mut record = json.record();
+            for ((schema, form), buffers) in schemas.iter_mut().zip(json.forms).zip(&mut buffers) {
+                if let Some(schema) = schema {
+                    let doubts =
+                        schema.encode(&mut record, form, json.offset.is_some(), buffers)?;
+                    doubts.iter().for_each(|it| warnings.add(line, it));
+                }
+            }
+            if json.topic.as_ref().is_some_and(|it| it != name) {
+                warnings
+                    .add(line, "the record names another topic, but the name of the file decides");
+            }
+            json.doubt.inspect(|it| warnings.add(line, it));
+            let partition = partition_for(&json, record.key, target)?;
+            let time = json.timestamp.map_or(now, Timestamp);
+            chunker.push(partition, json.offset, &record, time).into_iter().try_for_each(&mut *sink)
+        })?;
+        chunker.finish().into_iter().try_for_each(sink)?;
+        Ok(warnings.into_lines())
+    }
+
+    /// The records of the registry's topic.
+    pub fn read_schemas(&self, topic: &str, now: Timestamp, sink: Sink<'_>) -> Result<()> {
+        let target = Target { partitions: 1, is_compacted: true, has_append_time: false };
+        let mut chunker = Chunker::new(topic, target, &[]);
+        for (key, value) in self.subjects.registry.records() {
+            let record =
+                NewRecord { key: Some(&key), value: value.as_deref(), headers: Vec::new() };
+            chunker.push(0, None, &record, now).into_iter().try_for_each(&mut *sink)?;
+        }
+        chunker.finish().into_iter().try_for_each(sink)
+    }
+}
+
+/// Records without partition and key stay in their order, in partition 0.
+fn partition_for(json: &JsonRecord, key: Option<&[u8]>, target: Target) -> Result<i32> {
+    // A source can have such records from before its topic was compacted.
+    if target.is_compacted && key.is_none() && json.offset.is_none() {
+        return Err("a record of a compacted topic needs a key".into());
+    }
+    match (json.partition, key) {
+        (Some(given), _) => check_partition(given, target.partitions).map(|()| given),
+        (None, Some(key)) => Ok(partition_of(key, target.partitions.unsigned_abs()).cast_signed()),
+        (None, None) => Ok(0),
+    }
+}
+
+/// Each is given once for a file, with its first line.
+struct Warnings<'p> {
+    path: &'p Path,
+    given: Vec<(usize, String)>,
+}
+
+impl Warnings<'_> {
+    fn add(&mut self, line: usize, text: &str) {
+        if self.given.iter().all(|it| it.1 != text) {
+            self.given.push((line, text.to_owned()));
+        }
+    }
+
+    fn into_lines(self) -> Vec<String> {
+        self.given.iter().map(|(line, text)| at_line(self.path, *line, text)).collect()
+    }
+}
+
+#[derive(Default)]
+struct Buffers {
+    json: Vec<u8>,
+    encoded: Vec<u8>,
+}
+
+/// The subject of a topic's keys or values.
+struct PartSchema<'s> {
+    subjects: &'s Subjects,
+    subject: String,
+    part: Part,
+    /// Made on demand: an export needs none, and may have a schema that we cannot use.
+    encoder: Option<Encoder>,
+}
+
+impl<'s> PartSchema<'s> {
+    fn of(subjects: &'s Subjects, topic: &str, part: Part) -> Option<Self> {
+        let subject = format!("{topic}-{}", part.name());
+        subjects.registry.has_subject(&subject).then_some(Self {
+            subjects,
+            subject,
+            part,
+            encoder: None,
+        })
+    }
+
+    /// Returns warnings.
+    fn encode<'r>(
+        &mut self,
+        record: &mut NewRecord<'r>,
+        form: Form,
+        is_exported: bool,
+        buffers: &'r mut Buffers,
+    ) -> Result<Vec<String>> {
+        match form {
+            Form::Bytes => return Ok(Vec::new()),
+            Form::Text if self.part.split(record).is_some() => return Ok(Vec::new()),
+            Form::Text if is_exported => {
+                let name = self.part.name();
+                return Ok(vec![format!(
+                    "the {name} has no id of {}. It stays text, since its line has an offset",
+                    self.subject
+                )]);
+            }
+            Form::Text => {
+                let field =
+                    if self.part == Part::Key { &mut record.key } else { &mut record.value };
+                let text = String::from_utf8_lossy(field.unwrap_or_default());
+                buffers.json = serde_json::Value::from(text).to_string().into_bytes();
+                *field = Some(&buffers.json);
+            }
+            Form::Json => {}
+        }
+        let encoder = match &mut self.encoder {
+            Some(encoder) => encoder,
+            none => none.insert(self.subjects.encoder(self.part, &self.subject)?),
+        };
+        encoder
+            .encode(record, &mut buffers.encoded)
+            .map_err(|reason| format!("{reason} (subject {})", self.subject))
+    }
+}

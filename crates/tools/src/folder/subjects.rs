@@ -1,0 +1,252 @@
+//! `subjects.jsonl` and `schemas/`, which become a registry in memory.
+//!
+//! A version with an id is taken as it is. The others are registered after those, as `ottla schemas
+//! register` does, and get the next ids.
+
+use std::path::{Path, PathBuf};
+
+use ottla_registry::Draft;
+use ottla_schemas::Format;
+use ottla_schemas::json::Node;
+use ottla_schemas::project::outline;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::{Result, SCHEMAS, SUBJECTS, at_line, entries, in_file, names, read_objects, read_text};
+use crate::reader::{indented, without_blanks};
+use crate::schemas::client::SchemaReference;
+use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
+use crate::types::{SortedMap, SortedSet};
+
+const ENDINGS: [(&str, Format); 3] =
+    [("avsc", Format::Avro), ("proto", Format::Protobuf), ("json", Format::Json)];
+
+/// A line of `subjects.jsonl`. The names are those of the REST API, except for the last three.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Line {
+    /// Empty for the settings of all.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub subject: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<i32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_type: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<SchemaReference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Map<String, Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_set: Option<Map<String, Value>>,
+    /// In place of `schema`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<Map<String, Value>>,
+    /// The Protobuf message of the subject's records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+impl Line {
+    fn parse(text: &[u8], line: usize) -> Result<Self> {
+        let text = str::from_utf8(text).map_err(|_| "the text is not UTF-8")?;
+        Node::parse_strictly(text, line).map_err(|error| error.to_string())?;
+        // Its lines count from the object's first.
+        let without_place = |error: serde_json::Error| {
+            let text = error.to_string();
+            text.rsplit_once(" at line ").map_or(&*text, |it| it.0).to_owned()
+        };
+        let parsed: Self = serde_json::from_str(text).map_err(without_place)?;
+        parsed.problem().map_or(Ok(parsed), |problem| Err(problem.into()))
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        let has_schema = self.file.is_some() || self.schema.is_some();
+        let is_exact = self.id.or(self.version).is_some()
+            || self.deleted
+            || self.schema.is_some()
+            || !self.references.is_empty()
+            || self.metadata.is_some()
+            || self.rule_set.is_some();
+        if self.subject.is_empty() && (has_schema || self.message.is_some()) {
+            Some("missing field `subject`")
+        } else if self.file.is_some() && self.schema.is_some() {
+            Some("there is both `file` and `schema`")
+        } else if !has_schema
+            && (is_exact
+                || self.schema_type.is_some()
+                || self.config.is_none() && self.message.is_none())
+        {
+            Some("missing field `file`")
+        } else if is_exact && self.id.and(self.version).is_none() {
+            Some("expected both `id` and `version`, or else only `subject` and `file`")
+        } else {
+            None
+        }
+    }
+
+    fn format(&self, file: &Path) -> Result<Format> {
+        if let Some(name) = &self.schema_type {
+            return Format::from_name(name)
+                .ok_or_else(|| "schemaType must be AVRO, JSON or PROTOBUF".into());
+        }
+        let known = ENDINGS
+            .iter()
+            .find(|(ending, _)| file.extension().is_some_and(|it| it.eq_ignore_ascii_case(ending)));
+        known
+            .map(|it| it.1)
+            .ok_or_else(|| in_file(file, "expected the ending .avsc, .proto or .json"))
+    }
+}
+
+/// What a registry stores for a file. The text decides a schema's GUID, so it must not depend on the
+/// line ends that git and editors choose.
+fn stored_text(format: Format, file: &str) -> Result<String> {
+    outline(format, file).map_err(|error| error.to_string())?;
+    if format == Format::Protobuf {
+        return Ok(file.replace("\r\n", "\n"));
+    }
+    // A comment would swallow what follows it on one line.
+    Node::parse_strictly(file, 1).map_err(|error| error.to_string())?;
+    String::from_utf8(without_blanks(file.as_bytes())).map_err(|error| error.to_string())
+}
+
+/// The ending and text of a file for people. `None` if no file would give this schema back exactly.
+pub fn as_file(schema_type: &str, schema: &str) -> Option<(&'static str, String)> {
+    let (ending, format) = ENDINGS.into_iter().find(|it| it.1.name() == schema_type)?;
+    // This also limits the depth.
+    (stored_text(format, schema).ok()? == schema).then_some(())?;
+    let file = match format {
+        Format::Protobuf => schema.to_owned(),
+        _ => String::from_utf8(indented(schema.as_bytes())).ok()?,
+    };
+    (stored_text(format, &file).ok()? == schema).then_some((ending, file))
+}
+
+#[derive(Default)]
+pub struct Subjects {
+    pub registry: Draft,
+    messages: SortedMap<String, String>,
+}
+
+impl Subjects {
+    pub(super) fn read(folder: &Path, warnings: &mut Vec<String>) -> Result<Self> {
+        let path = &folder.join(SUBJECTS);
+        let mut subjects = Self::default();
+        let mut lines = Vec::new();
+        if path.exists() {
+            read_objects(path, &mut |text, number| {
+                let mut line = Line::parse(text, number)?;
+                subjects.add(folder, &mut line)?;
+                lines.push((number, line));
+                Ok(())
+            })?;
+        }
+        for (number, line) in &lines {
+            if let (None, Some(file)) = (line.id, &line.file) {
+                let registered = subjects.register(folder, line, &folder.join(file));
+                warnings.extend(registered.map_err(|reason| at_line(path, *number, reason))?);
+            }
+            // Registries can have such schemas, so it is no error.
+            let broken = line
+                .references
+                .iter()
+                .filter(|it| !subjects.registry.resolves(&line.subject, &it.subject, it.version));
+            warnings.extend(broken.map(|it| {
+                at_line(
+                    path,
+                    *number,
+                    format!("the folder lacks version {} of {}", it.version, it.subject),
+                )
+            }));
+        }
+        let files = lines
+            .iter()
+            .filter_map(|(_, line)| Some((folder.join(line.file.as_ref()?), line.id.is_some())));
+        subjects.add_other_files(folder, &files.collect(), warnings)?;
+        Ok(subjects)
+    }
+
+    /// Takes the settings of a line, and its version if that has an id.
+    fn add(&mut self, folder: &Path, line: &mut Line) -> Result<()> {
+        if let Some(config) = line.config.take() {
+            self.registry.set_config(&line.subject, config)?;
+        }
+        self.messages.extend(line.message.take().map(|it| (line.subject.clone(), it)));
+        let Some(number) = line.version else { return Ok(()) };
+        if let Some(path) = line.file.as_ref().map(|it| folder.join(it)) {
+            let format = line.format(&path)?;
+            line.schema =
+                Some(stored_text(format, &read_text(&path)?).map_err(|it| in_file(&path, it))?);
+            line.schema_type = Some(format.name().into());
+        }
+        let fields = serde_json::to_vec(line).map_err(|error| error.to_string())?;
+        line.schema = None;
+        self.registry.add_version(&line.subject, number, &fields)
+    }
+
+    /// Each file directly in `schemas/` is a subject. `named` says of the lines' files whether they have ids.
+    fn add_other_files(
+        &self,
+        folder: &Path,
+        named: &SortedMap<PathBuf, bool>,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
+        let exported: SortedSet<_> =
+            named.iter().filter(|it| *it.1).filter_map(|it| it.0.parent()).collect();
+        for (name, path) in entries(&folder.join(SCHEMAS))? {
+            if exported.contains(&*path) {
+                let unnamed = entries(&path)?.into_iter().filter(|it| !named.contains_key(&it.1));
+                warnings.extend(unnamed.map(|it| {
+                    in_file(&it.1, format!("it is not read, since no line of {SUBJECTS} names it"))
+                }));
+            } else if !path.is_dir() && !named.contains_key(&path) {
+                let subject = names::decoded(name.rsplit_once('.').map_or(&name, |it| it.0));
+                warnings.extend(self.register(
+                    folder,
+                    &Line { subject, ..Line::default() },
+                    &path,
+                )?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns warnings.
+    fn register(&self, folder: &Path, line: &Line, file: &Path) -> Result<Vec<String>> {
+        let imports = Some(folder.join(SCHEMAS)).filter(|it| it.is_dir());
+        let paths = Vec::from_iter([file.to_owned()].into_iter().chain(imports));
+        let loader = Loader::on_disk(&paths, &[], Some(line.format(file)?))?;
+        let registration = Registration::load(&line.subject, loader, None)?;
+        registration.register(&self.client()).map_err(|error| in_file(file, error))?;
+        Ok(registration.warnings.iter().map(|it| in_file(file, it)).collect())
+    }
+
+    fn client(&self) -> RegistryClient<'_> {
+        RegistryClient::new(Box::new(|method, target, body| {
+            let response = self.registry.respond(method, target, body);
+            Ok((response.status, response.body))
+        }))
+    }
+
+    /// For the subject's latest version.
+    pub(super) fn encoder(&self, part: Part, subject: &str) -> Result<Encoder> {
+        let message = self.messages.get(subject).map_or(OUTERMOST, String::as_str);
+        let client = self.client();
+        Encoder::new(&client, part, subject, None, Some(message)).map_err(
+            |error| match Encoder::new(&client, part, subject, None, None) {
+                Ok(_) => format!(
+                    r#"{error}. Add to {SUBJECTS}: {{"subject": "{subject}", "message": "NAME"}}"#
+                ),
+                Err(_) => error.to_string(),
+            },
+        )
+    }
+}

@@ -1,0 +1,242 @@
+//! Folders as people write them, and as a release has exported one.
+
+use ottla_records::batch::batches;
+use ottla_records::record::Records;
+
+use super::names::{FileNames, decoded};
+use super::subjects::as_file;
+use super::*;
+use crate::config::table;
+use crate::sys::random::Random;
+use crate::types::Timestamp;
+
+const USER: &str = r#"{"type":"record","name":"User","fields":[{"name":"name","type":"string"}]}"#;
+const TWO_MESSAGES: &str =
+    "syntax = \"proto3\"; message A { int32 a = 1; } message B { int32 b = 1; }";
+
+/// A line for each record, group and warning.
+fn load(path: &Path) -> Result<Vec<String>> {
+    let folder = Folder::open(path, table())?;
+    let mut lines = Vec::new();
+    for topic in folder.topics.values() {
+        let is_compacted = topic.definition.settings.iter().any(|it| it.1 == "compact");
+        let target = Target {
+            partitions: topic.definition.partitions.max(1),
+            is_compacted,
+            has_append_time: false,
+        };
+        let warnings = folder.read_records(topic, target, Timestamp(7), &mut |chunk| {
+            for batch in batches(&chunk.batches).map(Result::unwrap) {
+                for record in Records::new(batch.header(), batch.payload()).map(Result::unwrap) {
+                    let [key, value] =
+                        [record.key, record.value].map(|it| it.unwrap_or(b"-").escape_ascii());
+                    lines.push(format!("{} {} {key} {value}", chunk.name, record.timestamp.0));
+                }
+            }
+            lines.extend(
+                chunk
+                    .groups
+                    .iter()
+                    .map(|(group, read)| format!("{} {group} after {read}", chunk.name)),
+            );
+            Ok(())
+        })?;
+        lines.extend(warnings);
+    }
+    Ok([lines, folder.warnings].concat())
+}
+
+/// The topic `t` exists unless the files say otherwise.
+fn of(files: &[(&str, &str)]) -> Result<Vec<String>> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in [(TOPICS, "t:1")].iter().chain(files) {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    load(folder.path())
+}
+
+#[test]
+fn json_is_encoded_and_exported_bytes_are_not() {
+    let records = r#"{"key": "k", "value": {"name": "a"}}
+        {"key": {"base64": "/w=="}, "value": "\u0000\u0000\u0000\u0000\u0002\u0002b", "timestamp": 1}
+        {"value": null}
+        {"offset": 9, "value": "broken"}"#;
+    let lines = of(&[
+        ("schemas/t-key.avsc", r#""string""#),
+        ("schemas/t-value.avsc", USER),
+        ("records/t.jsonl", records),
+    ])
+    .unwrap();
+    let expected = [
+        r"t-0 7 \x00\x00\x00\x00\x01\x02k \x00\x00\x00\x00\x02\x02a",
+        r"t-0 1 \xff \x00\x00\x00\x00\x02\x02b",
+        "t-0 7 - -",
+        "t-0 7 - broken",
+    ];
+    assert_eq!(lines[..4], expected);
+    assert!(lines[4].contains("line 4: the value has no id of t-value"), "{lines:?}");
+}
+
+#[test]
+fn a_protobuf_file_has_its_imports_and_a_chosen_message() {
+    let main =
+        "syntax = \"proto3\"; import \"shop/parts.proto\"; message X {} message Y { B part = 1; }";
+    let lines = of(&[
+        ("schemas/shop/parts.proto", TWO_MESSAGES),
+        ("schemas/t-value.proto", main),
+        (SUBJECTS, r#"{"subject": "t-value", "message": "Y"}"#),
+        ("records/t.json", r#"[{"value": {"part": {"b": 3}}}]"#),
+    ]);
+    assert_eq!(lines.unwrap(), [r"t-0 7 - \x00\x00\x00\x00\x02\x02\x02\n\x02\x08\x03"]);
+}
+
+#[test]
+fn a_mistake_names_its_file_and_line() {
+    let version = |number, schema| {
+        format!(r#"{{"subject": "s", "version": {number}, "id": 1, "schema": "\"{schema}\""}}"#)
+            + "\n"
+    };
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (&[(TOPICS, "# c\na:0")], "topics.txt, line 2: topic a cannot have"),
+        (&[(TOPICS, "a\n\na")], "topics.txt, line 3: line 1 has a already"),
+        (
+            &[(TOPICS, "a retention=1")],
+            "line 1: there is no setting retention; did you mean retention.ms?",
+        ),
+        (&[(TOPICS, "a retention.ms=1d")], "line 1: Invalid value 1d"),
+        (&[("records/u.jsonl", "")], "u.jsonl: topics.txt has no topic"),
+        (&[("records/t.csv", "")], "t.csv: expected a file"),
+        (
+            &[("records/t.jsonl", "{\"value\": 1}\n\n{\"vlaue\": 1}")],
+            "t.jsonl, line 3: unknown field",
+        ),
+        (
+            &[("records/t.jsonl", r#"{"value": 1, "partition": -1}"#)],
+            "line 1: the topic has no partition -1",
+        ),
+        (
+            &[(TOPICS, "t:1::compact"), ("records/t.jsonl", r#"{"value": 1}"#)],
+            "line 1: a record of a compacted",
+        ),
+        (
+            &[("schemas/t-value.avsc", USER), ("records/t.jsonl", r#"{"value": "a"}"#)],
+            "line 1: the value does not fit",
+        ),
+        (
+            &[("schemas/t-value.proto", TWO_MESSAGES), ("records/t.jsonl", r#"{"value": {}}"#)],
+            r#""message": "NAME""#,
+        ),
+        (&[("schemas/t-value.avsc", "{\n\"type\" 1}")], "line 2"),
+        (&[(OFFSETS, "g,t,0,1\ng,t,1,1")], "offsets.csv, line 2: the topic has no partition 1"),
+        (&[(OFFSETS, "g,t,0,1\ng,t,0,2")], "offsets.csv, line 2: the group has an offset"),
+        (
+            &[(SUBJECTS, &(version(1, "int") + &version(2, "long")))],
+            "subjects.jsonl, line 2: version 1 of s has the id 1",
+        ),
+        (&[(SUBJECTS, r#"{"subject": "s", "id": 1, "file": "x.avsc"}"#)], "line 1: expected both"),
+        (
+            &[(SUBJECTS, r#"{"config": {"compatibility": "NONE"}}"#)],
+            "line 1: expected compatibilityLevel",
+        ),
+    ];
+    for (files, expected) in cases {
+        let error = of(files).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn what_is_left_out_has_a_warning() {
+    let lines = of(&[
+        (TOPICS, "t confluent.tier.enable=true write.caching=true"),
+        ("offset.csv", ""),
+        ("README.md", ""),
+    ])
+    .unwrap();
+    assert_eq!(lines.len(), 3, "{lines:?}");
+}
+
+#[test]
+fn a_group_keeps_its_unread_records_whatever_the_gaps() {
+    let random = Random::from_seed(1);
+    for _ in 0..50 {
+        let offsets = Vec::from_iter((0..12).filter(|_| random.below(2) == 0));
+        let records =
+            Vec::from_iter(offsets.iter().map(|it| format!(r#"{{"offset": {it}, "value": ""}}"#)));
+        let committed = random.below(14);
+        let lines = of(&[
+            ("records/t.jsonl", &records.join("\n")),
+            (OFFSETS, &format!("g,t,0,{committed}")),
+        ])
+        .unwrap();
+        let read = offsets.iter().filter(|it| **it < committed).count();
+        assert_eq!(lines.last(), Some(&format!("t-0 g after {read}")));
+    }
+}
+
+#[test]
+fn file_names_are_distinct_without_their_case_and_decode() {
+    let random = Random::from_seed(2);
+    let parts = ["a", "A", ".", "/", "%41", "é", "con", "1", ":"];
+    let name =
+        |_| (0..=random.below(3)).map(|_| parts[random.below(9) as usize]).collect::<String>();
+    let all = SortedSet::from_iter((0..2000).map(name));
+    let names = FileNames::new(&mut all.iter());
+    let mut seen = SortedSet::new();
+    for name in &all {
+        let file = names.encoded(name);
+        assert_eq!(decoded(&file), *name);
+        assert!(seen.insert(file.to_lowercase()) && !file.contains(['/', ':']), "{file}");
+        assert!(
+            !file.ends_with('.') && !matches!(file.split('.').next(), Some("" | "con")),
+            "{file}"
+        );
+    }
+}
+
+#[test]
+fn a_schema_gets_a_file_only_if_that_gives_its_text_back() {
+    let (ending, file) =
+        as_file("JSON", r#"{"title":"a, {b}","required":[],"enum":["x"]}"#).unwrap();
+    assert_eq!(
+        (ending, &*file),
+        (
+            "json",
+            "{\n  \"title\": \"a, {b}\",\n  \"required\": [],\n  \"enum\": [\n    \"x\"\n  ]\n}\n"
+        )
+    );
+    for (kind, text) in
+        [("JSON", r#"{"type": "object"}"#), ("AVRO", "{"), ("PROTOBUF", "message A {}\r\n")]
+    {
+        assert_eq!(as_file(kind, text), None);
+    }
+}
+
+#[test]
+fn damaged_files_never_panic() {
+    let random = Random::from_seed(3);
+    let files = [
+        (TOPICS, "t:2 retention.ms=5\n"),
+        (
+            SUBJECTS,
+            r#"{"subject":"t-value","version":1,"id":4,"file":"schemas/t/1.avsc","config":{}}"#,
+        ),
+        ("schemas/t/1.avsc", USER),
+        ("records/t.jsonl", r#"{"partition":1,"offset":9223372036854775807,"value":{"name":"a"}}"#),
+        (OFFSETS, "\"g\",t,1,3\n"),
+    ];
+    let mut refused = 0;
+    for _ in 0..300 {
+        let (name, text) = files[random.below(5) as usize];
+        let mut text = text.to_owned();
+        let at = random.below(text.len() as u64) as usize;
+        text.replace_range(
+            at..=at,
+            ["", "\n", "\"", "-1", "é", "[", "9", ","][random.below(8) as usize],
+        );
+        refused += usize::from(of(&[&files[..], &[(name, &text)]].concat()).is_err());
+    }
+    assert!((100..300).contains(&refused), "{refused}");
+}

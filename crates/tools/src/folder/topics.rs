@@ -1,0 +1,87 @@
+//! `topics.txt`, which is a file for `ottla.create.topics.file`.
+
+use std::path::{Path, PathBuf};
+
+use super::{Result, at_line, in_file, read_text};
+use crate::config::Scope;
+use crate::config::definition::Table;
+use crate::config::nearest::nearest;
+use crate::config::topics_at_start::{TopicAtStart, parse_lines};
+use crate::controller::invalid_name;
+use crate::groups::offsets_file::Row;
+use crate::types::SortedMap;
+
+/// Their settings can be Kafka's with this in front, which would look like a spelling mistake.
+const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];
+
+pub struct Topic {
+    pub definition: TopicAtStart,
+    pub(super) line: usize,
+    pub(super) records: Option<PathBuf>,
+    pub(super) offsets: Vec<Row>,
+}
+
+impl Topic {
+    pub fn has_records(&self) -> bool {
+        self.records.is_some()
+    }
+
+    pub fn has_offsets(&self) -> bool {
+        !self.offsets.is_empty()
+    }
+}
+
+pub(super) fn read(
+    path: &Path,
+    table: &Table,
+    warnings: &mut Vec<String>,
+) -> Result<SortedMap<String, Topic>> {
+    // An export writes it last.
+    if path.try_exists().is_ok_and(|exists| !exists) {
+        return Err(in_file(
+            path,
+            "it is missing, so this is no seed folder, or its export has not finished",
+        ));
+    }
+    let lines = parse_lines(&read_text(path)?).map_err(|(line, it)| at_line(path, line, it))?;
+    let mut topics = SortedMap::<String, Topic>::new();
+    let mut left_out = SortedMap::<String, usize>::new();
+    for (line, mut definition) in lines {
+        let name = definition.name.clone();
+        if let Some(reason) = invalid_name(&name) {
+            return Err(at_line(path, line, format!("the topic's name is invalid: {reason}")));
+        } else if let Some(other) = topics.get(&name) {
+            return Err(at_line(path, line, format!("line {} has {name} already", other.line)));
+        }
+        for (key, value) in std::mem::take(&mut definition.settings) {
+            if is_known(table, &key, &value).map_err(|reason| at_line(path, line, reason))? {
+                definition.settings.push((key, value));
+            } else {
+                left_out.entry(key).or_insert(line);
+            }
+        }
+        topics.insert(name, Topic { definition, line, records: None, offsets: Vec::new() });
+    }
+    for (key, line) in left_out {
+        warnings.push(at_line(
+            path,
+            line,
+            format!("{key} is left out, since Kafka 4.4 has no such setting"),
+        ));
+    }
+    Ok(topics)
+}
+
+fn is_known(table: &Table, key: &str, value: &str) -> Result<bool> {
+    if let Some(definition) = table.get(Scope::Topic, key) {
+        return definition.parse(value).map(|_| true).map_err(|invalid| invalid.message);
+    }
+    let is_foreign = VENDORS.iter().any(|it| key.starts_with(it))
+        || crate::config::kafka3::is_removed(Scope::Topic, key);
+    match nearest(&key.to_ascii_lowercase(), table.of(Scope::Topic).map(|it| it.name)) {
+        Some(meant) if !is_foreign => {
+            Err(format!("there is no setting {key}; did you mean {meant}?"))
+        }
+        _ => Ok(false),
+    }
+}
