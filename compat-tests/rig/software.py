@@ -27,6 +27,7 @@ DEBIAN = {
     "kcat": "kcat",
     "curl": "curl",
     "jq": "jq",
+    "faketime": "faketime",
     "cc": "build-essential",
     "wrk": "wrk",
     "mvn": "maven",

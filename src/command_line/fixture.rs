@@ -42,6 +42,10 @@ impl Fixture {
         }
     }
 
+    pub fn ignores_variables(&self) -> bool {
+        self.json && self.stop_with_stdin
+    }
+
     /// The names of the variables that must not reach a node. A line in `err` lists them. Those that
     /// one of the `overrides` refers to, as in `${env:NAME}`, stay.
     pub fn ignored_variables(
@@ -49,7 +53,7 @@ impl Fixture {
         overrides: &[(String, String)],
         err: &mut dyn Write,
     ) -> Vec<String> {
-        if !(self.json && self.stop_with_stdin) {
+        if !self.ignores_variables() {
             return Vec::new();
         }
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());

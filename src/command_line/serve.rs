@@ -91,7 +91,7 @@ fn print_addresses(
         &config.node().metadata_log_dir,
         temporary_dir,
         &[node],
-        config.warnings(),
+        &[config.warnings(), &broker.seed_warnings].concat(),
         out,
     )
 }

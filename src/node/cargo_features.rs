@@ -1,12 +1,14 @@
 //! Refuses settings that this build of the crate cannot follow.
 
 use super::{StartError, registry};
-use crate::config::{Config, keys, tiering};
+use crate::config::{Config, keys, seed, tiering};
 
 /// Call it before the node changes a file.
 pub fn check(config: &Config) -> Result<(), StartError> {
     let (what, feature) = if !cfg!(feature = "tiered-storage") && tiering::is_on(config) {
         ("remote storage", "tiered-storage")
+    } else if !cfg!(feature = "seed") && seed::folder(config).is_some() {
+        ("a seed folder", "seed")
     } else if !cfg!(feature = "schema-registry") && registry::address(config).is_some() {
         ("the schema registry", "schema-registry")
     } else if let Some(name) = asks_for_web_ui(config).filter(|_| !cfg!(feature = "program")) {

@@ -2,13 +2,14 @@
 //!
 //! Start: lock and check the log directories, bind the listeners, read the metadata log and take part
 //! in its quorum, register the broker, read metadata up to its own registration, load the logs,
-//! unfence the broker, serve clients. Stop: the controller moves leadership away, clients get their
+//! unfence the broker, load a seed, serve clients. Stop: the controller moves leadership away, clients get their
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
 mod aliases;
 pub(crate) mod banner;
 mod cargo_features;
 mod faults;
+mod gate;
 mod http_listeners;
 mod http_security;
 pub mod kafka_lines;
@@ -16,6 +17,8 @@ pub mod local;
 mod permissions;
 mod placeholders;
 pub mod registry;
+#[cfg_attr(not(feature = "seed"), path = "seed/absent.rs")]
+mod seed;
 mod shared_listener;
 pub mod test_broker;
 #[cfg(test)]
@@ -38,6 +41,7 @@ use ottla_node::{
 
 use self::core::{Core, Membership};
 use self::listeners::with_ports;
+use self::seed::Seeding;
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
@@ -67,6 +71,8 @@ pub struct Broker {
     advertised: Vec<Endpoint>,
     http: Option<Http>,
     registry: Option<BuiltIn>,
+    /// For callers that show no log.
+    pub(crate) seed_warnings: Vec<String>,
     admissions: Arc<Admissions>,
     runtimes: Runtimes,
     control: Runtimes,
@@ -101,6 +107,7 @@ impl Broker {
         if config.container().is_some() {
             placeholders::remove(&config.node().log_dirs, "/".as_ref());
         }
+        let seeding = Seeding::open(&config).await?;
         let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
         let store = open_storage(&config, platform);
         let store = store
@@ -141,7 +148,7 @@ impl Broker {
         sasl::start(&logins, of_quorum, &core, &control.first());
         let address = listeners::inter_broker_address(&settings, &clients);
         let bound = Bound { clients, controllers, endpoints: told_clients };
-        let joined = bound.join(&core, &admissions, &runtimes, &zookeeper, platform);
+        let joined = bound.join(&core, &admissions, &runtimes, &zookeeper, &seeding, platform);
         let (controllers, membership, clients) = match joined.await {
             Ok(joined) => joined,
             Err(error) => {
@@ -157,13 +164,14 @@ impl Broker {
             advertised,
             http,
             registry: None,
+            seed_warnings: Vec::new(),
             admissions,
             runtimes,
             control,
             zookeeper,
         };
         let started = for_http(&broker, address, security, logins, &platform.secure);
-        let broker = broker.serve_http(started, registry, platform.descriptors).await?;
+        let broker = broker.serve_http(started, seeding, registry, platform.descriptors).await?;
         kafka_lines::node_started(&settings, &broker.clients);
         Ok(broker)
     }
@@ -261,12 +269,13 @@ impl Bound {
         admissions: &Arc<Admissions>,
         runtimes: &Runtimes,
         zookeeper: &ZooKeeper,
+        seeding: &Seeding,
         platform: &Platform,
     ) -> Result<(Vec<Serving>, Membership, Vec<Serving>), StartError> {
         let Self { mut clients, controllers, endpoints } = self;
         let settings = core.parts.config.current();
         let started = watch::Sender::new(false);
-        let mut answers = core.protect(dispatcher(&core.parts));
+        let mut answers = seeding.hold_clients(&core.parts, core.protect(dispatcher(&core.parts)));
         let position = shared_listener::position(&settings, &clients);
         if position.is_some() {
             answers = shared_listener::dispatcher(

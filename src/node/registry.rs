@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tracing::warn;
 
 pub use super::listeners::registry_address as address;
-use super::{Broker, StartError, listeners};
+use super::{Broker, Seeding, StartError, listeners};
 use crate::config::listeners::parse_address;
 use crate::config::{Config, keys};
 use crate::http::registry::BuiltIn;
@@ -45,14 +45,22 @@ impl Broker {
         self.registry.as_ref().map(BuiltIn::url)
     }
 
-    /// Hands the running broker to its HTTP servers. It stops if that fails.
+    /// Loads the seed, and then hands the running broker to its HTTP servers. It stops if that fails.
     pub(super) async fn serve_http(
         mut self,
         started: Started,
+        seeding: Seeding,
         registry: Option<Listener>,
         descriptors: usize,
     ) -> Result<Self, StartError> {
         let started = Arc::new(started);
+        match seeding.load(&started).await {
+            Ok(warnings) => self.seed_warnings = warnings,
+            Err(error) => {
+                self.stop().await;
+                return Err(error);
+            }
+        }
         match registry.map(|listener| start(&started, listener, descriptors)).transpose() {
             Ok(registry) => self.registry = registry,
             Err(error) => {

@@ -11,10 +11,11 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
+use super::gate;
 use crate::config::Config;
 use crate::network::client::Pending;
 use crate::network::{ConnectionInfo, Dispatcher, Listener, ListenerInfo, Reply, SocketSettings};
-use crate::protocol::apis::{Api, ListenerKind};
+use crate::protocol::apis::ListenerKind;
 use crate::sys::clock::within;
 use crate::sys::watch;
 
@@ -57,27 +58,13 @@ pub fn dispatcher(
                 reply
             });
         }
-        // The handshake of TLS and SASL begins with ApiVersions, under another client id.
-        let api = frame.first_chunk().and_then(|key| Api::from_key(i16::from_be_bytes(*key)));
-        if *started.borrow() || api == Some(Api::ApiVersions) {
-            return inner(connection, frame);
-        }
-        let mut started = started.clone();
-        let inner = Arc::clone(&inner);
-        Box::pin(async move {
-            if started.wait_for(|started| *started).await.is_err() {
-                return Reply::Close;
-            }
-            inner(connection, frame).await
-        })
+        gate::pass_when_open(&inner, &started, connection, frame)
     })
 }
 
 fn is_for_controller(frame: &[u8]) -> bool {
     let node = || {
-        // After API, version and correlation id.
-        let (len, rest) = frame.get(8..)?.split_first_chunk()?;
-        let id = rest.get(..usize::from(u16::from_be_bytes(*len)))?;
+        let id = gate::client_id(frame)?;
         let of_broker = || id.strip_prefix(b"broker-")?.strip_suffix(b"-to-controller");
         id.strip_prefix(b"raft-client-").or_else(of_broker)
     };

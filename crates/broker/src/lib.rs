@@ -25,7 +25,9 @@ pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;
+pub mod seed;
 pub mod share;
+pub mod steps;
 pub mod telemetry;
 pub mod tiering;
 pub mod tls;
@@ -145,6 +147,8 @@ pub struct BrokerParts {
     pub telemetry: Telemetry,
     /// Rules and recent requests; `None` unless failures on demand are on.
     pub faults: Option<Arc<FaultState>>,
+    /// Set before a listener serves, if the broker has a seed folder.
+    pub seed: OnceLock<Arc<dyn seed::Seed>>,
     /// Is told what happens, if `is_observed`.
     pub observer: Arc<dyn Observer>,
     pub is_observed: bool,

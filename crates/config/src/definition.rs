@@ -301,7 +301,7 @@ mod tests {
         let count = |scope| table().of(scope).count();
         // 379 of Kafka's static keys, three that are only dynamic, and 36 of Ottla.
         assert_eq!(count(Scope::Broker), 418);
-        assert_eq!(count(Scope::Topic), 38);
+        assert_eq!(count(Scope::Topic), 39);
         assert_eq!(count(Scope::Group), 27);
         assert_eq!(count(Scope::ClientMetrics), 3);
         assert_eq!(table().by_name.len(), table().definitions.len());

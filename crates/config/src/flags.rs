@@ -77,11 +77,7 @@ impl Flags<'_> {
         if let Some(folder) = self.seed {
             set_seed(settings, folder)?;
         }
-        let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
-        if self.schema_registry && settings.get(registry).is_none_or(|it| it.text.is_empty()) {
-            let text = if self.port == Some(0) { "127.0.0.1:0" } else { ":8081" }.into();
-            settings.insert(registry.into(), Given { text, origin: "--schema-registry".into() });
-        }
+        self.add_registry(settings);
         let log_dirs = keys::LOG_DIRS.name;
         let is_overridden = settings.get(log_dirs).is_some_and(|it| it.origin == OVERRIDE);
         let (flag, directory) = match (self.data_dir, self.temporary_dir) {
@@ -121,6 +117,23 @@ impl Flags<'_> {
         }
         settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
         Ok(())
+    }
+
+    /// An empty listener turns off the registry that a seed implies.
+    fn add_registry(self, settings: &mut GivenSettings) {
+        let key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
+        let given = settings.get(key);
+        let origin = match settings.get(keys::OTTLA_SEED_DIR.name) {
+            _ if self.schema_registry && given.is_none_or(|it| it.text.is_empty()) => {
+                "--schema-registry".to_owned()
+            }
+            Some(seed) if given.is_none() && crate::seed::has_schemas(seed.text.trim()) => {
+                seed.origin.clone()
+            }
+            _ => return,
+        };
+        let text = if self.port == Some(0) { "127.0.0.1:0" } else { ":8081" }.into();
+        settings.insert(key.into(), Given { text, origin });
     }
 
     /// For the completed settings of a node without a file.

@@ -38,6 +38,8 @@ mod tests;
 mod topics;
 mod transactions;
 
+pub use self::topics::auto_creation::topic as automatic_topic;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 

@@ -26,10 +26,11 @@ use super::{
     StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
     unsupported,
 };
+use crate::broker::seed::is_loading;
 use crate::broker::{BrokerParts, advertised, failure_detection};
 use crate::cluster::{ClusterImage, features};
 use crate::config::listeners::Endpoint;
-use crate::config::{Config, RuntimeConfig, keys};
+use crate::config::{Config, RuntimeConfig, keys, seed};
 use crate::controller::{ControllerCloser, RegisterBroker};
 use crate::diagnostics::hints;
 use crate::log_manager::LogStore;
@@ -177,6 +178,7 @@ impl Core {
         let registered = register(parts, endpoints).await?;
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
+        check_seed(&wanted, &image)?;
         unsupported::check_cluster(&wanted, &image, &*platform.disk)?;
         storage::load(store, &wanted, &image)?;
         let marked = lost_replicas::start(parts, registered.is_clean, joined, control);
@@ -231,7 +233,10 @@ impl Core {
         if within(lifecycle.timeout(), listed).await != Some(true) {
             return Err(StartError::StaysFenced);
         }
-        topics_at_start::create(&parts.controller, wanted).await?;
+        // Only a cluster without topics loads a seed, so they come after that.
+        if seed::folder(wanted).is_none() {
+            topics_at_start::create(&parts.controller, wanted, wanted.topics_at_start()).await?;
+        }
         let running = parts.controller.image().offset;
         let _ = applied.clone().wait_for(|applied| *applied >= running).await;
         let mut jobs = storage::jobs(&parts.config, store);
@@ -302,6 +307,16 @@ impl Core {
         self.controlling.abort();
         self.quorum.close();
     }
+}
+
+/// Half of a seed must not be served as if it were whole.
+fn check_seed(config: &Config, image: &ClusterImage) -> Result<(), StartError> {
+    if is_loading(image) && seed::folder(config).is_none() {
+        let reason = "the load of a seed folder has not finished. Start with --seed FOLDER or \
+                      ottla.seed.dir to load it again, or remove the data directory";
+        return Err(StartError::Storage(reason.to_owned()));
+    }
+    Ok(())
 }
 
 /// Registers the broker, which is fenced until its heartbeats ask for more.

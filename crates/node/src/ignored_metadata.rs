@@ -2,7 +2,7 @@
 //! tokens that its settings do not enable. `[P]`
 
 use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, ResourceType};
-use crate::config::{Config, Scope, ignored};
+use crate::config::{Config, Scope, ignored, seed};
 use crate::types::SortedSet;
 
 /// Maximum number of warnings about settings, because clients can store any key for a broker.
@@ -28,6 +28,7 @@ impl IgnoredMetadata {
             let Some((scope, owner)) = owner(config, resource) else { continue };
             for (key, text) in image.settings(resource).into_iter().flat_map(|all| all.iter()) {
                 if self.settings.len() < MAX_SETTINGS
+                    && **key != *seed::LOADING
                     && let Some(problem) = ignored::of_stored(config, scope, key, text)
                     && self.settings.insert(problem.clone())
                 {

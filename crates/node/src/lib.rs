@@ -30,7 +30,7 @@ pub mod storage;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod tiering;
-mod topics_at_start;
+pub mod topics_at_start;
 pub mod transports;
 pub mod unsupported;
 

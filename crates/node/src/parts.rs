@@ -75,6 +75,7 @@ pub fn parts(
         controller: controller.clone(),
         authorizer: Default::default(),
         tls: Default::default(),
+        seed: Default::default(),
         partitions,
         replica_fetchers: replication::fetchers(&config, platform),
         incarnation_id,

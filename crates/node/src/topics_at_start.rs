@@ -21,8 +21,11 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 ///
 /// If the controller refuses one of them. The others are created.
-pub async fn create(controller: &Controller, config: &Config) -> Result<(), StartError> {
-    let topics = config.topics_at_start();
+pub async fn create(
+    controller: &Controller,
+    config: &Config,
+    topics: &[TopicAtStart],
+) -> Result<(), StartError> {
     let image = controller.image();
     let missing: Vec<_> =
         topics.iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
@@ -106,7 +109,7 @@ fn goes_on(config: &Config) -> bool {
 }
 
 /// The nodes of a new cluster start together, so the first one finds too few brokers for replicas.
-async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&TopicAtStart]) {
+pub async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&TopicAtStart]) {
     let replicas = |topic: &&TopicAtStart| match topic.replication_factor {
         -1 => config.get(keys::DEFAULT_REPLICATION_FACTOR),
         given => given.into(),

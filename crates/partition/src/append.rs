@@ -12,7 +12,7 @@ use super::role::{PartitionState, min_in_sync};
 use super::{Partition, PartitionError};
 use crate::log::LogError;
 use crate::log::{AppendInfo, ProducerContext, VerificationGuard};
-use crate::records::append_plan::{AppendPlan, ValidateError};
+use crate::records::append_plan::{AppendOrigin, AppendPlan, ValidateError};
 use crate::records::validate::{AppendRules, ProducedBatch, validate};
 use crate::sys::tasks;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -132,6 +132,31 @@ impl Partition {
         });
         self.traffic.produced(&appended);
         appended
+    }
+
+    /// Appends a batch whose records another cluster has accepted, at another time and perhaps
+    /// compressed. The topic's limits for producers do not apply, and the timestamps stay.
+    pub fn append_copy(
+        self: &Arc<Self>,
+        batch: &ProducedBatch,
+    ) -> Result<Appended, PartitionError> {
+        let context = ProducerContext::of(AppendOrigin::Client);
+        self.append_checked(LeaderEpoch::NONE, &context, Acks::All, |rules, _| {
+            let rules = AppendRules {
+                max_message_bytes: usize::MAX,
+                compacted: false,
+                timestamp_before_max_ms: i64::MAX,
+                timestamp_after_max_ms: i64::MAX,
+                ..*rules
+            };
+            batch.validate(context.origin, &rules, batch.header().max_timestamp)
+        })
+    }
+
+    /// Makes all that this replica has durable. It blocks.
+    pub fn sync_now(&self) -> Result<(), PartitionError> {
+        let epoch = self.state.lock().leader_epoch;
+        self.sync(epoch)
     }
 
     /// Records are checked before the lock is taken, since that is most of the work.

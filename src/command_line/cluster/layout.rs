@@ -11,6 +11,7 @@ use ottla_config::flags::{as_log_dir, may_write_unasked};
 use super::Arguments;
 use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
+use crate::config::seed::has_schemas;
 use crate::config::{Key, keys};
 use crate::network::is_port_taken;
 use crate::node::local::ReservedPorts;
@@ -147,7 +148,10 @@ impl Layout {
             (keys::OTTLA_HTTP_LISTENER.name, http),
             (keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name, registry),
         ];
-        let others = self.overrides.iter().filter(|(key, _)| own.iter().all(|it| key != it.0));
+        let others = self
+            .overrides
+            .iter()
+            .filter(|(key, _)| own.iter().all(|it| key != it.0 || it.1.is_none()));
         let own = own.iter().filter_map(|(key, it)| Some(((*key).to_owned(), (*it).clone()?)));
         for (key, value) in others.cloned().chain(own) {
             let _ = writeln!(text, "{}={}", escaped(&key), escaped(&value));
@@ -203,10 +207,21 @@ fn http_listener(arguments: &Arguments, index: u16) -> Option<String> {
 /// The same for the schema registry.
 fn registry_listener(arguments: &Arguments, index: u16) -> Option<String> {
     let usual = if arguments.port == 0 { "127.0.0.1:0" } else { "localhost:8081" };
-    let set =
-        given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name).filter(|it| !it.is_empty());
-    let first = set.cloned().or_else(|| arguments.schema_registry.then(|| usual.to_owned()))?;
+    let set = given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name);
+    // Each node would otherwise take port 8081 for it.
+    let is_implied = set.is_none() && seed_folder(arguments).is_some_and(|it| has_schemas(&it));
+    let usual = (arguments.schema_registry || is_implied).then(|| usual.to_owned());
+    let first = set.filter(|it| !it.is_empty()).cloned().or(usual)?;
     Some(nth_address(first, index))
+}
+
+fn seed_folder(arguments: &Arguments) -> Option<String> {
+    let variable = std::env::var("KAFKA_OTTLA_SEED_DIR")
+        .ok()
+        .filter(|_| !arguments.fixture.ignores_variables());
+    variable
+        .or_else(|| arguments.seed.clone())
+        .or_else(|| given(arguments, keys::OTTLA_SEED_DIR.name).cloned())
 }
 
 fn nth_address(first: String, index: u16) -> String {

@@ -12,6 +12,7 @@ mod pages;
 mod peer;
 mod processes;
 mod report;
+mod seed_log;
 mod watchdog;
 
 use std::io::{self, IsTerminal as _, Write};
@@ -26,6 +27,7 @@ use tokio::net::TcpListener;
 use self::control::Control;
 use self::layout::Layout;
 use self::processes::{Processes, State};
+use self::seed_log::SeedLog;
 use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
 use crate::node::local::{OWN_KEYS, check_replicas};
@@ -137,6 +139,7 @@ async fn supervise(
     if arguments.temporary {
         check_replicas(&config, arguments.nodes.into())?;
     }
+    let seed_log = SeedLog::before_start(processes);
     processes.ids().try_for_each(|id| processes.start(id))?;
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     if let Some(listener) = listener {
@@ -146,6 +149,7 @@ async fn supervise(
     let reports: &mut dyn Write = if arguments.fixture.json {
         if !processes.are_ready(processes.ids().len()).await {
             processes.report_ended(&mut errors)?;
+            seed_log.problems().iter().try_for_each(|it| writeln!(errors, "{it}"))?;
             return Ok(1);
         }
         let Layout { nodes, directory, .. } = &processes.layout;
@@ -157,7 +161,7 @@ async fn supervise(
             // The watchdog removes it.
             None,
             &processes.describe(),
-            config.warnings(),
+            &[config.warnings(), &seed_log.problems()].concat(),
             out,
         )?;
         &mut errors
@@ -169,6 +173,7 @@ async fn supervise(
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;
         let are_ready = within(START_TIMEOUT, processes.are_ready(processes.ids().len())).await;
+        seed_log.problems().iter().try_for_each(|it| writeln!(out, "{it}"))?;
         if processes.has_failed_start() {
             processes.report_ended(out)?;
             writeln!(out, "The cluster has not started, so all nodes stop.")?;

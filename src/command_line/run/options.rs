@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 
 use crate::command_line::{CommandError, key_and_value};
 use crate::config::keys;
+use crate::config::seed::has_schemas;
 use crate::node::test_broker::port::taken_on;
 
 const KAFKA_PORT: u16 = 9092;
@@ -63,7 +64,9 @@ impl Options {
             (keys::OTTLA_HTTP_LISTENER.name, "127.0.0.1:0".to_owned()),
             (keys::OTTLA_FAULTS_ENABLE.name, "true".to_owned()),
         ];
-        all.extend(self.schema_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
+        let folder = self.seed.as_deref().or_else(|| self.given(keys::OTTLA_SEED_DIR.name));
+        let has_registry = self.schema_registry || folder.is_some_and(has_schemas);
+        all.extend(has_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
         all.retain(|(key, _)| self.given(key).is_none());
         all.extend(self.overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
         all

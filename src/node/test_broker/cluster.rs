@@ -10,7 +10,7 @@ use super::port::fixed_address;
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
 use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
-use crate::config::{Config, ConfigError, keys};
+use crate::config::{Config, ConfigError, keys, seed};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::sys::random::Random;
@@ -64,7 +64,10 @@ impl TestCluster {
             brokers[0] = address;
         }
         let controllers = reserve()?;
-        let mut registries = if builder.has_registry { reserve()? } else { Vec::new() };
+        let folder = builder.settings.iter().rfind(|it| it.0 == keys::OTTLA_SEED_DIR.name);
+        let has_registry =
+            builder.has_registry || folder.is_some_and(|it| seed::has_schemas(&it.1));
+        let mut registries = if has_registry { reserve()? } else { Vec::new() };
         ports.hand_over();
         let voters: Vec<_> = (1..).zip(&controllers).map(|(id, at)| format!("{id}@{at}")).collect();
         let cluster_id = uuid_text(Random::from_system().uuid());

@@ -3,6 +3,7 @@
 use crate::RequestContext;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::faults::actions::{RESET_TAG, respond_to_reset};
+use crate::broker::seed;
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
@@ -57,21 +58,23 @@ pub async fn handle(
     response
 }
 
-/// What another node asks of this node's observer, or a step of its reset.
+/// What another node asks of this node's observer, or a step of its reset or seed.
 async fn for_other_node(
     context: &RequestContext<'_>,
     request: &DescribeClusterRequest,
 ) -> Option<RawTaggedField> {
-    let is_query =
-        |it: &&RawTaggedField| it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES;
+    let is_query = |it: &&RawTaggedField| {
+        it.tag == seed::TAG || it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES
+    };
     let query = request.unknown_tagged_fields.iter().find(is_query)?;
     context
         .is_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
         .then_some(())?;
-    if query.tag == RESET_TAG {
-        return respond_to_reset(context.broker, query).await;
+    match query.tag {
+        RESET_TAG => respond_to_reset(context.broker, query).await,
+        seed::TAG => Box::pin(seed::respond(context.broker, query)).await,
+        _ => context.broker.observer.respond(context.broker, query).await,
     }
-    context.broker.observer.respond(context.broker, query).await
 }
 
 fn brokers(image: &ClusterImage, listener: &str, fenced_too: bool) -> Vec<DescribeClusterBroker> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::alteration::base_name;
+use crate::config::seed::SUSPENDED_RETENTION;
 use crate::config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
 use crate::logging::loggers::LogLevel;
 use crate::types::{SortedMap, SortedSet};
@@ -109,7 +110,8 @@ pub fn logger_entries(levels: &BTreeMap<String, LogLevel>) -> Vec<Entry> {
 /// All keys of a topic; internal ones only if they are set.
 pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
     let settings = &config.behavior().to_shown(settings);
-    let keys = config.table().of(Scope::Topic);
+    // Tools copy the settings that they see to other clusters, or remove those that they do not know.
+    let keys = config.table().of(Scope::Topic).filter(|key| key.name != SUSPENDED_RETENTION);
     let shown = keys.filter(|key| !key.internal || settings.contains_key(key.name));
     shown
         .map(|key| {

@@ -63,7 +63,7 @@ use crate::cluster::features::KRAFT_VERSION;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::{ApiError, ErrorCode};
+use crate::protocol::{ApiError, ErrorCode, Message};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::replicated::TypedCommand;
@@ -219,6 +219,11 @@ impl Controller {
                 Err(_) => Err(not_controller()),
             }
         })
+    }
+
+    /// Sends a request of this node to the active controller, which must be another node.
+    pub async fn call_remote<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
+        self.remote.call(request).await
     }
 
     /// Creates one topic.

@@ -97,7 +97,7 @@ impl RemoteController {
         Some(self.raft.upgrade()?.standing().borrow().epoch)
     }
 
-    async fn call<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
+    pub(super) async fn call<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
         self.call_with(&self.clients, request).await
     }
 

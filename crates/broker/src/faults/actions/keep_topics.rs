@@ -13,13 +13,12 @@ use tracing::info;
 use super::topics::restore_topics_at_start;
 use super::{FaultError, TIMEOUT, applied, in_time, leftovers, logs};
 use crate::BrokerParts;
-use crate::cluster::ClusterImage;
+use crate::config::topics_at_start::TopicAtStart;
 use crate::faults::emptied;
 use crate::log_manager::LogStore;
 use crate::network::client::NodeClients;
 use crate::protocol::RawTaggedField;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
-use crate::protocol::messages::requests::DescribeCluster;
+use crate::steps::{self, StepError, StepResult, keeps_leaders};
 use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, Offset};
 
@@ -49,17 +48,12 @@ struct Order {
     metadata_offset: i64,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) enum StepError {
-    /// A leader is moving or loading, or a broker does not respond.
-    Retry,
-    Failed(String),
-}
-
-pub(super) type StepResult = Result<(), StepError>;
-
 /// Deletes all records, open transactions, and groups without connected members.
-pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+/// Creates those of `topics` that are missing.
+pub async fn reset_keeping_topics(
+    parts: &Arc<BrokerParts>,
+    topics: &[TopicAtStart],
+) -> Result<(), FaultError> {
     let cause =
         "a broker does not respond, or a partition has no leader or too few replicas in sync";
     // Steps wait for replication, so they must not share connections with other requests.
@@ -67,7 +61,7 @@ pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultE
     let clients = Arc::new(NodeClients::new(transport, "ottla-faults".to_owned(), TIMEOUT));
     in_time(cause, async {
         loop {
-            restore_topics_at_start(parts).await?;
+            restore_topics_at_start(parts, topics).await?;
             match all_steps(parts, &clients).await {
                 Ok(()) => break,
                 Err(StepError::Retry) => sleep(RESTART_DELAY).await,
@@ -96,16 +90,6 @@ async fn all_steps(parts: &Arc<BrokerParts>, clients: &Arc<NodeClients>) -> Step
     Ok(())
 }
 
-/// True if each partition has had one leader all the time, so that no step has missed it.
-fn keeps_leaders(before: &ClusterImage, now: &ClusterImage) -> bool {
-    before.topics.values().all(|topic| {
-        let partitions = now.topic_by_id(topic.id).into_iter().flat_map(|it| &it.partitions);
-        partitions
-            .zip(&topic.partitions)
-            .all(|(now, before)| now.leader.is_some() && now.leader_epoch == before.leader_epoch)
-    })
-}
-
 async fn send(
     parts: Arc<BrokerParts>,
     clients: Arc<NodeClients>,
@@ -115,22 +99,10 @@ async fn send(
     if broker == parts.node_id {
         return carry_out(&parts, order).await;
     }
-    let image = parts.controller.image();
-    let endpoint = parts.other_brokers.endpoint(&image, broker).ok_or(StepError::Retry)?;
-    let unknown_tagged_fields = Vec::from_iter(field(&order));
-    let request = DescribeCluster { unknown_tagged_fields, ..Default::default() };
     applied(&parts, Offset(order.metadata_offset)).await;
-    let mut images = parts.image.subscribe();
-    let is_fenced = |image: &Arc<ClusterImage>| image.broker(broker).is_none_or(|it| it.fenced);
-    // A paused broker closes no connection.
-    let response: Option<DescribeClusterResponse> = tokio::select! {
-        biased;
-        response = clients.call((&endpoint.host, endpoint.port), &request) => response.ok(),
-        () = async { drop(images.wait_for(is_fenced).await) } => None,
-    };
-    let fields = response.ok_or(StepError::Retry)?.unknown_tagged_fields;
-    let result = fields.iter().find(|it| it.tag == RESET_TAG);
-    result.and_then(|it| serde_json::from_slice(&it.data).ok()).unwrap_or_else(|| {
+    let order = field(&order).ok_or(StepError::Retry)?;
+    let result = steps::call(&parts, &clients, broker, order).await?;
+    result.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
         Err(StepError::Failed(format!(
             "Node {broker} refuses the reset. It needs ottla.faults.enable=true, and this version."
         )))

@@ -6,7 +6,6 @@ use ottla_groups::Kind;
 
 use super::RETRY_DELAY;
 use super::coordinators::end_share_sessions;
-use super::keep_topics::{StepError, StepResult};
 use crate::client::offsets::EARLIEST;
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command::{
@@ -22,19 +21,13 @@ use crate::coordinator::transaction::state::TransactionState::{
 };
 use crate::ends::ends;
 use crate::protocol::ErrorCode;
+use crate::steps::{StepError, StepResult};
 use crate::sys::clock::sleep;
 use crate::types::TopicPartition;
 use crate::{Broadcast, BrokerParts};
 
 /// A transaction gets so long from its start to end by itself, because an abort fences its producer.
 const GRACE_MS: i64 = 1000;
-
-/// A coordinator fails while it moves, loads, or lacks replicas.
-impl From<ErrorCode> for StepError {
-    fn from(_: ErrorCode) -> Self {
-        Self::Retry
-    }
-}
 
 /// Returns when the transactions that are open now have their markers.
 pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {

@@ -6,15 +6,14 @@ use std::time::Duration;
 use ottla_groups::Quoted;
 use serde::Serialize;
 
-use super::keep_topics::{StepError, StepResult};
 use super::topics::{find_topic, is_internal, survives_reset};
-use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, in_time};
+use super::{FaultError, PEER_TIMEOUT, catch_up, in_time};
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::topic::{cleaner_limits, log_config};
 use crate::log_manager::LogStore;
 use crate::other_replicas::OtherReplicas;
-use crate::partition::Partition;
+use crate::steps::{StepError, StepResult, committed};
 use crate::sys::clock::{sleep, within};
 use crate::sys::tasks::blocking;
 use crate::types::{Offset, Sort as _, TopicPartition};
@@ -158,15 +157,5 @@ async fn maintain(
     match leaders.find(|leader| *leader != parts.node_id) {
         Some(node) if led.is_empty() => Err(FaultError::other_node(node, "a leader of the topic")),
         _ => Ok(led),
-    }
-}
-
-/// Waits until the present records are below the high watermark, as others are not touched.
-async fn committed(replicas: &[Arc<Partition>]) {
-    for replica in replicas {
-        let end = replica.offsets().log_end;
-        while replica.offsets().high_watermark < end {
-            sleep(RETRY_DELAY).await;
-        }
     }
 }

@@ -8,20 +8,23 @@ mod coordinators;
 mod keep_topics;
 mod leftovers;
 mod logs;
-mod topics;
+pub(crate) mod topics;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
-pub use self::keep_topics::{RESET_TAG, reset_keeping_topics, respond_to_reset};
+pub use self::keep_topics::{RESET_TAG, respond_to_reset};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
-pub use self::topics::{move_leader, reset};
+pub use self::topics::{TOPICS_PER_CREATION, TOPICS_PER_DELETION, check_controller, move_leader};
 use super::FaultError;
 use crate::BrokerParts;
+use crate::config::topics_at_start::TopicAtStart;
 use crate::controller::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,
 };
+use crate::steps::applied;
 use crate::sys::clock::within;
 use crate::types::{BrokerId, Offset, Sort as _};
 
@@ -36,6 +39,26 @@ const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// Maximum number of valid choices in an error.
 const MAX_CHOICES: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResetKind {
+    Whole,
+    KeepingTopics,
+}
+
+impl ResetKind {
+    /// Afterwards `topics` exist, and are empty.
+    pub async fn run(
+        self,
+        parts: &Arc<BrokerParts>,
+        topics: &[TopicAtStart],
+    ) -> Result<(), FaultError> {
+        match self {
+            Self::Whole => topics::reset(parts, topics).await,
+            Self::KeepingTopics => keep_topics::reset_keeping_topics(parts, topics).await,
+        }
+    }
+}
 
 impl FaultError {
     /// `role` is what the node is, such as "the active controller".
@@ -75,11 +98,6 @@ pub async fn catch_up(parts: &BrokerParts) {
         within(PEER_TIMEOUT, learn).await;
     }
     applied(parts, image.offset).await;
-}
-
-async fn applied(parts: &BrokerParts, offset: Offset) {
-    // The sender is in `parts`, so the channel stays open.
-    let _ = parts.image.subscribe().wait_for(|image| image.offset >= offset).await;
 }
 
 /// The valid choices for an error: the first ones in order, or "none".

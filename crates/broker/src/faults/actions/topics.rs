@@ -12,6 +12,7 @@ use tracing::info;
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, applied, choices, in_time};
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
+use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
 use crate::controller::{
     AlterReassignments, CreateTopic, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
@@ -35,16 +36,18 @@ const NO_QUORUM: &str = "the controllers have no majority";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of topics in one deletion; the controller limits the records of a command.
-const TOPICS_PER_DELETION: usize = 5000;
+pub const TOPICS_PER_DELETION: usize = 5000;
+/// The same for a creation, which has a record for each partition and setting.
+pub const TOPICS_PER_CREATION: usize = 100;
 
 /// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
 
-/// Deletes all topics but those of `survives_reset`, and creates those of the configuration again.
+/// Deletes all topics but those of `survives_reset`, and creates `topics` again.
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
-pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+pub async fn reset(parts: &Arc<BrokerParts>, topics: &[TopicAtStart]) -> Result<(), FaultError> {
     if !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
         let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
         return Err(FaultError::Conflict(text.to_owned()));
@@ -54,7 +57,7 @@ pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
         // Repeated if a client has created one of the topics first, with other settings.
         loop {
             check_active(parts).await?;
-            match replace_topics(parts, &mut deleted, &mut created).await {
+            match replace_topics(parts, topics, &mut deleted, &mut created).await {
                 Ok(()) => break,
                 Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
                 Err(error) => check_retriable(&error).await?,
@@ -81,13 +84,14 @@ pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
 /// |---|---|
 /// | the registry's | serializers cache ids and do not register again, so each id must stay readable |
 /// | tiered storage's | it is the only list of the objects that the deleted topics have in the store |
-pub(super) fn survives_reset(config: &Config, topic: &str) -> bool {
+pub fn survives_reset(config: &Config, topic: &str) -> bool {
     [DEFAULT_SCHEMAS_TOPIC, REMOTE_METADATA_TOPIC].contains(&topic)
         || topic == config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)
 }
 
 async fn replace_topics(
     parts: &BrokerParts,
+    at_start: &[TopicAtStart],
     deleted: &mut HashSet<TopicId>,
     created: &mut HashSet<TopicId>,
 ) -> Result<(), ApiError> {
@@ -103,7 +107,7 @@ async fn replace_topics(
         // The only error for a single topic is that it has been deleted already.
         parts.controller.submit(DeleteTopics(ids)).await?;
     }
-    let mut wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
+    let mut wanted: Vec<_> = at_start.iter().map(CreateTopic::from).collect();
     wanted.retain(|topic| {
         !survives_reset(&config, &topic.name) || image.topic(&topic.name).is_none()
     });
@@ -111,11 +115,14 @@ async fn replace_topics(
 }
 
 /// Creates those of the topics at start that a test has deleted.
-pub(super) async fn restore_topics_at_start(parts: &BrokerParts) -> Result<(), FaultError> {
+pub(super) async fn restore_topics_at_start(
+    parts: &BrokerParts,
+    at_start: &[TopicAtStart],
+) -> Result<(), FaultError> {
     loop {
         check_active(parts).await?;
-        let (config, image) = (parts.config.current(), parts.controller.image());
-        let mut wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
+        let image = parts.controller.image();
+        let mut wanted: Vec<_> = at_start.iter().map(CreateTopic::from).collect();
         wanted.retain(|topic| image.topic(&topic.name).is_none());
         match create_topics(parts, wanted, &mut HashSet::default()).await {
             Ok(()) => return Ok(()),
@@ -130,12 +137,12 @@ async fn create_topics(
     wanted: Vec<CreateTopic>,
     created: &mut HashSet<TopicId>,
 ) -> Result<(), ApiError> {
-    if wanted.is_empty() {
-        return Ok(());
+    let mut results = Vec::new();
+    for topics in wanted.chunks(TOPICS_PER_CREATION) {
+        let command = CreateTopics { topics: topics.to_vec(), validate_only: false };
+        results.extend(parts.controller.submit(command).await?);
     }
-    for result in
-        parts.controller.submit(CreateTopics { topics: wanted, validate_only: false }).await?
-    {
+    for result in results {
         match result {
             Ok(topic) => _ = created.insert(topic.id),
             // The broker has started without it, too.
@@ -251,6 +258,11 @@ async fn elect(
     }
 }
 
+/// Fails unless this node can begin a reset.
+pub async fn check_controller(parts: &BrokerParts) -> Result<(), FaultError> {
+    in_time(NO_QUORUM, check_active(parts)).await
+}
+
 /// Waits until there is an active controller, and fails if it is another node.
 async fn check_active(parts: &BrokerParts) -> Result<(), FaultError> {
     while !parts.controller.is_active() {
@@ -298,7 +310,7 @@ async fn everywhere(parts: &Arc<BrokerParts>, topic: Option<&str>, is_visible: I
     within(5 * PEER_TIMEOUT, others.join_all()).await;
 }
 
-pub(super) fn is_internal(topic: &str) -> bool {
+pub fn is_internal(topic: &str) -> bool {
     [GROUP_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
 }
 

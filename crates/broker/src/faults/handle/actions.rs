@@ -7,6 +7,7 @@ use tracing::info;
 use super::Faults;
 use crate::BrokerParts;
 
+use crate::faults::actions::ResetKind;
 use crate::faults::{FaultError, PartitionOffsets, actions};
 
 /// Actions. Each returns when the next request of a client sees its effect, and fails if there is
@@ -68,15 +69,13 @@ impl Faults {
 
     /// Deletes all topics, groups and transactions of the cluster and creates the topics at start
     /// again. If that succeeds, it also removes the rules and recent requests of this broker.
-    /// The schemas of a registry stay, since serializers cache their ids.
+    /// The schemas of a registry stay, since serializers cache their ids. A broker with a seed returns to
+    /// the state of that folder.
     ///
     /// Create all clients anew afterwards, or use [`Self::reset_keeping_topics`].
     pub async fn reset(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand");
-        self.run(actions::reset(&self.broker()?)).await?;
-        self.clear_rules();
-        self.clear_requests();
-        Ok(())
+        self.reset_as(ResetKind::Whole).await
     }
 
     /// A reset for clients that stay alive. Topics lose their records, and their offsets go on. Open
@@ -84,7 +83,15 @@ impl Faults {
     /// requests and schemas are treated as by [`Self::reset`].
     pub async fn reset_keeping_topics(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand, keeping its topics");
-        self.run(actions::reset_keeping_topics(&self.broker()?)).await?;
+        self.reset_as(ResetKind::KeepingTopics).await
+    }
+
+    async fn reset_as(&self, kind: ResetKind) -> Result<(), FaultError> {
+        let parts = self.broker()?;
+        match parts.seed.get() {
+            Some(seed) => self.run(seed.reset(&parts, kind)).await?,
+            None => self.run(kind.run(&parts, parts.config.current().topics_at_start())).await?,
+        }
         self.clear_rules();
         self.clear_requests();
         Ok(())

@@ -1,0 +1,94 @@
+//! Writes the records and offsets of a folder to topics that exist.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_tools::folder::{Chunk, Folder, Target, summary};
+use tokio::sync::mpsc;
+
+use super::{metadata, on_thread};
+use crate::broker::BrokerParts;
+use crate::broker::seed::SeedWriter;
+use crate::broker::steps::{StepError, StepResult};
+use crate::cluster::{ClusterImage, ConfigResource};
+use crate::config::Config;
+use crate::config::topic::{get, log_config};
+use crate::types::SortedMap;
+
+/// With the delay, they outlast the session of a broker that has died.
+pub const ATTEMPTS: usize = 40;
+pub const RETRY_DELAY: Duration = Duration::from_millis(500);
+pub const UNSTABLE: &str =
+    "a broker does not respond, or a partition has no leader or too few replicas in sync";
+
+/// So many chunks can wait between the thread that reads and the task that writes.
+const QUEUED_CHUNKS: usize = 4;
+
+pub struct Filled {
+    pub summary: String,
+    pub warnings: Vec<String>,
+}
+
+/// The schemas go to `schemas_topic`, if that is new.
+pub async fn fill(
+    parts: &BrokerParts,
+    folder: &Arc<Folder>,
+    schemas_topic: Option<String>,
+) -> StepResult<Filled> {
+    if folder.topics.values().any(|it| it.has_offsets()) {
+        metadata::create(parts, folder, &[metadata::offsets_topic(parts)]).await?;
+    }
+    let writer = SeedWriter::new(parts).await;
+    let config = parts.config.current();
+    let targets = folder.topics.keys().map(|name| target(&writer.image, &config, name));
+    let targets: Vec<_> = targets.collect::<Option<_>>().ok_or(StepError::Retry)?;
+    let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let now = parts.clock.wall();
+    let source = Arc::clone(folder);
+    let reading = on_thread(move || {
+        let sink =
+            &mut |chunk| sender.blocking_send(chunk).map_err(|_| "the load has ended".to_owned());
+        schemas_topic.map(|topic| source.read_schemas(&topic, now, sink)).transpose()?;
+        let mut warnings = Vec::new();
+        for (topic, target) in source.topics.values().zip(targets) {
+            warnings.extend(source.read_records(topic, target, now, sink)?);
+        }
+        Ok(warnings)
+    });
+    let mut offsets = SortedMap::<String, Vec<_>>::new();
+    let mut total = 0;
+    while let Some(Chunk { name, batches, records, groups }) = chunks.recv().await {
+        let first = writer.append(&name, batches).await?;
+        for (group, read) in groups {
+            offsets.entry(group).or_default().push((
+                name.topic.to_string(),
+                name.partition,
+                first + read,
+            ));
+        }
+        if folder.topics.contains_key(&*name.topic) {
+            total += records as usize;
+        }
+    }
+    let warnings = reading.await.map_err(StepError::Failed)?;
+    let summary = summary(
+        folder.topics.len(),
+        folder.subjects.registry.subject_count(),
+        total,
+        offsets.len(),
+    );
+    for (group, offsets) in offsets {
+        writer.commit(&group, offsets).await?;
+    }
+    writer.finish().await?;
+    Ok(Filled { summary, warnings })
+}
+
+fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {
+    let own = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
+    Some(Target {
+        partitions: image.topic(name)?.partitions.len().try_into().ok()?,
+        is_compacted: log_config(&own, config).cleanup_policy.compact,
+        has_append_time: get::<String>("message.timestamp.type", &own, config)? == "LogAppendTime",
+    })
+}

@@ -1,0 +1,225 @@
+//! The topics of a seed, and the changes of the cluster's metadata that its load makes.
+//!
+//! The loading broker need not be the active controller, so each change is a command and a request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_node::topics_at_start;
+use ottla_registry::TOPIC_CONFIGS;
+use ottla_tools::folder::Folder;
+
+use crate::broker::BrokerParts;
+use crate::broker::faults::actions::{TOPICS_PER_CREATION, TOPICS_PER_DELETION};
+use crate::broker::seed::{GROUP_TOPIC, REMOTE_METADATA_TOPIC, is_internal, is_loading};
+use crate::broker::steps::{StepError, StepResult};
+use crate::cluster::{ClusterImage, ConfigResource, ResourceType, Topic};
+use crate::config::seed::{INHERITED, LOADING, SUSPENDED_RETENTION};
+use crate::config::topics_at_start::TopicAtStart;
+use crate::config::{Config, keys};
+use crate::controller::{
+    AlterSettings, Controller, DeleteTopics, IncrementalAlterConfigs, SettingChange, TopicRef,
+};
+use crate::handlers::automatic_topic;
+use crate::node::StartError;
+use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use crate::protocol::{ApiError, ErrorCode};
+use crate::sys::clock::within;
+
+/// How long a change waits to reach this node before it is sent again.
+const RESEND_DELAY: Duration = Duration::from_millis(500);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// All but the one that a broker creates without any client.
+pub fn data_topics(image: &ClusterImage) -> impl Iterator<Item = &Arc<Topic>> {
+    image.topics.values().filter(|it| &*it.name != REMOTE_METADATA_TOPIC)
+}
+
+/// Refuses topics that the broker or its registry writes.
+pub fn check_names(folder: &Folder, config: &Config) -> Result<(), String> {
+    match folder.topics.keys().find(|name| is_internal(config, name)) {
+        Some(name) => Err(folder.topic_error(name, format!("{name} is internal"))),
+        None => Ok(()),
+    }
+}
+
+pub fn topics(folder: &Folder) -> Vec<TopicAtStart> {
+    let all = folder.topics.values().map(|topic| {
+        let mut new = topic.definition.clone();
+        if topic.has_records() {
+            let own = new.settings.iter().find(|it| it.0 == "retention.ms");
+            let retention = own.map_or(INHERITED, |it| &it.1).to_owned();
+            new.settings.push((SUSPENDED_RETENTION.to_owned(), retention));
+        }
+        new
+    });
+    all.collect()
+}
+
+/// As a registry would create it. A registry that found it missing beside other topics would warn.
+pub fn schemas_topic(folder: &Folder, config: &Config) -> Option<TopicAtStart> {
+    let is_needed = crate::node::registry::address(config).is_some()
+        || folder.subjects.registry.records().next().is_some();
+    is_needed.then(|| TopicAtStart {
+        name: config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC),
+        partitions: 1,
+        replication_factor: config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+        settings: TOPIC_CONFIGS.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+    })
+}
+
+/// As the first group would create it.
+pub fn offsets_topic(parts: &BrokerParts) -> TopicAtStart {
+    let brokers = parts.controller.image().unfenced_brokers().count();
+    let topic = automatic_topic(GROUP_TOPIC, &parts.config.current(), brokers);
+    TopicAtStart {
+        name: topic.name,
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        settings: topic
+            .settings
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect(),
+    }
+}
+
+/// Creates those that are missing.
+pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart]) -> StepResult {
+    let config = parts.config.current();
+    for topics in topics.chunks(TOPICS_PER_CREATION) {
+        topics_at_start::create(&parts.controller, &config, topics).await.map_err(|error| {
+            let name = if let StartError::Topic { name, .. } = &error { &**name } else { "" };
+            StepError::Failed(folder.topic_error(name, error.to_string()))
+        })?;
+    }
+    // Some refusals are only a warning there.
+    let image = parts.controller.image();
+    match topics.iter().find(|it| image.topic(&it.name).is_none()) {
+        Some(it) => Err(StepError::Failed(
+            folder.topic_error(&it.name, format!("topic {} cannot be created", it.name)),
+        )),
+        None => Ok(()),
+    }
+}
+
+enum Change {
+    Mark(bool),
+    DeleteUnfinished,
+}
+
+pub async fn set_mark(parts: &BrokerParts, is_set: bool) -> Result<(), String> {
+    Change::Mark(is_set).make(&parts.controller).await
+}
+
+/// Deletes the topics of a load that has not ended.
+pub async fn delete_unfinished(parts: &BrokerParts) -> Result<(), String> {
+    Change::DeleteUnfinished.make(&parts.controller).await
+}
+
+impl Change {
+    /// Repeats it until this node sees its effect.
+    async fn make(self, controller: &Controller) -> Result<(), String> {
+        let mut images = controller.watch();
+        let repeated = async {
+            while let image = controller.image()
+                && !self.is_made(&image)
+            {
+                let sent = match self {
+                    Self::Mark(is_set) => send_mark(controller, is_set).await,
+                    Self::DeleteUnfinished => send_deletion(controller, &image).await,
+                };
+                if let Err(error) = sent
+                    && !matches!(
+                        error.code,
+                        ErrorCode::NotController
+                            | ErrorCode::RequestTimedOut
+                            | ErrorCode::UnknownTopicId
+                    )
+                {
+                    return Err(format!("the controller refuses it: {error}"));
+                }
+                let arrives = async { images.wait_for(|it| self.is_made(it)).await.is_ok() };
+                if within(RESEND_DELAY, arrives).await == Some(false) {
+                    return Err("the metadata log is closed".to_owned());
+                }
+            }
+            Ok(())
+        };
+        within(CHANGE_TIMEOUT, repeated)
+            .await
+            .unwrap_or_else(|| Err("there is no active controller".into()))
+    }
+
+    fn is_made(&self, image: &ClusterImage) -> bool {
+        match self {
+            Self::Mark(is_set) => is_loading(image) == *is_set,
+            Self::DeleteUnfinished => !is_loading(image) || data_topics(image).next().is_none(),
+        }
+    }
+}
+
+async fn send_mark(controller: &Controller, is_set: bool) -> Result<(), ApiError> {
+    if controller.is_active() {
+        let change = if is_set { SettingChange::Set("true".into()) } else { SettingChange::Delete };
+        let resources = vec![AlterSettings {
+            resource: ConfigResource::all_brokers(),
+            changes: vec![(LOADING.into(), change)],
+        }];
+        let results =
+            controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await?;
+        return results.into_iter().collect();
+    }
+    let configs = vec![AlterableConfig {
+        name: LOADING.into(),
+        config_operation: if is_set { SET } else { DELETE },
+        value: is_set.then(|| "true".into()),
+        ..Default::default()
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: ResourceType::Broker as i8,
+        configs,
+        ..Default::default()
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let response: IncrementalAlterConfigsResponse = controller.call_remote(&request).await?;
+    response
+        .responses
+        .iter()
+        .try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref()))
+}
+
+/// By id, so that a late request cannot delete the topics of the next attempt.
+async fn send_deletion(controller: &Controller, image: &ClusterImage) -> Result<(), ApiError> {
+    debug_assert!(is_loading(image), "only the mark allows it");
+    let ids = Vec::from_iter(data_topics(image).map(|it| it.id).take(TOPICS_PER_DELETION));
+    if controller.is_active() {
+        return controller
+            .submit(DeleteTopics(ids.into_iter().map(TopicRef::Id).collect()))
+            .await
+            .map(drop);
+    }
+    let topics = ids.into_iter().map(|topic_id| DeleteTopicState {
+        name: None,
+        topic_id,
+        ..Default::default()
+    });
+    let request = DeleteTopicsRequest {
+        topics: topics.collect(),
+        timeout_ms: CHANGE_TIMEOUT.as_millis() as i32,
+        ..Default::default()
+    };
+    let response: DeleteTopicsResponse = controller.call_remote(&request).await?;
+    response
+        .responses
+        .iter()
+        .try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref()))
+}

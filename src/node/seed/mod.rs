@@ -1,0 +1,193 @@
+//! A cluster without topics loads a folder before it serves clients, and again at each reset.
+//!
+//! ```text
+//! start ─▶ turn: who loads? ─▶ mark ─▶ topics ─▶ fill ─▶ remove the mark ─▶ clients
+//! reset ─▶ schemas ─▶ the usual reset ────────▶ fill
+//! ```
+//!
+//! The mark is in the cluster's metadata, so every broker sees that a load is running or was killed.
+
+mod fill;
+mod metadata;
+mod start;
+mod turn;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock, Weak};
+
+use ottla_node::topics_at_start;
+use ottla_tools::folder::Folder;
+use tokio::sync::Mutex;
+use tracing::warn;
+
+use super::{StartError, gate};
+use crate::broker::BrokerParts;
+use crate::broker::faults::actions::{ResetKind, check_controller};
+use crate::broker::faults::apis::is_client_id_of_nodes;
+use crate::broker::seed::{PendingReset, Seed};
+use crate::broker::steps::{StepError, applied};
+use crate::config::{Config, keys, seed};
+use crate::faults::FaultError;
+use crate::http::Started;
+use crate::network::Dispatcher;
+use crate::protocol::apis::ListenerKind;
+use crate::sys::clock::sleep;
+use crate::sys::tasks::blocking;
+use crate::sys::thread::{Priority, run_with_stack};
+use crate::sys::watch;
+
+/// Parsers of schemas recurse, up to their limits.
+const STACK_BYTES: usize = 8 << 20;
+
+/// The seed of a node that starts, if it has one.
+pub struct Seeding(Option<Pending>);
+
+struct Pending {
+    folder: Arc<Folder>,
+    seed: Arc<NodeSeed>,
+    /// If it is dropped unused, the clients that wait are disconnected.
+    opener: watch::Sender<bool>,
+}
+
+#[derive(Debug)]
+struct NodeSeed {
+    path: PathBuf,
+    is_open: watch::Receiver<bool>,
+    /// It owns the broker's parts, which own this.
+    started: OnceLock<Weak<Started>>,
+    /// Two resets at once would load the records twice.
+    resetting: Mutex<()>,
+}
+
+impl Seeding {
+    /// Finds most mistakes of a folder before the node writes anything.
+    pub async fn open(config: &Config) -> Result<Self, StartError> {
+        let Some(path) = seed::folder(config) else { return Ok(Self(None)) };
+        if !config.node().is_broker {
+            warn!(
+                "{} has no effect on a node that is only a controller",
+                keys::OTTLA_SEED_DIR.name
+            );
+            return Ok(Self(None));
+        }
+        let (opener, is_open) = watch::channel(false);
+        let seed = Arc::new(NodeSeed {
+            path,
+            is_open,
+            started: OnceLock::new(),
+            resetting: Mutex::default(),
+        });
+        let folder = seed.read(config).await.map_err(start_error)?;
+        Ok(Self(Some(Pending { folder, seed, opener })))
+    }
+
+    /// Until the load has ended, only other brokers are served.
+    pub fn hold_clients(&self, parts: &BrokerParts, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
+        let Some(Pending { seed, .. }) = &self.0 else { return inner };
+        parts.seed.get_or_init(|| Arc::clone(seed) as _);
+        let is_open = seed.is_open.clone();
+        Arc::new(move |connection, frame| {
+            if connection.listener.kind == ListenerKind::Controller || is_of_broker(&frame) {
+                return inner(connection, frame);
+            }
+            gate::pass_when_open(&inner, &is_open, connection, frame)
+        })
+    }
+
+    /// Returns when clients are served, with the warnings that it has logged.
+    pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
+        let Some(Pending { folder, seed, opener }) = self.0 else { return Ok(Vec::new()) };
+        let parts = &started.parts;
+        seed.started.get_or_init(|| Arc::downgrade(started));
+        let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder)).await;
+        let warnings = loaded.map_err(start_error)?;
+        warnings.iter().for_each(|it| warn!("{it}"));
+        let config = parts.config.current();
+        topics_at_start::create(&parts.controller, &config, config.topics_at_start()).await?;
+        applied(parts, parts.controller.image().offset).await;
+        opener.send_replace(true);
+        Ok(warnings)
+    }
+}
+
+/// A new variant would break programs that match on all of them.
+fn start_error(reason: String) -> StartError {
+    StartError::Storage(format!("the seed cannot be loaded: {reason}"))
+}
+
+/// Not the health check and the like, which must wait as clients do.
+fn is_of_broker(frame: &[u8]) -> bool {
+    let id = gate::client_id(frame).filter(|id| id.starts_with(b"broker-"));
+    id.and_then(|id| str::from_utf8(id).ok()).is_some_and(is_client_id_of_nodes)
+}
+
+/// Begins work that reads files and parses schemas.
+fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> impl Future<Output = Result<T, String>> {
+    let thread = blocking(move || {
+        let mut result = Err(String::new());
+        run_with_stack("seed", Priority::Normal, STACK_BYTES, || result = work())
+            .map_err(|it| it.to_string())?;
+        result
+    });
+    async { thread.await.map_err(|error| error.to_string())? }
+}
+
+impl NodeSeed {
+    async fn read(&self, config: &Config) -> Result<Arc<Folder>, String> {
+        let path = self.path.clone();
+        let table = config.table();
+        let folder = on_thread(move || Folder::open(&path, table)).await?;
+        metadata::check_names(&folder, config)?;
+        Ok(Arc::new(folder))
+    }
+
+    /// The folder is read again, so that its parts fit together after an edit.
+    async fn reload(&self, parts: &Arc<BrokerParts>, kind: ResetKind) -> Result<(), FaultError> {
+        let failed = |reason| FaultError::Conflict(format!("The seed cannot be loaded: {reason}."));
+        let _alone = self.resetting.lock().await;
+        check_controller(parts).await?;
+        let config = parts.config.current();
+        let folder = self.read(&config).await.map_err(failed)?;
+        self.restore_schemas(&folder, kind).await.map_err(failed)?;
+        let mut topics = metadata::topics(&folder);
+        topics.extend(
+            config
+                .topics_at_start()
+                .iter()
+                .filter(|it| !folder.topics.contains_key(&it.name))
+                .cloned(),
+        );
+        for _ in 0..fill::ATTEMPTS {
+            kind.run(parts, &topics).await?;
+            match fill::fill(parts, &folder, None).await {
+                Ok(_) => return Ok(()),
+                Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
+                Err(StepError::Failed(reason)) => return Err(failed(reason)),
+            }
+        }
+        Err(failed(fill::UNSTABLE.to_owned()))
+    }
+
+    async fn restore_schemas(&self, folder: &Arc<Folder>, kind: ResetKind) -> Result<(), String> {
+        let started = self.started.get().and_then(Weak::upgrade);
+        let Some(registry) = started.and_then(|it| it.registry.get().cloned()) else {
+            return Ok(());
+        };
+        let folder = Arc::clone(folder);
+        // Clients that stay alive do not register their schemas again.
+        on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Whole))
+            .await
+    }
+}
+
+impl Seed for NodeSeed {
+    fn is_waiting(&self) -> bool {
+        !*self.is_open.borrow()
+    }
+
+    fn reset<'a>(&'a self, parts: &'a Arc<BrokerParts>, kind: ResetKind) -> PendingReset<'a> {
+        Box::pin(self.reload(parts, kind))
+    }
+}
