@@ -26,6 +26,7 @@ from rig.tiering import equal
 
 INVENTORY = software.java("Inventory.java", clients("4.4.0"))
 TEAM = software.python("team_cluster.py", *PYTHON)
+EAGER_RETENTION = ("--override=log.initial.task.delay.ms=0", "--override=log.retention.check.interval.ms=50")
 WHOLE = ("--last", "1000", "--groups")
 
 
@@ -95,8 +96,7 @@ class Source:
             equal(f"what differs in {name}", sorted(it for it in set(facts) ^ set(copy[name]) if not it.startswith(ignored))[:4], [])
 
     def expect_seeded(self, *command: object, ignored: str = "\0") -> None:
-        with serving([*command, "--dev", "--seed", self.folder], self.directory / "copy.log") as ready:
-            tool(self.binary, "faults", "run-retention", "--url", ready["control"])
+        with serving([*command, "--dev", "--seed", self.folder, *EAGER_RETENTION], self.directory / "copy.log") as ready:
             self.expect_copy(ready["bootstrap_servers"], ignored)
             equal("the subjects", subjects(int(ready["schema_registry"].rpartition(":")[2])), self.subjects)
 

@@ -23,10 +23,12 @@ from rig.tiering import equal
 
 USER = {"type": "record", "name": "User", "fields": [{"name": "name", "type": "string"}]}
 FILES = {
-    "topics.txt": "users:3 cleanup.policy=compact\nevents:2 retention.ms=60000\nzone:1\n",
+    "topics.txt": "large:3\nusers:3 cleanup.policy=compact\nevents:2 retention.ms=60000\nzone:1\n",
     "schemas/users-value.avsc": json.dumps(USER),
     "records/users.jsonl": '{"key": "z", "value": {"name": "Zoë"}}\n',
     "records/events.jsonl": "".join(json.dumps({"value": f"e{it}", "offset": 10 * it, "timestamp": "2020-01-01T00:00:00Z"}) + "\n" for it in range(3)),
+    # One for each leader.
+    "records/large.jsonl": "".join(json.dumps({"value": "x" * 100_000, "partition": it}) + "\n" for it in range(3)),
     "records/zone.jsonl": '{"value": "last"}\n',
     "offsets.csv": "audit,events,0,11\n",
 }
@@ -163,7 +165,7 @@ def the_flag_brings_the_registry_and_an_export_gives_the_folder_back(directory: 
     tool(binary, "run", "--port=0", "--seed", folders[0], "--", binary, *export, folders[1])
     with serving([binary, "cluster", "--temporary", "--seed", folders[1]], directory / "cluster.log") as ready:
         done = tool(binary, *export, folders[2], "-b", ready["bootstrap_servers"], "--schema-registry", ready["schema_registry"])
-    expect("3 topics, 1 subject, 5 records and 1 group", done.stderr)
+    expect("4 topics, 1 subject, 8 records and 1 group", done.stderr)
     equal("the second export", contents(folders[2]), contents(folders[1]))
 
 

@@ -175,7 +175,7 @@ table! {
     Envelope => forwarding, Controller, Local, Cluster(ClusterAction);
     FetchSnapshot => quorum::fetch_snapshot, Controller, Local, Cluster(ClusterAction);
     DescribeCluster => cluster::describe_cluster, Broker Controller, Local,
-        ByListener { broker: Open, controller: Cluster(Alter) };
+        ByListener { broker: Open, controller: Cluster(Alter) }, shares_frame;
     GetTelemetrySubscriptions => telemetry::get_telemetry_subscriptions, Broker, Local, Open;
     PushTelemetry => telemetry::push_telemetry, Broker, Local, Open;
     ListConfigResources => configs::list_config_resources, Broker, Local, Cluster(DescribeConfigs);

@@ -240,3 +240,31 @@ fn damaged_files_never_panic() {
     }
     assert!((100..300).contains(&refused), "{refused}");
 }
+
+/// `exported/` is a part of what the first release of `ottla export` has written. Never edit it.
+#[test]
+fn a_folder_of_the_first_release_opens_whole() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/folder/exported");
+    let lines = load(&path).unwrap();
+    assert_eq!(lines.len(), 30 + 7, "its records and offsets, and no warning: {lines:#?}");
+    for expected in
+        [r"orders-0 1798904264108 131 \x00\x00\x00\x00\x06\x86\x02", "payments-0 billing after 2"]
+    {
+        assert!(lines.iter().any(|it| it == expected), "{lines:#?}");
+    }
+    let folder = Folder::open(&path, table()).unwrap();
+    assert_eq!(folder.topics.len(), 12);
+    for (target, expected) in [
+        ("/config", "FULL"),
+        ("/config/unchecked-value", "NONE"),
+        ("/subjects/unchecked-value/versions", "[1,3]"),
+        ("/schemas/ids/3/schema", r#"{"name":"it","type":"string"}"#),
+        ("/subjects/shop%2FPrice/versions/1/referencedby", "[6]"),
+        ("/subjects/empty-value/versions/1", r#"{"owner":"shop"}"#),
+        ("/contexts", ".other"),
+    ] {
+        let body =
+            String::from_utf8(folder.subjects.registry.respond("GET", target, b"").body).unwrap();
+        assert!(body.contains(expected), "{target}: {body}");
+    }
+}
