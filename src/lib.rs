@@ -36,6 +36,7 @@ pub mod server;
 mod node;
 
 pub use config::Config;
+pub use node::sasl_ssl::SaslSsl;
 pub use node::test_broker::{
     TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster, Wait, WaitError,
 };

@@ -1,15 +1,19 @@
-"""Changes `advertised.listeners` of running brokers: in a cluster, across restarts, and before Apache Kafka takes the data back."""
+"""Changes `advertised.listeners` of running brokers: in a cluster, across restarts, and before Apache Kafka takes the data back.
+
+It also checks what the listener of `--docker-port` advertises."""
 
 import argparse
+import json
 import re
 import subprocess
 import tempfile
+from contextlib import closing
 
 from rig import software, wire
 from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
 from rig.proxy import Proxy
-from rig.steps import expect, run_steps, until
+from rig.steps import expect, require, run_steps, select_steps, until
 
 KEY = "advertised.listeners"
 
@@ -112,11 +116,27 @@ def kafka_uses_the_static_address(binary: str) -> None:
         expect(broker.address, addresses(binary, broker.address)[0])
 
 
+def only_the_port_for_docker_advertises_its_name(binary: str) -> None:
+    """Docker Desktop connects from loopback, as this does. The name is not looked up."""
+    for subcommand in [], ["cluster", "--nodes=1"]:
+        # A cluster takes none above 60000.
+        port = min(free_ports(20))
+        command = [binary, *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin", f"--docker-port={port}"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+            assert process.stdout
+            require(line := process.stdout.readline(), f"{command} did not start")
+            for address, is_told in (f"127.0.0.1:{port}", True), (json.loads(line)["bootstrap_servers"], False):
+                with closing(wire.Connection(address)) as connection:
+                    response = connection.call(wire.metadata())
+                require((b"host.docker.internal" + port.to_bytes(4, "big") in response) == is_told, f"{address} responds with {response!r}")
+
+
 def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--binary", help="this program instead of building one")
+    parser.add_argument("--step", action="append", help="only the steps with this text in their names (may be given again)")
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
     steps = [a_cluster_follows_and_no_leader_changes, a_wrong_address_can_be_removed, a_start_warns_of_a_stored_address_that_differs,
-             kafka_uses_the_static_address]
-    return tuple(run_steps(steps, str(arguments.binary or software.ottla())))
+             kafka_uses_the_static_address, only_the_port_for_docker_advertises_its_name]
+    return tuple(run_steps(select_steps(steps, arguments.step), str(arguments.binary or software.ottla())))

@@ -22,7 +22,7 @@ pub struct Fixture {
     /// Print the addresses as JSON, and the log to stderr.
     #[arg(long)]
     pub json: bool,
-    /// Stop when stdin closes. With --json, also ignore KAFKA_... variables.
+    /// Stop when stdin closes. With --json, ignore KAFKA_... variables.
     #[arg(long)]
     pub stop_with_stdin: bool,
     /// With --port=0, the first node serves clients at localhost:PORT. The libraries' option for a port.
@@ -91,6 +91,7 @@ pub fn print_ready(
         "control": control,
         "directory": directory.to_string_lossy(),
         "nodes": nodes,
+        "sasl_ssl": nodes.first().map(|node| &node["sasl_ssl"]),
         "schema_registry": nodes.first().map(|node| &node["schema_registry"]),
         "temporary_directory": temporary_directory.and_then(Path::to_str),
         "warnings": warnings,

@@ -65,9 +65,22 @@ struct Settings {
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
+    #[command(flatten)]
+    listeners: AddedListeners,
     /// Set this over file and variables. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
+}
+
+#[derive(Debug, Default, Args)]
+struct AddedListeners {
+    /// Also serve SASL_SSL, usually on port 9094.
+    // The settings check its form, since clap's error would quote the password.
+    #[arg(long, value_name = "USER:PASSWORD", value_parser = NonEmptyStringValueParser::new())]
+    sasl_ssl: Option<String>,
+    /// Also serve Docker Desktop at host.docker.internal:PORT.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    docker_port: Option<u16>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -120,6 +133,8 @@ impl Settings {
             data_dir: self.data_dir.as_deref(),
             dev: self.dev,
             seed: self.seed.as_deref(),
+            sasl_ssl: self.listeners.sasl_ssl.as_deref(),
+            docker_port: self.listeners.docker_port,
             schema_registry: self.schema_registry,
             ..Flags::default()
         }

@@ -80,6 +80,7 @@ fn print_addresses(
         "address": address,
         "http": http,
         "schema_registry": broker.schema_registry_url(),
+        "sasl_ssl": broker.sasl_ssl(),
         "pid": std::process::id(),
         "state": "running",
         "log": null,

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use ottla_config::added_listeners::is_sasl_ssl;
+
 use super::quorum;
 use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
@@ -45,8 +47,12 @@ fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
             && endpoint.host.as_deref() == Some("localhost");
         return (is_default && !has_tls).then(outside_of_image);
     };
+    let is_pod = container.is_in_kubernetes || container.is_in_ecs;
+    if is_sasl_ssl(config, &endpoint.listener) {
+        // Its certificate has names and `localhost`, but not the container's addresses.
+        return (!is_pod).then_some(Placement::ContainerByName);
+    }
     if advertised.is_none() && (!config.has_file() || config.is_implied(keys::LISTENERS.name)) {
-        let is_pod = container.is_in_kubernetes || container.is_in_ecs;
         return Some(if is_pod { Placement::Pod } else { Placement::Container });
     }
     let entries = advertised.unwrap_or_else(|| config.get(keys::LISTENERS));

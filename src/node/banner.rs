@@ -6,6 +6,7 @@ use super::{Broker, listeners};
 use crate::broker::advertised;
 use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
+use crate::http::needs_credentials;
 
 impl Broker {
     pub(crate) fn config(&self) -> Arc<Config> {
@@ -56,6 +57,9 @@ impl Broker {
             Some((title, url)) => format!("  {title} at {url}"),
             None => "  No web UI or metrics; ottla.http.listener turns them on".to_owned(),
         });
+        lines.extend(
+            self.sasl_ssl_rows().iter().map(|(label, value)| format!("  {label}: {value}")),
+        );
         lines
     }
 
@@ -77,9 +81,29 @@ impl Broker {
         rows.extend(self.http_page());
         rows.extend(self.schema_registry_url().map(|url| ("Registry", url.to_owned())));
         rows.extend(self.data_directories().into_iter().map(|path| ("Data", path)));
+        rows.extend(self.sasl_ssl_rows());
         // With other listeners, the command would need settings that only the user knows.
         if let Some(endpoint) = endpoints.iter().find(|it| is_broker && is_plain(it)) {
             rows.push(first_command(program, &address(endpoint)));
+        }
+        rows
+    }
+
+    /// The files of `--sasl-ssl`, and what that flag does not protect.
+    fn sasl_ssl_rows(&self) -> Vec<(&'static str, String)> {
+        let Some(files) = self.sasl_ssl() else { return Vec::new() };
+        let mut rows = vec![
+            ("Clients", files.java_file.display().to_string()),
+            ("Clients", files.librdkafka_file.display().to_string()),
+            ("CA", files.ca_file.display().to_string()),
+        ];
+        let config = self.config();
+        let all = config.node().listeners.iter().chain(&config.node().controller_listeners);
+        let plain = all.filter(|it| it.protocol == SecurityProtocol::Plaintext);
+        let mut open = Vec::from_iter(plain.map(|it| it.listener.as_str()));
+        open.extend(self.http_page().filter(|_| !needs_credentials(&config)).map(|it| it.0));
+        if !open.is_empty() {
+            rows.push(("No login", open.join(", ")));
         }
         rows
     }
@@ -118,6 +142,6 @@ pub fn first_command(program: &str, address: &str) -> (&'static str, String) {
 }
 
 /// HOST:PORT
-fn address(endpoint: &Endpoint) -> String {
+pub(super) fn address(endpoint: &Endpoint) -> String {
     endpoint.to_string().split_once("://").unwrap_or_default().1.to_owned()
 }

@@ -16,6 +16,7 @@ pub mod local;
 mod permissions;
 mod placeholders;
 pub mod registry;
+pub mod sasl_ssl;
 mod shared_listener;
 pub mod test_broker;
 #[cfg(test)]
@@ -85,6 +86,7 @@ impl Broker {
         }
         // Before anything is written or bound.
         cargo_features::check(&config)?;
+        sasl_ssl::check(&config)?;
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
         let steps = keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES;
@@ -105,6 +107,7 @@ impl Broker {
         let store = open_storage(&config, platform);
         let store = store
             .map_err(|it| StartFailure { error: permissions::explain(&config, it.error), ..it })?;
+        let generated = sasl_ssl::prepare_keys(&config)?;
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
@@ -126,6 +129,7 @@ impl Broker {
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
         let advertised = if node.is_broker { &told_clients } else { &told_controllers }.clone();
         aliases::add(&config, &mut clients, &mut told_clients);
+        sasl_ssl::write_client_files(&config, generated, &advertised, registry.as_ref())?;
 
         let runtimes =
             Runtimes::one_per_core("ottla", platform.descriptors).map_err(StartError::Thread)?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_config::added_listeners;
 use tracing::warn;
 
 pub use super::listeners::registry_address as address;
@@ -73,7 +74,10 @@ fn start(
     descriptors: usize,
 ) -> std::io::Result<BuiltIn> {
     let (address, security) = (listener.local_address(), &broker.security);
-    let needs_login = needs_credentials(&broker.parts.config.current()) || security.certificates;
+    let config = broker.parts.config.current();
+    let needs_login = needs_credentials(&config)
+        || security.certificates
+        || added_listeners::login(&config).is_some();
     let is_exposed = !address.ip().to_canonical().is_loopback();
     if needs_login && security.users.is_none() && !security.certificates {
         warn!(
@@ -87,11 +91,12 @@ fn start(
             "The schema registry at {address} takes passwords without TLS; see ottla.http.ssl.enable"
         );
     }
-    let scheme = if security.tls.is_some() { "https" } else { "http" };
-    BuiltIn::start(
-        broker,
-        listener,
-        format!("{scheme}://{}", listeners::reachable(address)),
-        descriptors,
-    )
+    let url = url(&config, &listener);
+    BuiltIn::start(broker, listener, url, descriptors)
+}
+
+/// Where this computer reaches the registry of this listener.
+pub(super) fn url(config: &Config, listener: &Listener) -> String {
+    let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
+    format!("{scheme}://{}", listeners::reachable(listener.local_address()))
 }

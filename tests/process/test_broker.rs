@@ -1,4 +1,4 @@
-//! What the test harness prints about a `TestBroker`.
+//! What the test harness prints about a `TestBroker`, and the options that involve files.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
@@ -37,6 +37,18 @@ fn only_a_failing_test_shows_what_its_broker_saw() {
     }
     let (has_passed, output) = run("pass");
     assert!(has_passed && output.contains("1 passed") && !output.contains("ottla:"), "{output}");
+}
+
+#[test]
+fn sasl_ssl_comes_with_client_settings_and_a_cluster_refuses_it() {
+    let builder = TestBroker::builder().sasl_ssl("app:secret").topic("orders", 1);
+    let kafka = builder.clone().start().unwrap();
+    let file = kafka.sasl_ssl().java_file.to_str().unwrap();
+    let words = ["ottla", "topics", "--list", "--command-config", file];
+    let mut out = Vec::new();
+    ottla::command_line::run(words.map(Into::into), &mut out, &mut io::sink());
+    assert_eq!(out, b"orders\n");
+    assert!(builder.start_cluster(3).unwrap_err().to_string().contains("single broker"));
 }
 
 fn make_mistakes(address: &str) {

@@ -299,8 +299,8 @@ mod tests {
     #[test]
     fn keys_are_unique_in_each_scope() {
         let count = |scope| table().of(scope).count();
-        // 379 of Kafka's static keys, three that are only dynamic, and 36 of Ottla.
-        assert_eq!(count(Scope::Broker), 418);
+        // 379 of Kafka's static keys, three that are only dynamic, and 40 of Ottla.
+        assert_eq!(count(Scope::Broker), 422);
         assert_eq!(count(Scope::Topic), 38);
         assert_eq!(count(Scope::Group), 27);
         assert_eq!(count(Scope::ClientMetrics), 3);

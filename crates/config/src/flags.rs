@@ -35,6 +35,10 @@ pub struct Flags<'a> {
     pub dev: bool,
     /// The folder that a new cluster loads.
     pub seed: Option<&'a str>,
+    /// USER:PASSWORD of an added listener with SASL_SSL.
+    pub sasl_ssl: Option<&'a str>,
+    /// The port of an added listener for clients in Docker Desktop.
+    pub docker_port: Option<u16>,
     /// For a command that advertises nothing: do not check that the computer's name resolves.
     pub skips_lookup: bool,
     /// A test library has chosen the flags. They are only defaults, and no warning names them.
@@ -74,9 +78,7 @@ impl Flags<'_> {
         if self.dev {
             enable_dev(settings);
         }
-        if let Some(folder) = self.seed {
-            set_seed(settings, folder)?;
-        }
+        self.set_values(settings)?;
         let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
         if self.schema_registry && settings.get(registry).is_none_or(|it| it.text.is_empty()) {
             let text = if self.port == Some(0) { "127.0.0.1:0" } else { ":8081" }.into();
@@ -120,6 +122,23 @@ impl Flags<'_> {
             );
         }
         settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
+        Ok(())
+    }
+
+    /// The flags that stand for one setting each.
+    fn set_values(self, settings: &mut GivenSettings) -> Result<(), ConfigError> {
+        let docker_port = self.docker_port.map(|port| port.to_string());
+        for (flag, key, text) in [
+            ("--seed", keys::OTTLA_SEED_DIR.name, self.seed),
+            ("--sasl-ssl", keys::OTTLA_SASL_SSL_LOGIN.name, self.sasl_ssl),
+            ("--docker-port", keys::OTTLA_DOCKER_PORT.name, docker_port.as_deref()),
+        ] {
+            let Some(text) = text else { continue };
+            let given = Given { text: text.into(), origin: flag.into() };
+            if settings.insert(key.into(), given).is_some_and(|it| it.origin == OVERRIDE) {
+                return Err(conflict(flag, key, OVERRIDE));
+            }
+        }
         Ok(())
     }
 
@@ -177,14 +196,6 @@ fn enable_dev(settings: &mut GivenSettings) {
     let key = keys::OTTLA_DEV_ENABLE.name;
     if settings.get(key).is_none_or(|it| it.origin != OVERRIDE) {
         settings.insert(key.into(), Given { text: "true".into(), origin: "--dev".into() });
-    }
-}
-
-fn set_seed(settings: &mut GivenSettings, folder: &str) -> Result<(), ConfigError> {
-    let key = keys::OTTLA_SEED_DIR.name;
-    match settings.insert(key.into(), Given { text: folder.into(), origin: "--seed".into() }) {
-        Some(other) if other.origin == OVERRIDE => Err(conflict("--seed", key, OVERRIDE)),
-        _ => Ok(()),
     }
 }
 

@@ -19,6 +19,7 @@
 //! dynamic default of all brokers, static configuration, default.
 
 pub mod accepted;
+pub mod added_listeners;
 pub mod advertised;
 mod checks;
 pub mod defaults;
@@ -241,6 +242,7 @@ impl Config {
         if config.container.is_some() {
             images::security::complete(&mut config, variables, root)?;
         }
+        added_listeners::complete(&mut config, flags.fixed_address.is_some())?;
         config.topics_at_start = config.read_topics_at_start(variables)?;
         tiering::check(&config).map_err(ConfigError::Conflict)?;
         let warnings = checks::check(&config)?;

@@ -1,7 +1,8 @@
 //! Who may see the data.
 //!
 //! The page must not show more than its user can read as a client. So it needs a login if the broker
-//! has an authorizer or a client listener other than PLAINTEXT.
+//! has an authorizer or a client listener other than PLAINTEXT. That of `--sasl-ssl` does not count: it
+//! is there to suit an application's settings, and protects nothing.
 //!
 //! Besides, other sites must not read the data through the browser of a person who can reach the
 //! broker. A browser lets them neither read responses nor add a header to requests, unless the name of
@@ -19,6 +20,7 @@ use super::login::{Logins, Peer};
 use super::responses::Refusal;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
+use crate::config::added_listeners::is_sasl_ssl;
 use crate::config::ignored::SUPER_USERS;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, keys};
@@ -69,6 +71,16 @@ pub async fn identify(
     if !needs_credentials(&broker.parts.config.current()) && !broker.security.certificates {
         return Ok(User { login: None, address: peer.address });
     }
+    log_in(broker, logins, peer, headers).await
+}
+
+/// The sender of a request that needs a login.
+pub async fn log_in(
+    broker: &Started,
+    logins: &Logins,
+    peer: &Peer,
+    headers: &HeaderMap,
+) -> Result<User, Refusal> {
     match logins.authenticate(broker, peer, headers).await {
         Ok(principal) => Ok(User { login: Some(principal), address: peer.address }),
         Err(failure) => Err(Refusal::new(failure.status(), failure.to_string())),
@@ -152,9 +164,9 @@ pub fn super_users(config: &Config) -> impl Iterator<Item = (&str, &str)> {
 }
 
 pub fn needs_credentials(config: &Config) -> bool {
-    let is_open = |protocol| protocol == SecurityProtocol::Plaintext;
+    let mut own = config.node().listeners.iter().filter(|it| !is_sasl_ssl(config, &it.listener));
     !config.get(keys::AUTHORIZER_CLASS_NAME).is_empty()
-        || !config.node().listeners.iter().all(|endpoint| is_open(endpoint.protocol))
+        || own.any(|endpoint| endpoint.protocol != SecurityProtocol::Plaintext)
 }
 
 /// True for hosts that no stranger can give to a site: addresses, names without a dot or with a

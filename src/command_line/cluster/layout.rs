@@ -42,6 +42,8 @@ pub struct Layout {
     pub control: Option<TcpListener>,
     overrides: Vec<(String, String)>,
     has_https: bool,
+    /// That of the first node.
+    docker_port: Option<u16>,
     _reserved: ReservedPorts,
 }
 
@@ -103,6 +105,7 @@ impl Layout {
             control,
             overrides,
             has_https,
+            docker_port: arguments.docker_port,
             _reserved: reserved,
         })
     }
@@ -143,7 +146,9 @@ impl Layout {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{key}={value}");
         }
+        let docker_port = self.docker_port.map(|first| (first + id - 1).to_string());
         let own = [
+            (keys::OTTLA_DOCKER_PORT.name, &docker_port),
             (keys::OTTLA_HTTP_LISTENER.name, http),
             (keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name, registry),
         ];

@@ -28,7 +28,9 @@ use self::layout::Layout;
 use self::processes::{Processes, State};
 use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
+use crate::config::keys;
 use crate::node::local::{OWN_KEYS, check_replicas};
+use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
 use crate::sys::clock::{sleep, within};
 use crate::sys::os::IS_WINDOWS;
 use crate::sys::signals::Signals;
@@ -70,6 +72,12 @@ pub struct Arguments {
     /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
     #[arg(long)]
     schema_registry: bool,
+    /// Also serve Docker Desktop: the first node at host.docker.internal:PORT, the others on the next ports.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=60_000))]
+    docker_port: Option<u16>,
+    /// Only to say why it is refused.
+    #[arg(long, hide = true)]
+    sasl_ssl: Option<String>,
     /// Port on 127.0.0.1 for `ottla faults`, which can also kill, pause and restart nodes; by default
     /// a free one. Needs --override ottla.faults.enable=true.
     #[arg(long, value_name = "PORT")]
@@ -89,6 +97,7 @@ fn setting(text: &str) -> Result<(String, String), String> {
         (key, _) if OWN_KEYS.contains(&key.as_str()) => {
             Err(format!("{key} follows from --nodes, --port and --directory"))
         }
+        (key, _) if key == keys::OTTLA_DOCKER_PORT.name => Err("use --docker-port".to_owned()),
         setting => Ok(setting),
     }
 }
@@ -97,6 +106,10 @@ fn setting(text: &str) -> Result<(String, String), String> {
 pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
     if IS_WINDOWS {
         return Err(CommandError::Refused(NOT_ON_WINDOWS.to_owned()));
+    }
+    let has_login = arguments.overrides.iter().any(|it| it.0 == keys::OTTLA_SASL_SSL_LOGIN.name);
+    if has_login || arguments.sasl_ssl.is_some() {
+        return Err(CommandError::Refused(NOT_FOR_CLUSTERS.to_owned()));
     }
     if arguments.watchdog {
         watchdog::run();

@@ -19,6 +19,7 @@ use super::say;
 use crate::command_line::CommandError;
 use crate::command_line::fixture::IGNORED_VARIABLES;
 use crate::logging::is_for_report;
+use crate::node::sasl_ssl::SaslSsl;
 use crate::sys::os::children;
 use crate::sys::thread::{self, Priority};
 use crate::types::Timestamp;
@@ -34,6 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Ready {
     pub bootstrap_servers: String,
     pub schema_registry: Option<String>,
+    pub sasl_ssl: Option<SaslSsl>,
     pub warnings: Vec<String>,
     nodes: Vec<Node>,
     temporary_directory: Option<PathBuf>,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use crate::command_line::{CommandError, key_and_value};
+use crate::command_line::{AddedListeners, CommandError, key_and_value};
 use crate::config::keys;
 use crate::node::test_broker::port::taken_on;
 
@@ -30,6 +30,8 @@ pub struct Options {
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
+    #[command(flatten)]
+    listeners: AddedListeners,
     /// A setting of the broker. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub overrides: Vec<(String, String)>,
@@ -106,6 +108,9 @@ impl Options {
             None => all.extend(["--temporary".into(), "--port=0".into()]),
         }
         all.extend(self.seed.iter().map(|folder| format!("--seed={folder}").into()));
+        let AddedListeners { sasl_ssl, docker_port } = &self.listeners;
+        all.extend(sasl_ssl.iter().map(|login| format!("--sasl-ssl={login}").into()));
+        all.extend(docker_port.map(|port| format!("--docker-port={port}").into()));
         for (key, value) in self.settings() {
             all.push(format!("--override={key}={value}").into());
         }

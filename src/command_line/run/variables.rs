@@ -31,6 +31,16 @@ pub fn for_command<'a>(ready: &'a Ready, http: Option<&'a str>) -> Vec<(&'static
     if let Some(url) = &ready.schema_registry {
         all.extend(REGISTRY.map(|name| (name, url.as_str())));
     }
+    if let Some(listener) = &ready.sasl_ssl {
+        all.push(("OTTLA_SASL_SSL_BOOTSTRAP_SERVERS", &listener.bootstrap_servers));
+        let files = [
+            ("OTTLA_SASL_SSL_CA_FILE", &listener.ca_file),
+            ("OTTLA_SASL_SSL_JAVA_FILE", &listener.java_file),
+            ("OTTLA_SASL_SSL_LIBRDKAFKA_FILE", &listener.librdkafka_file),
+        ];
+        // They were read from JSON, so they are UTF-8.
+        all.extend(files.map(|(name, path)| (name, path.to_str().unwrap_or_default())));
+    }
     all
 }
 

@@ -13,6 +13,7 @@ use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
 use crate::config::{Config, ConfigError, keys};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
+use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
 use crate::sys::random::Random;
 use crate::types::uuid_text;
 
@@ -53,6 +54,9 @@ impl TestCluster {
         if let Some((key, _)) = builder.settings.iter().find(|it| local::OWN_KEYS.contains(&&*it.0))
         {
             return Err(ConfigError::Conflict(format!("a cluster chooses {key} itself")).into());
+        }
+        if builder.settings.iter().any(|it| it.0 == keys::OTTLA_SASL_SSL_LOGIN.name) {
+            return Err(ConfigError::Conflict(NOT_FOR_CLUSTERS.to_owned()).into());
         }
         let directory = local::temporary_directory()?;
         let mut ports = ReservedPorts::default();

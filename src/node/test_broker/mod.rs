@@ -9,6 +9,7 @@ mod thread;
 mod wait;
 
 use std::io;
+use std::path::Path;
 use std::sync::mpsc;
 
 use ottla_config::flags::Flags;
@@ -16,6 +17,7 @@ use ottla_config::flags::Flags;
 pub use self::cluster::TestCluster;
 use self::thread::{NodeThread, Running};
 pub use self::wait::{Wait, WaitError};
+use super::sasl_ssl::SaslSsl;
 use super::{StartError, local};
 use crate::config::{ConfigError, Sources, keys};
 use crate::faults::{FaultError, Faults};
@@ -65,6 +67,15 @@ impl TestBroker {
     /// Without [`TestBrokerBuilder::schema_registry`].
     pub fn schema_registry_url(&self) -> &str {
         self.running.registry_url.as_deref().expect(NO_REGISTRY)
+    }
+
+    /// The address of its listener with SASL_SSL, and the files for clients.
+    ///
+    /// # Panics
+    ///
+    /// Without [`TestBrokerBuilder::sasl_ssl`].
+    pub fn sasl_ssl(&self) -> &SaslSsl {
+        self.running.sasl_ssl.as_ref().expect("call sasl_ssl() on the builder")
     }
 
     /// Its rules, recent requests and actions.
@@ -151,6 +162,17 @@ impl TestBrokerBuilder {
     pub fn schema_registry(mut self) -> Self {
         self.has_registry = true;
         self
+    }
+
+    /// Adds a listener with SASL_SSL for `USER:PASSWORD`, as `ottla --sasl-ssl` does. A cluster
+    /// refuses it.
+    pub fn sasl_ssl(self, login: &str) -> Self {
+        self.setting(keys::OTTLA_SASL_SSL_LOGIN.name, login)
+    }
+
+    /// Starts with the topics, schemas and records of this folder, as `ottla --seed` does.
+    pub fn seed(self, folder: impl AsRef<Path>) -> Self {
+        self.setting(keys::OTTLA_SEED_DIR.name, folder.as_ref().display())
     }
 
     /// Creates a topic before clients are served.

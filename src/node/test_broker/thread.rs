@@ -13,6 +13,7 @@ use super::report::Report;
 use crate::config::Config;
 use crate::faults::Faults;
 use crate::node::Broker;
+use crate::node::sasl_ssl::SaslSsl;
 use crate::sys::clock::within;
 use crate::sys::thread::{Priority, set_subscriber, spawn};
 
@@ -24,6 +25,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Running {
     pub address: String,
     pub registry_url: Option<String>,
+    pub sasl_ssl: Option<SaslSsl>,
     pub faults: Faults,
 }
 
@@ -93,7 +95,12 @@ async fn run(
         report(
             broker
                 .faults()
-                .map(|faults| Running { address, registry_url, faults })
+                .map(|faults| Running {
+                    address,
+                    registry_url,
+                    sasl_ssl: broker.sasl_ssl(),
+                    faults,
+                })
                 .map_err(Into::into),
         );
         broker.failed().await

@@ -14,6 +14,7 @@ use crate::Started;
 use crate::access::{self, User};
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::config::added_listeners;
 use crate::login::{Credentials, Logins, Peer};
 use crate::network::Principal;
 
@@ -60,7 +61,12 @@ impl Access {
     ) -> Result<Sender, Response> {
         match self {
             Self::Broker(broker) => {
-                match access::identify(broker, logins, peer, &request.headers).await {
+                // Unlike the web UI, it serves the application, whose login is to be tested.
+                let user = match added_listeners::login(&broker.parts.config.current()) {
+                    Some(_) => access::log_in(broker, logins, peer, &request.headers).await,
+                    None => access::identify(broker, logins, peer, &request.headers).await,
+                };
+                match user {
                     Ok(user) => Ok(Sender::OfBroker(Arc::clone(&broker.parts), user)),
                     Err(refusal) => Err(Response::error(refusal.status.as_u16(), &refusal.reason)),
                 }

@@ -4,6 +4,7 @@
 //! responses. A client has one [`ClientLogin`], and a [`ClientExchange`] for each login. Files are
 //! read when settings are; the time and the users of the cluster are arguments.
 
+mod added_user;
 mod bearer;
 mod client;
 mod endpoint;
@@ -27,6 +28,7 @@ use std::str::FromStr;
 use ottla_types::JavaTrim as _;
 use thiserror::Error;
 
+pub use self::added_user::ADDED_LISTENER;
 pub use self::client::{ClientExchange, ClientLogin};
 pub use self::endpoint::{Endpoint, MAX_DOCUMENT_BYTES};
 pub use self::jwt::{Jwks, JwksSource};

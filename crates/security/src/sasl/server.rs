@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::added_user::{ADDED_LISTENER, LOGIN, WithAddedUser};
 use super::bearer::{self, Jws};
 use super::jwt::{self, JWKS_URL, Jwks, JwksSource};
 use super::login_modules::LoginModules;
@@ -108,6 +109,8 @@ pub struct Server {
     /// `connections.max.reauth.ms` of the mechanisms that have one.
     lifetimes: Vec<(Mechanism, Duration)>,
     users: Option<plain::Users>,
+    /// The name and credentials of the user of `--sasl-ssl`.
+    added: Vec<(ScramHash, String, ScramCredential)>,
     validator: Option<Validator>,
     warnings: Vec<String>,
 }
@@ -152,7 +155,9 @@ impl Server {
             }
             let mechanism = Mechanism::from_setting(KEY, name)?;
             if !server.mechanisms.contains(&mechanism) {
-                server.add(mechanism, &modules()?, &settings, java)?;
+                let login = text(&settings, LOGIN).filter(|_| listener == ADDED_LISTENER);
+                let added_user = login.as_deref().and_then(|it| it.split_once(':'));
+                server.add(mechanism, &modules()?, added_user, &settings, java)?;
             }
         }
         if server.mechanisms.is_empty() {
@@ -165,6 +170,7 @@ impl Server {
         &mut self,
         mechanism: Mechanism,
         modules: &LoginModules,
+        added_user: Option<(&str, &str)>,
         settings: Settings<'_>,
         java: Settings<'_>,
     ) -> Result<(), SettingsError> {
@@ -172,18 +178,26 @@ impl Server {
         match mechanism {
             Mechanism::Plain => {
                 class(settings, HANDLER, &["plain.internals.PlainServerCallbackHandler"])?;
-                if modules.is_empty() {
+                if modules.is_empty() && added_user.is_none() {
                     return Err(modules.missing(mechanism));
                 }
-                let users = plain::Users::new(&modules.options(mechanism).unwrap_or_default());
+                let mut options = modules.options(mechanism).unwrap_or_default();
+                if let Some((user, password)) = added_user {
+                    options.insert(format!("user_{user}"), password.to_owned());
+                }
+                let users = plain::Users::new(&options);
                 if users.is_empty() {
                     let warning = "PLAIN has no users: PlainLoginModule has no option user_NAME";
                     self.warnings.push(warning.to_owned());
                 }
                 self.users = Some(users);
             }
-            Mechanism::Scram(_) => {
+            Mechanism::Scram(hash) => {
                 class(settings, HANDLER, &["scram.internals.ScramServerCallbackHandler"])?;
+                if let Some((user, password)) = added_user {
+                    let credential = ScramCredential::of_password(hash, password);
+                    self.added.push((hash, user.to_owned(), credential));
+                }
             }
             Mechanism::OAuthBearer => {
                 self.validator = Some(self.validator(modules, settings, java)?)
@@ -263,6 +277,7 @@ impl Server {
         password: &str,
         credentials: &dyn Credentials,
     ) -> Result<Identity, Rejection> {
+        let credentials = WithAddedUser { added: &self.added, stored: credentials };
         let mut result = match &self.users {
             Some(users) => users.check(user, password.as_bytes()),
             None => Err(Rejection::unknown_user()),
@@ -322,6 +337,7 @@ impl Server {
                 Ok(Progress::Done(users.receive(message)?, Vec::new()))
             }
             (Exchange::Begun, Mechanism::Scram(hash)) => {
+                let credentials = &WithAddedUser { added: &self.added, stored: credentials };
                 let (challenge, reply) =
                     Challenge::new(hash, message, &random_text(), credentials, now_ms)?;
                 Ok(Progress::Continue(Exchange::Scram(Box::new(challenge)), reply))

@@ -8,6 +8,7 @@ mod client;
 mod diagnosis;
 mod encryption;
 mod explain;
+mod generated;
 mod java;
 mod jks;
 mod mapping;
@@ -29,6 +30,7 @@ use thiserror::Error;
 
 pub use self::client::{ClientTls, server_name};
 pub use self::explain::{explain, explain_io};
+pub use self::generated::GeneratedStore;
 pub use self::java::{issuer_settings, java_option, java_warnings};
 pub use self::server::ServerTls;
 pub use self::stores::fingerprint;

@@ -1,0 +1,236 @@
+//! The listeners of `--sasl-ssl` and `--docker-port`.
+//!
+//! They join the node's identity after it has been read. `listeners` and `advertised.listeners` stay as
+//! they were given, and so does all that follows from them.
+
+use std::path::PathBuf;
+
+use super::listeners::{Endpoint, SecurityProtocol};
+use super::sources::Given;
+use super::{Config, ConfigError, Key, keys};
+pub use crate::security::sasl::ADDED_LISTENER as SASL_SSL;
+use crate::security::tls::server_name;
+
+const DOCKER: &str = "DOCKER";
+const DOCKER_HOST: &str = "host.docker.internal";
+
+const LOGIN: &str = keys::OTTLA_SASL_SSL_LOGIN.name;
+const KEY_STORE: &str = "ssl.keystore.location";
+
+/// The other ways to name a key. A listener would inherit them.
+const KEY_PARTS: [&str; 3] =
+    ["ssl.keystore.key", "ssl.keystore.certificate.chain", keys::OTTLA_SSL_KEY_LOCATION.name];
+
+/// USER:PASSWORD of the added listener. Compose files that pass variables on leave it empty.
+pub fn login(config: &Config) -> Option<String> {
+    config.get(keys::OTTLA_SASL_SSL_LOGIN).filter(|it| !it.is_empty())
+}
+
+/// True for the listener of `--sasl-ssl`.
+pub fn is_sasl_ssl(config: &Config, listener: &str) -> bool {
+    listener == SASL_SSL && login(config).is_some()
+}
+
+/// A file of that listener. They have no folder, since Kafka would take one for a partition.
+pub fn file(config: &Config, name: &str) -> PathBuf {
+    let path = config.node.metadata_log_dir.join(format!("sasl-ssl-{name}"));
+    std::path::absolute(&path).unwrap_or(path)
+}
+
+/// The file with its key and certificates.
+pub fn key_store(config: &Config) -> PathBuf {
+    file(config, "server.pem")
+}
+
+/// True if the web UI and the registry have its certificate, too.
+pub fn serves_https(config: &Config) -> bool {
+    config.of_listener("HTTP", KEY_STORE).is_some_and(|it| key_store(config).as_os_str() == it)
+}
+
+/// `wants_free_ports` is true for a test's broker, of which only the first listener has a fixed port.
+pub(crate) fn complete(config: &mut Config, wants_free_ports: bool) -> Result<(), ConfigError> {
+    if let Some(port) = port(config, keys::OTTLA_DOCKER_PORT)? {
+        add_docker(config, port)?;
+    }
+    if login(config).is_some() {
+        check_login(config)?;
+        add_sasl_ssl(config, wants_free_ports)?;
+        return add_security(config);
+    }
+    for key in [keys::OTTLA_SASL_SSL_HOSTS.name, keys::OTTLA_SASL_SSL_PORT.name] {
+        if let Some(origin) = config.origin(key) {
+            let warning = format!("{origin}: {key} has no effect without --sasl-ssl or {LOGIN}");
+            config.warnings.push(warning);
+        }
+    }
+    Ok(())
+}
+
+fn port(config: &Config, key: Key<Option<i32>>) -> Result<Option<u16>, ConfigError> {
+    let port = config.get(key).map(u16::try_from).transpose();
+    port.map_err(|_| config.refuse(key.name, "Not a port from 0 to 65535"))
+}
+
+/// An error that does not quote the value.
+fn refusal(config: &Config, key: &str, reason: &str) -> ConfigError {
+    ConfigError::Conflict(format!("{key} ({}) {reason}", config.origin(key).unwrap_or_default()))
+}
+
+fn bound(config: &Config) -> impl Iterator<Item = &Endpoint> {
+    config.node.listeners.iter().chain(&config.node.controller_listeners)
+}
+
+/// Adds a listener that advertises `host`. `key` has asked for it.
+fn add(config: &mut Config, key: &str, new: Endpoint, host: &str) -> Result<(), ConfigError> {
+    let collides =
+        |old: &&Endpoint| old.listener == new.listener || (old.port == new.port && new.port != 0);
+    if let Some(old) = bound(config).find(collides) {
+        let reason = format!("adds the listener {new}, but {old} has that name or port");
+        return Err(refusal(config, key, &reason));
+    }
+    let node = &mut config.node;
+    node.protocols.insert(new.listener.clone(), new.protocol);
+    node.advertised_listeners.push(Endpoint { host: Some(host.to_owned()), ..new.clone() });
+    node.listeners.push(new);
+    Ok(())
+}
+
+/// Docker Desktop passes a container's connection on from loopback, so only its port tells it from
+/// that of a local client.
+fn add_docker(config: &mut Config, port: u16) -> Result<(), ConfigError> {
+    let key = keys::OTTLA_DOCKER_PORT.name;
+    let protocol = SecurityProtocol::Plaintext;
+    if config.container.is_some() {
+        return Err(refusal(config, key, "is for a broker that runs outside of containers"));
+    }
+    if !config.node.listeners.iter().any(|it| it.protocol == protocol) {
+        let reason = "adds a listener without a login, so it needs a broker that has PLAINTEXT";
+        return Err(refusal(config, key, reason));
+    }
+    let host = Some("127.0.0.1".to_owned());
+    add(config, key, Endpoint { listener: DOCKER.to_owned(), host, port, protocol }, DOCKER_HOST)
+}
+
+/// Clients trim their settings, and a file for librdkafka has no escapes.
+fn check_login(config: &Config) -> Result<(), ConfigError> {
+    // A variable or a file with a secret ends with a line break.
+    let text = config.given.get(LOGIN).map_or("", |it| it.text.trim_end_matches(['\r', '\n']));
+    let is_valid =
+        |part: &str| !part.is_empty() && part.trim() == part && !part.contains(char::is_control);
+    if text.split_once(':').is_some_and(|(user, password)| is_valid(user) && is_valid(password)) {
+        return Ok(());
+    }
+    let reason = "must be USER:PASSWORD, both without control characters and outer blanks";
+    Err(refusal(config, LOGIN, reason))
+}
+
+/// It is bound to the host of the first listener, so it lets in no other computers than that does.
+fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), ConfigError> {
+    let Some(first) = config.node.listeners.first() else {
+        return Err(refusal(config, LOGIN, "needs a node that is a broker"));
+    };
+    let port = match port(config, keys::OTTLA_SASL_SSL_PORT)? {
+        Some(port) => port,
+        None if wants_free_ports || first.port == 0 => 0,
+        None => {
+            // The next port is usually the controller's.
+            let mut later = (first.port..=u16::MAX).skip(2);
+            later.find(|port| bound(config).all(|it| it.port != *port)).unwrap_or(0)
+        }
+    };
+    let hosts = config.get(keys::OTTLA_SASL_SSL_HOSTS);
+    if hosts.iter().any(|it| server_name(it).is_err() || it.contains(['[', ']'])) {
+        let reason = "Each must be a host name or an IP address, without a port";
+        return Err(config.refuse(keys::OTTLA_SASL_SSL_HOSTS.name, reason));
+    }
+    let host = hosts.first().cloned().unwrap_or_else(|| usual_host(config, first).to_owned());
+    let protocol = SecurityProtocol::SaslSsl;
+    let new = Endpoint { listener: SASL_SSL.to_owned(), host: first.host.clone(), port, protocol };
+    add(config, LOGIN, new, &host)
+}
+
+/// What `first` advertises, except a container's id: each new container would need another CA.
+fn usual_host<'c>(config: &'c Config, first: &Endpoint) -> &'c str {
+    let id = config.container().filter(|it| it.has_generated_name()).map(|it| &*it.host_name);
+    let told = config.node.advertised_listeners.iter().find(|it| it.listener == first.listener);
+    let host = told.and_then(|it| it.host.as_deref());
+    host.filter(|it| Some(*it) != id && server_name(it).is_ok()).unwrap_or("localhost")
+}
+
+/// The settings have the listener's prefix, so other listeners keep their keys and mechanisms.
+fn add_security(config: &mut Config) -> Result<(), ConfigError> {
+    let store = key_store(config).into_os_string().into_string();
+    let store = store.map_err(|_| refusal(config, LOGIN, "needs a data directory in UTF-8"))?;
+    let mut all = vec![
+        (SASL_SSL, keys::SASL_ENABLED_MECHANISMS.name, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
+        (SASL_SSL, KEY_STORE, &store),
+    ];
+    let is_set = |listener, key| config.listener(listener).text(key).is_some();
+    let inherited = KEY_PARTS.into_iter().filter(|key| is_set(SASL_SSL, *key));
+    all.extend(inherited.map(|key| (SASL_SSL, key, "")));
+    let http_has_key = KEY_PARTS.into_iter().chain([KEY_STORE]).any(|key| is_set("HTTP", key));
+    if config.get(keys::OTTLA_HTTP_SSL_ENABLE) && !http_has_key {
+        all.push(("HTTP", KEY_STORE, &store));
+    }
+    let origin = config.origin(LOGIN).unwrap_or_default().to_owned();
+    for (listener, key, text) in all {
+        let name = format!("listener.name.{}.{key}", listener.to_lowercase());
+        if let Some(other) = config.others.get(&name) {
+            let reason = format!("cannot be used with {name} ({})", other.origin);
+            return Err(refusal(config, LOGIN, &reason));
+        }
+        config.take(name, Given { text: text.to_owned(), origin: origin.clone() })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(more: &[(&str, &str)]) -> Result<Config, ConfigError> {
+        Config::from_overrides(&[&[(LOGIN, "app:hunter2")], more].concat())
+    }
+
+    #[test]
+    fn the_address_follows_the_first_listener() {
+        for (setting, bound, told) in [
+            (("num.partitions", "1"), ":9094", "localhost:9094"),
+            (("listeners", "PLAINTEXT://127.0.0.1:0"), "127.0.0.1:0", "127.0.0.1:0"),
+            (("listeners", "PLAINTEXT://:65535"), ":0", "localhost:0"),
+            (("advertised.listeners", "PLAINTEXT://kafka:7000"), ":7002", "kafka:7002"),
+            (("ottla.docker.port", "9094"), ":9095", "localhost:9095"),
+            (("ottla.sasl.ssl.hosts", "a,b"), ":9094", "a:9094"),
+            (("ottla.sasl.ssl.port", "7"), ":7", "localhost:7"),
+        ] {
+            let config = load(&[setting]).unwrap();
+            let all = [&config.node.listeners, &config.node.advertised_listeners];
+            let added = all.map(|it| it.last().unwrap().to_string());
+            assert_eq!(added, [bound, told].map(|it| format!("SASL_SSL://{it}")));
+            assert_eq!(config.warnings(), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn refusals_do_not_quote_the_password() {
+        let logins = ["hunter2", ":hunter2", "hunter2:", "a:hunter2 ", "a:hunter2\nb"];
+        let others = [
+            (("listeners", "SASL_SSL://:9092"), "has that name or port"),
+            (("ottla.sasl.ssl.port", "9093"), "CONTROLLER://:9093 has"),
+            (("ottla.docker.port", "70000"), "Not a port"),
+            (("ottla.sasl.ssl.hosts", "kafka:9094"), "without a port"),
+            (("listener.name.sasl_ssl.ssl.keystore.key", "a"), "cannot be used with"),
+            (("process.roles", "controller"), "is a broker"),
+        ];
+        for (setting, reason) in logins.map(|it| ((LOGIN, it), "USER:")).into_iter().chain(others) {
+            let error = load(&[setting]).unwrap_err().to_string();
+            assert!(error.contains(reason) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_port_for_docker_does_not_open_a_secured_broker() {
+        let error = load(&[("listeners", "SSL://:9092"), ("ottla.docker.port", "7")]).unwrap_err();
+        assert!(error.to_string().contains("without a login"), "{error}");
+    }
+}
