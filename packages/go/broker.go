@@ -41,7 +41,13 @@ const (
 	topicsKey = "ottla.create.topics"
 	devKey    = "ottla.dev.enable"
 	delayKey  = "group.initial.rebalance.delay.ms"
-	portFlag  = "--localhost-port" // kept among the settings, because an Option can change nothing else
+)
+
+// These are kept among the settings, because an Option can change nothing else.
+const (
+	portFlag    = "--localhost-port"
+	seedFlag    = "--seed"
+	saslSSLFlag = "--sasl-ssl"
 )
 
 // WithSetting adds a setting of the broker, such as "num.partitions".
@@ -64,6 +70,9 @@ func WithSchemaRegistry() Option {
 
 // WithDev shortens Kafka's timers, as ottla --dev does. Settings take precedence.
 func WithDev() Option { return WithSetting(devKey, true) }
+
+// WithSeed starts with the topics, schemas and records of a folder, as ottla --seed does.
+func WithSeed(folder string) Option { return WithSetting(seedFlag, folder) }
 
 // WithPort serves clients at localhost:PORT; in a cluster, node 1 does. All other ports are free ones, as this one is with 0.
 // The start fails if it is in use.
@@ -131,9 +140,11 @@ func launch(subcommand []string, options []Option) (*Broker, error) {
 	if _, isSet := settings[delayKey]; !isSet && !isTrue(settings[devKey]) {
 		settings[delayKey] = "0"
 	}
-	if port, isSet := settings[portFlag]; isSet {
-		subcommand = append(subcommand, portFlag+"="+port)
-		delete(settings, portFlag)
+	for _, flag := range []string{portFlag, seedFlag, saslSSLFlag} {
+		if value, isSet := settings[flag]; isSet {
+			subcommand = append(subcommand, flag+"="+value)
+			delete(settings, flag)
+		}
 	}
 	started, err := run(subcommand, settings, startTimeout)
 	if err != nil {
@@ -156,7 +167,7 @@ func (b *Broker) Addrs() []string { return strings.Split(b.BootstrapServers(), "
 // BootstrapServers returns the value for bootstrap.servers.
 func (b *Broker) BootstrapServers() string { return b.addresses.BootstrapServers }
 
-// SchemaRegistryURL needs [WithSchemaRegistry]. In a cluster, it returns the URL of node 1.
+// SchemaRegistryURL needs [WithSchemaRegistry], or a seed with schemas. In a cluster, it returns the URL of node 1.
 func (b *Broker) SchemaRegistryURL(t testing.TB) string {
 	t.Helper()
 	if b.addresses.SchemaRegistry == "" {

@@ -27,6 +27,7 @@ type addresses struct {
 	Directory        string   `json:"directory"`
 	Temporary        string   `json:"temporary_directory"`
 	SchemaRegistry   string   `json:"schema_registry"`
+	SASLSSL          SASLSSL  `json:"sasl_ssl"`
 	Warnings         []string `json:"warnings"`
 	Nodes            []struct {
 		ID        int

@@ -4,6 +4,14 @@ import type { BrokerProcess } from "./process";
 import { Rule, type Scope } from "./rule";
 import { markOfTest, watchBroker } from "./watch";
 
+/** The address of the listener with SASL_SSL, and the paths of its CA and of client settings. The files end with the broker. */
+export interface SaslSsl {
+  bootstrapServers: string;
+  caFile: string;
+  javaFile: string;
+  librdkafkaFile: string;
+}
+
 /** A request of a client. */
 export interface RecentRequest {
   id: number;
@@ -69,6 +77,15 @@ export class Broker {
       throw new Error("The schema registry is off: start with { schemaRegistry: true }");
     }
     return this.#process.addresses.schema_registry;
+  }
+
+  /** The listener of the option `saslSsl`. */
+  get saslSsl(): SaslSsl {
+    const listener = this.#process.addresses.sasl_ssl;
+    if (!listener) {
+      throw new Error('SASL_SSL is off: start with { saslSsl: "USER:PASSWORD" }');
+    }
+    return { bootstrapServers: listener.bootstrap_servers, caFile: listener.ca_file, javaFile: listener.java_file, librdkafkaFile: listener.librdkafka_file };
   }
 
   /** Stops all nodes, and removes their data. */

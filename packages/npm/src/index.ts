@@ -2,7 +2,7 @@
 
 export { startBroker, startCluster } from "./start";
 export type { BrokerOptions, ClusterOptions } from "./start";
-export type { Broker, Cluster, ClusterNode, RecentRequest } from "./broker";
+export type { Broker, Cluster, ClusterNode, RecentRequest, SaslSsl } from "./broker";
 export type { Rule, Scope } from "./rule";
 export type { Hint, WaitOptions } from "./journal";
 export type { Credentials } from "./control";

@@ -18,7 +18,12 @@ const O_TEMPORARY = 0x40;
 
 /** The process of a broker or a cluster that is ready. Its HTTP listeners are given as URLs, and its logs as descriptors, which `stop` closes. */
 export interface BrokerProcess {
-  addresses: { bootstrap_servers: string; control: string | null; schema_registry?: string | null };
+  addresses: {
+    bootstrap_servers: string;
+    control: string | null;
+    schema_registry?: string | null;
+    sasl_ssl?: { bootstrap_servers: string; ca_file: string; java_file: string; librdkafka_file: string } | null;
+  };
   stderr: number;
   nodes: { id: number; http: string | null; log: number }[];
   /** Its signal or exit status, if it has ended. */

@@ -13,6 +13,10 @@ export interface BrokerOptions extends Credentials {
   dev?: boolean;
   /** Serves clients at localhost:PORT; in a cluster, node 1 does. The start fails if it is in use. By default a free one. */
   port?: number;
+  /** The path of a folder with topics, schemas and records to start with, as for `ottla --seed`. */
+  seed?: string;
+  /** "USER:PASSWORD". Adds a listener with SASL_SSL, which the broker's `saslSsl` describes. A cluster refuses it. */
+  saslSsl?: string;
 }
 
 export interface ClusterOptions extends BrokerOptions {
@@ -30,9 +34,9 @@ export async function startCluster({ nodes = 3, login, token, tls, ...options }:
   return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]), { login, token, tls });
 }
 
-function overrides({ topics = [], settings = {}, schemaRegistry = false, dev = false, port = 0, ...unknown }: BrokerOptions): string[] {
+function overrides({ topics = [], settings = {}, schemaRegistry = false, dev = false, port = 0, seed, saslSsl, ...unknown }: BrokerOptions): string[] {
   if (Object.keys(unknown).length > 0) {
-    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, dev, port, login, token, tls, and for a cluster nodes`);
+    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, dev, port, seed, saslSsl, login, token, tls, and for a cluster nodes`);
   }
   if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings || typeof schemaRegistry !== "boolean") {
     throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 }, schemaRegistry: true }');
@@ -51,6 +55,13 @@ function overrides({ topics = [], settings = {}, schemaRegistry = false, dev = f
   const flags = Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
   if (port !== 0) {
     flags.push(`--localhost-port=${port}`);
+  }
+  for (const [flag, value] of [["--seed", seed], ["--sasl-ssl", saslSsl]]) {
+    if (typeof value === "string") {
+      flags.push(`${flag}=${value}`);
+    } else if (value !== undefined) {
+      throw new TypeError('Expected options such as { seed: "kafka", saslSsl: "USER:PASSWORD" }');
+    }
   }
   return schemaRegistry ? [...flags, "--schema-registry"] : flags;
 }

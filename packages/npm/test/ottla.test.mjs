@@ -177,3 +177,12 @@ test("a mark leaves out earlier records, and a reset can keep topics", async () 
   produce(broker);
   await broker.waitForRecords("orders", 1, { after });
 });
+
+test("SASL_SSL comes with client settings, and faults need no login", async () => {
+  await using broker = await startBroker({ saslSsl: "app:secret", topics: ["orders"] });
+  const { bootstrapServers, javaFile } = broker.saslSsl;
+  const args = ["topics", "--list", "--bootstrap-server", bootstrapServers, "--command-config", javaFile];
+  assert.equal(execFileSync(process.env.OTTLA_BINARY, args, { encoding: "utf8" }), "orders\n");
+  await broker.reset();
+  await assert.rejects(startBroker({ saslSsl: true }), TypeError);
+});

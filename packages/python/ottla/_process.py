@@ -7,7 +7,7 @@ import logging
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from threading import Thread
 from typing import IO, Any
@@ -25,11 +25,11 @@ else:
 
 
 @contextmanager
-def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool,
-        port: int = 0) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], dict[str, Any]]]:
+def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool, port: int = 0,
+        flags: Sequence[str] = ()) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], dict[str, Any]]]:
     """The value is the process, its standard error, and the JSON that it prints when it is ready."""
     # The input is closed when this process ends, so the broker does not outlive a test that is killed.
-    command = [_binary.find(), *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin",
+    command = [_binary.find(), *subcommand, *flags, "--port=0", "--temporary", "--json", "--stop-with-stdin",
                *(f"--override={key}={value}" for key, value in settings.items())]
     if schema_registry:
         command.append("--schema-registry")

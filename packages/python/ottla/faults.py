@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
 
     from ._journal import Journal
+    from ._sasl_ssl import SaslSsl
 
 # Longer than the broker waits for an action, so that its error arrives first.
 _TIMEOUT_SECONDS = 90
@@ -24,7 +25,7 @@ _REPORT_TIMEOUT_SECONDS = 5
 # After a wait has timed out, the broker still has to write its report.
 _WAIT_MARGIN_SECONDS = 10
 
-_Record = TypeVar("_Record", "Request", "Node", "Hint")
+_Record = TypeVar("_Record", "Request", "Node", "Hint", "SaslSsl")
 
 
 class FaultError(RuntimeError):
@@ -302,11 +303,20 @@ class Faults:
 class Broker(Faults):
     """A broker that was started for tests. `bootstrap_servers` is the address for clients."""
 
-    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None, *, _journal: Journal | None = None, **access: Any) -> None:
+    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None, *, _journal: Journal | None = None,
+                 _sasl_ssl: SaslSsl | None = None, **access: Any) -> None:
         super().__init__(url, **access)
         self._journal = _journal
         self.bootstrap_servers = bootstrap_servers
         self._schema_registry_url = schema_registry_url
+        self._sasl_ssl = _sasl_ssl
+
+    @property
+    def sasl_ssl(self) -> SaslSsl:
+        """The listener with SASL_SSL, and the files for its clients."""
+        if self._sasl_ssl is None:
+            raise AttributeError('SASL_SSL is off: pass sasl_ssl="USER:PASSWORD", or set ottla_sasl_ssl for pytest.')
+        return self._sasl_ssl
 
     @property
     def schema_registry_url(self) -> str:

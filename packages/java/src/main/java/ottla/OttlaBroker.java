@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -63,6 +64,20 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             throw new IllegalStateException("The schema registry is off: use withSchemaRegistry(), or schemaRegistry = true in @EmbeddedOttla.");
         }
         return url;
+    }
+
+    /** True if a registry was asked for, or the seed has schemas. */
+    public boolean hasSchemaRegistry() {
+        return process.addresses().getString("schema_registry") != null;
+    }
+
+    /** The listener of {@link Builder#withSaslSsl}, and the settings of its clients. */
+    public SaslSsl saslSsl() {
+        var listener = process.addresses().getObject("sasl_ssl");
+        if (listener == null) {
+            throw new IllegalStateException("SASL_SSL is off: use withSaslSsl(), or saslSsl in @EmbeddedOttla.");
+        }
+        return SaslSsl.parse(listener);
     }
 
     @Override
@@ -221,6 +236,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     public static final class Builder {
         private final Map<String, Object> settings = new LinkedHashMap<>(Map.of("ottla.faults.enable", true));
         private final List<String> topics = new ArrayList<>();
+        private final Map<String, String> flags = new LinkedHashMap<>();
         private List<String> subcommand = List.of();
         private boolean schemaRegistry;
         private int port;
@@ -262,6 +278,18 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         /** Serves clients at localhost:PORT; in a cluster, node 1 does. All other ports are free ones. The start fails if it is in use. */
         public Builder withPort(int port) {
             localhostPort = port;
+            return this;
+        }
+
+        /** Starts with the topics, schemas and records of this folder, as {@code ottla --seed} does. */
+        public Builder withSeed(Path folder) {
+            flags.put("--seed", folder.toString());
+            return this;
+        }
+
+        /** Adds a listener with SASL_SSL for {@code "USER:PASSWORD"}: see {@link OttlaBroker#saslSsl}. A cluster refuses it. */
+        public Builder withSaslSsl(String login) {
+            flags.put("--sasl-ssl", login);
             return this;
         }
 
@@ -312,6 +340,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 if (schemaRegistry) {
                     command.add("--schema-registry");
                 }
+                flags.forEach((flag, value) -> command.add(flag + "=" + value));
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));
                 BrokerProcess process = BrokerProcess.start(command, START_TIMEOUT);
                 process.logWarnings();

@@ -1,5 +1,6 @@
 package ottla.junit;
 
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -10,6 +11,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 import ottla.Faults;
 import ottla.Hint;
 import ottla.OttlaBroker;
+import ottla.SaslSsl;
 import ottla.Waits;
 
 /**
@@ -60,6 +62,18 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
     /** See {@link OttlaBroker.Builder#withPort}. */
     public OttlaExtension withPort(int port) {
         builder().withPort(port);
+        return this;
+    }
+
+    /** See {@link OttlaBroker.Builder#withSeed}. */
+    public OttlaExtension withSeed(Path folder) {
+        builder().withSeed(folder);
+        return this;
+    }
+
+    /** See {@link OttlaBroker.Builder#withSaslSsl}. */
+    public OttlaExtension withSaslSsl(String login) {
+        builder().withSaslSsl(login);
         return this;
     }
 
@@ -119,6 +133,11 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
     @Override
     public void awaitRecordsAfter(String topic, long count, String mark, Duration timeout) throws InterruptedException {
         broker().awaitRecordsAfter(topic, count, mark, timeout);
+    }
+
+    /** See {@link OttlaBroker#saslSsl}. */
+    public SaslSsl saslSsl() {
+        return broker().saslSsl();
     }
 
     /** See {@link OttlaBroker#schemaRegistryUrl}. */

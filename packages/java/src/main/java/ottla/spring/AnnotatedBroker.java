@@ -3,6 +3,7 @@ package ottla.spring;
 import java.io.IOException;
 import java.io.StringReader;
 import java.io.UncheckedIOException;
+import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
@@ -45,6 +46,12 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
         if (annotation.schemaRegistry()) {
             builder.withSchemaRegistry();
         }
+        if (!annotation.seed().isEmpty()) {
+            builder.withSeed(Path.of(placeholders.apply(annotation.seed())));
+        }
+        if (!annotation.saslSsl().isEmpty()) {
+            builder.withSaslSsl(placeholders.apply(annotation.saslSsl()));
+        }
         if (!annotation.login().isEmpty()) {
             String[] parts = split(placeholders.apply(annotation.login()), ":", "the login is not USER:PASSWORD");
             builder.withLogin(parts[0], parts[1]);
@@ -56,19 +63,33 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
             KafkaSettings.warn("@EmbeddedOttla: kraft = false has no effect, because Ottla has no ZooKeeper.");
         }
         OttlaBroker broker = builder.start();
-        var started = new AnnotatedBroker(broker, new HashMap<>(Map.of(BEAN, broker)), new HashMap<>(Map.of(BROKERS_PROPERTY, broker.bootstrapServers())));
-        if (!annotation.bootstrapServersProperty().isBlank()) {
-            started.properties.put(annotation.bootstrapServersProperty(), broker.bootstrapServers());
-        }
-        if (annotation.schemaRegistry()) {
-            started.properties.put("spring.kafka.properties.schema.registry.url", broker.schemaRegistryUrl());
-        }
+        var started = new AnnotatedBroker(broker, new HashMap<>(Map.of(BEAN, broker)), clientProperties(annotation, broker));
         if (HAS_SPRING_KAFKA_TEST) {
             int partitions = annotation.partitions() != 0 ? annotation.partitions() : Integer.parseInt(settings.getProperty("num.partitions", "1").strip());
             started.beans.put("embeddedKafka", new OttlaKafkaBroker(broker, partitions, topics, annotation.adminTimeout()));
         }
         System.setProperty(BROKERS_PROPERTY, broker.bootstrapServers());
         return started;
+    }
+
+    private static Map<String, Object> clientProperties(EmbeddedOttla annotation, OttlaBroker broker) {
+        Map<String, Object> properties = new HashMap<>(Map.of(BROKERS_PROPERTY, broker.bootstrapServers()));
+        Object servers = broker.bootstrapServers();
+        if (!annotation.saslSsl().isEmpty()) {
+            Properties settings = broker.saslSsl().settings();
+            servers = settings.remove("bootstrap.servers");
+            // A location replaces that of the application. Kafka would refuse certificates beside it.
+            settings.remove("ssl.truststore.certificates");
+            settings.put("ssl.truststore.location", broker.saslSsl().caFile().toString());
+            settings.forEach((key, value) -> properties.put("spring.kafka.properties." + key, value));
+        }
+        if (!annotation.bootstrapServersProperty().isBlank()) {
+            properties.put(annotation.bootstrapServersProperty(), servers);
+        }
+        if (broker.hasSchemaRegistry()) {
+            properties.put("spring.kafka.properties.schema.registry.url", broker.schemaRegistryUrl());
+        }
+        return properties;
     }
 
     private static int nodes(EmbeddedOttla annotation) {

@@ -55,6 +55,7 @@ public class KraftBroker extends OttlaKafkaBroker implements BeanNameAware {
         if (BrokerChoice.isDev()) {
             properties.putIfAbsent("ottla.dev.enable", true);
         }
+        BrokerChoice.seed().ifPresent(folder -> properties.putIfAbsent("ottla.seed.dir", folder));
         if (!replacesTestKit()) {
             return super.startOttla(ports, properties);
         }

@@ -1,0 +1,41 @@
+package ottla.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Set;
+import java.util.function.UnaryOperator;
+import org.apache.kafka.clients.admin.Admin;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import ottla.junit.OttlaExtension;
+
+@Timeout(120)
+class SaslSslTest {
+    @RegisterExtension
+    static final OttlaExtension OTTLA = new OttlaExtension().withSaslSsl("app:se\"c\\ret").withTopics("orders");
+
+    @EmbeddedOttla(saslSsl = "app:secret", topics = "orders")
+    private static final class Annotated {}
+
+    @Test
+    void theExtensionHasTheSettingsOfAClient() throws Exception {
+        try (var admin = Admin.create(OTTLA.saslSsl().settings())) {
+            assertEquals(Set.of("orders"), admin.listTopics().names().get());
+        }
+    }
+
+    @Test
+    void theAnnotationSetsThemForSpring() throws Exception {
+        var started = AnnotatedBroker.start(Annotated.class.getAnnotation(EmbeddedOttla.class), UnaryOperator.identity());
+        Map<String, Object> settings = new HashMap<>();
+        started.properties().forEach((key, value) -> settings.put(key.replace("spring.kafka.properties.", ""), value));
+        settings.put("bootstrap.servers", settings.get("spring.kafka.bootstrap-servers"));
+        try (var broker = started.broker(); var admin = Admin.create(settings)) {
+            assertEquals(broker.saslSsl().bootstrapServers(), settings.get("bootstrap.servers"));
+            assertEquals(Set.of("orders"), admin.listTopics().names().get());
+        }
+    }
+}
