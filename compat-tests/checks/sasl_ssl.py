@@ -5,6 +5,7 @@ import base64
 import http.client
 import json
 import os
+import re
 import shutil
 import socket
 import ssl
@@ -15,12 +16,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from checks.clients import SECURED
 from rig import certificates, software
 from rig.broker import Broker, free_ports
 from rig.security_columns import JOB_SECONDS, Job
 from rig.steps import expect, require, run_steps, select_steps, total
-
-from checks.clients import SECURED
 
 # The part of the password that no escaping changes.
 SECRET = "hunter2"
@@ -164,6 +164,13 @@ def own_listeners_keep_their_keys_and_users(directory: Path) -> None:
         expect("^401", get(started["nodes"][0]["http"], "/api/topics"))
 
 
+def the_advice_against_open_ports_can_be_followed(directory: Path) -> None:
+    with node(directory, "--override=listeners=PLAINTEXT://:0", "--override=ottla.docker.port=0"):
+        pass
+    setting, = re.findall(r"To serve only this host, set (\S+);", (directory / "log").read_text())
+    expect(re.escape(setting), ottla("config", "--print", "--sasl-ssl=app:secret", "--docker-port=1", f"--override={setting}"))
+
+
 def the_image_takes_a_variable(directory: Path) -> None:
     with node(directory, login="", OTTLA_IMAGE="true", KAFKA_OTTLA_SASL_SSL_LOGIN="app:" + PASSWORD.replace("\\", "\\\\")) as started:
         require(f"={PASSWORD}\n" in Path(started["sasl_ssl"]["librdkafka_file"]).read_text(encoding="utf-8"), "the password has changed")
@@ -214,7 +221,8 @@ def kafka_opens_the_directory(directory: Path) -> None:
 
 
 QUICK = [the_files_serve_the_tools_and_kcat, the_registry_needs_the_login_and_nothing_shows_it, only_a_new_host_or_damage_changes_the_ca,
-         own_listeners_keep_their_keys_and_users, the_image_takes_a_variable, a_command_gets_variables_and_a_cluster_refuses]
+         own_listeners_keep_their_keys_and_users, the_advice_against_open_ports_can_be_followed, the_image_takes_a_variable,
+         a_command_gets_variables_and_a_cluster_refuses]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -309,6 +309,11 @@ fn warn_of_exposure<'l>(
     bound: impl Iterator<Item = &'l Listener>,
     http: Option<&Http>,
 ) {
+    // The advice is a value for `listeners`, which must not name those that a flag has added.
+    let given = config.get(keys::LISTENERS);
+    let names =
+        Vec::from_iter(given.iter().filter_map(|it| Some(it.split_once("://")?.0.to_uppercase())));
+    let bound = bound.filter(|it| names.contains(&it.info().name));
     let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
     let exporter = open_http.and_then(Http::exporter_address);
     if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address), exporter) {
