@@ -4,7 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 
-use ottla::TestBroker;
+use ottla::{TestBroker, Wait};
 
 const NAME: &str = "test_broker::only_a_failing_test_shows_what_its_broker_saw";
 /// Set for the test that this one starts.
@@ -49,6 +49,19 @@ fn sasl_ssl_comes_with_client_settings_and_a_cluster_refuses_it() {
     ottla::command_line::run(words.map(Into::into), &mut out, &mut io::sink());
     assert_eq!(out, b"orders\n");
     assert!(builder.start_cluster(3).unwrap_err().to_string().contains("single broker"));
+}
+
+#[tokio::test]
+async fn a_seed_is_there_after_the_start_and_after_a_reset() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name, text| std::fs::write(folder.path().join(name), text).unwrap();
+    std::fs::create_dir(folder.path().join("records")).unwrap();
+    write("topics.txt", "orders:3\n");
+    write("records/orders.jsonl", r#"{"key":"a","value":"b"}"#);
+    let kafka = TestBroker::builder().seed(&folder).start().unwrap();
+    kafka.wait(Wait::for_records("orders", 1)).await.unwrap();
+    kafka.faults().reset().await.unwrap();
+    kafka.wait(Wait::for_records("orders", 1)).await.unwrap();
 }
 
 fn make_mistakes(address: &str) {

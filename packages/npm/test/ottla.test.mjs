@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, rmSync, rmdirSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, rmdirSync, writeFileSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -185,4 +185,16 @@ test("SASL_SSL comes with client settings, and faults need no login", async () =
   assert.equal(execFileSync(process.env.OTTLA_BINARY, args, { encoding: "utf8" }), "orders\n");
   await broker.reset();
   await assert.rejects(startBroker({ saslSsl: true }), TypeError);
+});
+
+test("a seed is there after the start and after a reset", async (t) => {
+  const seed = mkdtempSync(join(tmpdir(), "seed-"));
+  t.after(() => rmSync(seed, { recursive: true }));
+  mkdirSync(join(seed, "records"));
+  writeFileSync(join(seed, "topics.txt"), "orders:3\n");
+  writeFileSync(join(seed, "records/orders.jsonl"), '{"key":"a","value":"b"}\n'.repeat(2));
+  await using broker = await startBroker({ seed });
+  await broker.waitForRecords("orders", 2);
+  await broker.reset();
+  await broker.waitForRecords("orders", 2);
 });

@@ -1,0 +1,26 @@
+package ottla.spring;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+@Timeout(120)
+class SeedTest {
+    @EmbeddedOttla(seed = "${folder}")
+    private static final class Annotated {}
+
+    @Test
+    void aSeedIsThereAfterTheStartAndAfterAReset(@TempDir Path folder) throws Exception {
+        Files.createDirectory(folder.resolve("records"));
+        Files.writeString(folder.resolve("topics.txt"), "orders:3\n");
+        Files.writeString(folder.resolve("records/orders.jsonl"), "{\"key\":\"a\",\"value\":\"b\"}\n".repeat(2));
+        var annotation = Annotated.class.getAnnotation(EmbeddedOttla.class);
+        try (var broker = AnnotatedBroker.start(annotation, text -> text.replace("${folder}", folder.toString())).broker()) {
+            broker.awaitRecords("orders", 2);
+            broker.reset();
+            broker.awaitRecords("orders", 2);
+        }
+    }
+}
