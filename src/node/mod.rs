@@ -17,6 +17,7 @@ pub mod local;
 mod permissions;
 mod placeholders;
 pub mod registry;
+pub mod sasl_ssl;
 #[cfg_attr(not(feature = "seed"), path = "seed/absent.rs")]
 mod seed;
 mod shared_listener;
@@ -91,8 +92,12 @@ impl Broker {
         }
         // Before anything is written or bound.
         cargo_features::check(&config)?;
+        sasl_ssl::check(&config)?;
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
+        if config.container().is_some() {
+            placeholders::remove(&config.node().log_dirs, "/".as_ref());
+        }
         let steps = keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES;
         let wants_syncs = config.is_set(steps.name) && config.get(steps) > 0;
         let disk = if config.is_temporary() && !wants_syncs {
@@ -104,14 +109,12 @@ impl Broker {
     }
 
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartFailure> {
-        if config.container().is_some() {
-            placeholders::remove(&config.node().log_dirs, "/".as_ref());
-        }
         let seeding = Seeding::open(&config).await?;
         let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
         let store = open_storage(&config, platform);
         let store = store
             .map_err(|it| StartFailure { error: permissions::explain(&config, it.error), ..it })?;
+        let generated = sasl_ssl::prepare_keys(&config)?;
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
@@ -133,6 +136,7 @@ impl Broker {
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
         let advertised = if node.is_broker { &told_clients } else { &told_controllers }.clone();
         aliases::add(&config, &mut clients, &mut told_clients);
+        sasl_ssl::write_client_files(&config, generated, &advertised, registry.as_ref())?;
 
         let runtimes =
             Runtimes::one_per_core("ottla", platform.descriptors).map_err(StartError::Thread)?;
@@ -314,6 +318,11 @@ fn warn_of_exposure<'l>(
     bound: impl Iterator<Item = &'l Listener>,
     http: Option<&Http>,
 ) {
+    // The advice is a value for `listeners`, which must not name those that a flag has added.
+    let given = config.get(keys::LISTENERS);
+    let names =
+        Vec::from_iter(given.iter().filter_map(|it| Some(it.split_once("://")?.0.to_uppercase())));
+    let bound = bound.filter(|it| names.contains(&it.info().name));
     let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
     let exporter = open_http.and_then(Http::exporter_address);
     if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address), exporter) {
