@@ -9,6 +9,7 @@ fn a_setting_whose_feature_is_off_is_refused() {
     let builder = TestBroker::builder;
     for (builder, feature) in [
         (builder().schema_registry(), "`schema-registry`"),
+        (builder().seed("kafka"), "`seed`"),
         (builder().setting("ottla.remote.storage.url", url), "`tiered-storage`"),
         (
             builder().setting("ottla.http.view.schema.registry.url", "http://127.0.0.1:1"),
