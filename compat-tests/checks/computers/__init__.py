@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from checks.computers import addresses, computer, conditions, file_systems, first_use, java_library, programs, syncs
+from checks.computers import addresses, computer, conditions, file_systems, first_use, java_library, programs, syncs, wsl
 from rig import libraries, network, software
 from rig.steps import run_steps, total
 
@@ -29,7 +29,7 @@ def prepare(_: argparse.Namespace) -> None:
 
 def chosen_steps(arguments: argparse.Namespace) -> dict[str, Callable]:
     computers = dict(conditions.COMBINED)
-    others = addresses.STEPS + syncs.STEPS
+    others = addresses.STEPS + syncs.STEPS + wsl.STEPS
     if not arguments.quick:
         computers |= {condition.__name__: [condition] for condition in conditions.ALL}
         others += file_systems.STEPS + java_library.STEPS

@@ -1,10 +1,11 @@
 """Which names the broker looks up, and which address it tells clients on the other side of a container's bridge."""
 
+import errno
 import re
 import socket
 from pathlib import Path
 
-from checks.computers import conditions, pages
+from checks.computers import conditions, mocks, pages
 from checks.computers.computer import Computer, bind, ip
 from checks.computers.first_use import NO_REBALANCE_DELAY, exchange_with_librdkafka, with_properties_file
 from rig.steps import expect
@@ -72,6 +73,15 @@ def listeners_on_localhost_have_both_addresses(computer: Computer) -> None:
         for address in "127.0.0.1", "[::1]":
             expect_advertised(computer, "localhost", bootstrap=address)
             computer.run(f"curl --fail --retry 5 --retry-connrefused http://{address}:9404/metrics http://{address}:8081/subjects")
+
+
+def a_sandbox_with_only_ipv6_sockets_still_serves_ipv4(computer: Computer) -> None:
+    """As with systemd's RestrictAddressFamilies. The client's socket is older than the rule."""
+    conditions.ipv6_localhost(computer)
+    with socket.socket() as client:
+        mocks.fail_system_call("socket", errno.EAFNOSUPPORT, socket.AF_INET)
+        with computer.serving("ottla"):
+            client.connect(("127.0.0.1", 9092))
 
 
 def the_web_ui_avoids_a_taken_port(computer: Computer) -> None:
@@ -151,4 +161,5 @@ def a_container_gets_the_address_in_the_settings(computer: Computer) -> None:
 STEPS = [no_name_is_looked_up_without_need, the_names_that_systemd_resolves_work, dns_is_not_asked_before_systemd,
          listeners_on_localhost_have_both_addresses, the_web_ui_avoids_a_taken_port, a_routed_client_of_the_image_gets_the_address_that_it_used,
          a_port_that_docker_desktop_forwards_gets_localhost, a_container_reaches_the_broker_on_its_host,
-         a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]
+         a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings,
+         a_sandbox_with_only_ipv6_sockets_still_serves_ipv4]

@@ -20,7 +20,7 @@ pub fn is_port_taken(host: &str, port: u16) -> bool {
 
 /// The sockets of one listener.
 pub(super) struct Bound {
-    /// The address of the first one, with the real port.
+    /// The address of the first one, with the real port; `[::]` for all addresses of both families.
     pub address: SocketAddr,
     pub sockets: Vec<TcpListener>,
     /// It should have had `::1`, too, but another program has the port there.
@@ -40,7 +40,11 @@ pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Resu
     let leaves_overlaps_to_system = os::refuses_overlapping_binds() || settings.ipv4_only;
     let first = bind_first(&addresses, leaves_overlaps_to_system, |it| bind_one(it, settings))?;
     let address = first.local_addr()?;
-    let mut bound = Bound { address, sockets: vec![first], is_ipv6_taken: false };
+    let sockets = match address.ip() == Ipv6Addr::UNSPECIFIED {
+        true => split_by_family(first, address, settings)?,
+        false => vec![first],
+    };
+    let mut bound = Bound { address, sockets, is_ipv6_taken: false };
     let names_both =
         address.ip().is_loopback() && addresses.iter().any(|it| it.ip() == Ipv6Addr::LOCALHOST);
     if address.is_ipv4() && (names_both || is_dual_stack) {
@@ -51,6 +55,22 @@ pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Resu
         }
     }
     Ok(bound)
+}
+
+/// Replaces a dual-stack socket, which has found a port that is free in both families, by a socket
+/// for each. WSL2 relays a port from Windows only in the family of its socket, so Java's clients of
+/// `localhost`, which connect to 127.0.0.1, would be refused.
+fn split_by_family(
+    dual_stack: TcpListener,
+    address: SocketAddr,
+    settings: &SocketSettings,
+) -> io::Result<Vec<TcpListener>> {
+    // Where it is not in the way, it keeps the system from giving the port to another program.
+    let _reservation = os::BINDS_BESIDE_RESERVATION.then_some(dual_stack);
+    let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
+    let split = || Ok(vec![open(ipv4, false, settings)?, open(address, false, settings)?]);
+    // A sandbox may allow only sockets of IPv6.
+    split().or_else(|_: io::Error| Ok(vec![bind_one(address, settings)?]))
 }
 
 /// Accepts connections on the sockets of one listener.
@@ -125,10 +145,18 @@ fn is_in_use(error: &io::Error) -> bool {
 }
 
 fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<TcpListener> {
+    // All addresses include IPv4.
+    open(address, address.ip() == Ipv6Addr::UNSPECIFIED, settings)
+}
+
+fn open(
+    address: SocketAddr,
+    is_dual_stack: bool,
+    settings: &SocketSettings,
+) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // All addresses include IPv4.
-        socket.set_only_v6(!address.ip().is_unspecified())?;
+        socket.set_only_v6(!is_dual_stack)?;
     }
     os::sockets::allow_rebinding(&socket)?;
     if let Some(bytes) = settings.receive_buffer {
