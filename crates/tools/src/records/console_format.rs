@@ -11,6 +11,7 @@ use super::console_schemas::format_of_formatter;
 use super::formatter::RecordFormat;
 use super::internal_records::Decoder;
 use super::json_lines;
+use super::kafka3_formatters::Kafka3Formatter;
 use super::schema_formatter::record_format;
 use super::text_format::TextFormat;
 use crate::client::producer::NewRecord;
@@ -148,6 +149,9 @@ impl FormatOptions {
             "ShareGroupStateMessageFormatter" => {
                 return Ok(Format::Internal(Decoder::ShareState, &[]));
             }
+            class if let Some(old) = Kafka3Formatter::named(class) => {
+                return Ok(Format::Kafka3(old));
+            }
             _ => return Err(Failure::Usage(format!("{} is not supported", self.formatter))),
         }
         let properties = self.properties()?;
@@ -178,6 +182,8 @@ pub enum Format {
     Plain(RecordFormat),
     /// As JSON: records of an internal topic, if they have one of these types; all without a type.
     Internal(Decoder, &'static [i16]),
+    /// The same records as text.
+    Kafka3(Kafka3Formatter),
     /// Of `ottla consume`.
     Text(TextFormat),
     /// Of `ottla consume --json`.
@@ -213,6 +219,9 @@ impl Format {
                 Ok(())
             }
             Self::Plain(format) => format.print(name, record, batch, deliveries, out),
+            Self::Kafka3(formatter) => (formatter.line(record))
+                .map(|line| out.extend_from_slice(line.as_bytes()))
+                .map_err(|error| error.to_string()),
             // As in Kafka, no line ends between them.
             Self::Internal(decoder, types) => (decoder.formatted(record, types))
                 .map(|text| out.extend_from_slice(text.unwrap_or_default().as_bytes()))

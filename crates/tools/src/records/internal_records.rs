@@ -204,7 +204,7 @@ struct CoordinatorRecord {
     value: Option<(i16, String)>,
 }
 
-fn reader(bytes: &[u8]) -> Reader {
+pub(super) fn reader(bytes: &[u8]) -> Reader {
     Reader::new(Bytes::copy_from_slice(bytes))
 }
 
@@ -239,11 +239,15 @@ fn with_members(mut json: String, mut value: Reader, version: i16) -> Result<Str
     Ok(json)
 }
 
+pub(super) fn transaction_state(state: i8) -> String {
+    let name = usize::try_from(state).ok().and_then(|state| TRANSACTION_STATES.get(state));
+    name.map_or_else(|| state.to_string(), |name| (*name).to_owned())
+}
+
 /// Replaces the number of a transaction's state by its name.
 fn with_state(json: &str, mut value: Reader, version: i16) -> Result<String, DecodeError> {
     let state = TransactionLogValue::decode(&mut value, version)?.transaction_status;
-    let name = usize::try_from(state).ok().and_then(|state| TRANSACTION_STATES.get(state));
-    let name = name.map_or_else(|| state.to_string(), |name| (*name).to_owned());
+    let name = transaction_state(state);
     let number = format!("\"transactionStatus\":{state}");
     Ok(json.replacen(&number, &format!("\"transactionStatus\":\"{name}\""), 1))
 }

@@ -13,6 +13,7 @@ pub mod deserializer;
 pub mod formatter;
 pub mod internal_records;
 pub mod json_lines;
+mod kafka3_formatters;
 mod line_doubts;
 mod line_writer;
 pub mod lines;
