@@ -4,6 +4,8 @@ The same steps run on both. Without the setting they fail, and a hint names it. 
 serve and alter the topics."""
 
 import argparse
+import re
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable
@@ -15,7 +17,7 @@ from differential import batches
 from rig import software, wire, zookeeper
 from rig.broker import Broker
 from rig.messages import Client
-from rig.steps import expect, run_steps, total, until
+from rig.steps import expect, require, run_steps, total, until
 from rig.zookeeper_contents import BROKER, TOPIC, messages, same
 
 ENABLED = "ottla.kafka3.enable=true"
@@ -27,10 +29,19 @@ LARGER_THAN_SEGMENT = 18
 INVALID_TIMESTAMP = 32
 INVALID_CONFIG = 40
 SET_FOR_TOPIC = 1
+DEFAULT = 5
 SMALL = {"segment.bytes": "10000"}
 REMOVED = {"message.format.version": "3.0-IV1", "message.downconversion.enable": "true", "message.timestamp.difference.max.ms": str(3 * HOUR_MS)}
 KAFKAJS = software.node("first_start.js", "kafkajs@2.2.4")
 PYKAFKA = ("pykafka==2.8.0", "setuptools==80.9.0")
+TOOLS = ("org.apache.kafka:kafka-tools:3.9.2", "org.apache.kafka:kafka_2.13:3.9.2")
+# Each with its topic, and with parts of what it must print.
+FORMATTERS = {
+    "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter": ("__consumer_offsets", ["Optional[0]", "Optional.empty", "::NULL"]),
+    "kafka.coordinator.group.GroupMetadataManager$GroupMetadataMessageFormatter": ("__consumer_offsets", ["Stable", "Empty", "::NULL"]),
+    "kafka.coordinator.transaction.TransactionLog$TransactionLogMessageFormatter": ("__transaction_state", ["HashSet(lines-0)", "CompleteCommit"]),
+    "kafka.tools.DefaultMessageFormatter": ("lines", ["book"]),
+}
 
 Step = Callable[[str], None]
 
@@ -74,8 +85,8 @@ def replace(address: str, kind: int, name: str, settings: dict[str, str]) -> int
     return call(address, "AlterConfigs", 1, Resources=[resource])["Responses"][0]["ErrorCode"]
 
 
-def described(address: str, topic: str) -> list[dict]:
-    resource = {"ResourceType": TOPIC, "ResourceName": topic, "ConfigurationKeys": None}
+def described(address: str, name: str, kind: int = TOPIC) -> list[dict]:
+    resource = {"ResourceType": kind, "ResourceName": name, "ConfigurationKeys": None}
     return call(address, "DescribeConfigs", 2, Resources=[resource])["Results"][0]["Configs"]
 
 
@@ -163,6 +174,18 @@ def defaults_of_brokers(address: str) -> None:
     until("an old record is refused", lambda: produce(address, "inheriting", hours_ahead=-2) == INVALID_TIMESTAMP)
 
 
+def protocol_versions(address: str) -> list[str]:
+    return [each["Value"] for each in described(address, "1", BROKER) if each["Name"] == "inter.broker.protocol.version"]
+
+
+def version_for_kafka_ui(address: str) -> None:
+    same("the version", ["3.9-IV0"], protocol_versions(address))
+
+
+def no_version_for_kafka_ui(address: str) -> None:
+    same("the version", [], protocol_versions(address))
+
+
 def first_start_of_kafkajs(address: str) -> None:
     # The producer survives on Kafka 4, and a wrong hint for it would come before the consumer's.
     for role in ("producer", "consumer"):
@@ -177,6 +200,7 @@ def first_start_of_pykafka(address: str) -> None:
 # Each with a part of its hint. A client that is not known to break gets none.
 REQUESTS: dict[Step, str | None] = {
     auto_creation: None,
+    version_for_kafka_ui: None,
     record_from_the_future: '"future" a record',
     small_segments_of_a_topic: '"small" a segment.bytes',
     removed_topic_settings: '"removed" a message.',
@@ -239,10 +263,60 @@ def zookeeper_implies_it(directory: Path) -> None:
         raise RuntimeError("an explicit false does not win")
 
 
+def pools_follow_the_common_size(directory: Path) -> None:
+    pools = [f"remote.log.manager.{name}.thread.pool.size" for name in ("copier", "expiration")]
+    settings = [f"{pool}=-1" for pool in pools]
+    with Broker(directory / "pools", settings=[*settings, "remote.log.manager.thread.pool.size=7", ENABLED]) as broker:
+        same("the sizes", ["7", "7"], [each["Value"] for each in described(broker.format().start().address, "1", BROKER) if each["Name"] in pools])
+        same("warnings", [], re.findall("WARN.*pool.size.*", broker.log.read_text()))
+    file = Broker(directory / "no-pools", settings=settings).properties
+    refused = subprocess.run([software.ottla(), "config", "--print", file], capture_output=True, text=True, check=False)
+    expect(f"pool.size.*{ENABLED}", refused.stderr)
+
+
+def ottla_starts_with_all_its_defaults(address: str) -> None:
+    defaults = [each for each in described(address, "1", BROKER) if each["ConfigSource"] == DEFAULT and each["Value"] is not None]
+    with tempfile.TemporaryDirectory() as directory, Broker(directory) as broker:
+        own = ["broker.id=1", f"zookeeper.connect=127.0.0.1:{zookeeper.ZOOKEEPER_PORT}/defaults", f"log.dirs={broker.data}",
+               f"listeners=PLAINTEXT://{broker.address}"]
+        broker.properties.write_text("\n".join([*(f"{each['Name']}={each['Value']}" for each in defaults), *own]))
+        create_and_fill(broker.start().address, "defaults", {})
+
+
+def old_classes_print_as_in_kafka3(directory: Path) -> None:
+    def kafka(tool: str, arguments: str) -> list[str]:
+        return [*software.java_command(f"org.apache.kafka.tools.{tool}", *TOOLS), *arguments.split()]
+
+    def ottla(arguments: str) -> list[str]:
+        return [str(software.ottla()), *arguments.split()]
+
+    def output(command: list[str], text: str = "") -> str:
+        done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=120, check=False)
+        require(done.returncode == 0, done.stderr[:1000])
+        return done.stdout
+
+    settings = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
+    with Broker(directory / "classes", settings=settings) as broker:
+        server = f"--bootstrap-server {broker.format().start().address}"
+        output(ottla(f"console-producer {server} --topic lines --line-reader kafka.tools.ConsoleProducer$LineMessageReader"), "book\n")
+        output(kafka("ProducerPerformance", "--topic lines --num-records 1 --record-size 5 --throughput -1 --transactional-id writer "
+                                            f"--transaction-duration-ms 1 --producer-props bootstrap.servers={broker.address}"))
+        output(kafka("consumer.ConsoleConsumer", f"{server} --topic lines --group readers --from-beginning --max-messages 2"))
+        output(ottla(f"consumer-groups {server} --group readers --reset-offsets --to-earliest --all-topics --execute"))
+        output(ottla(f"consumer-groups {server} --group readers --delete"))
+        for name, (topic, parts) in FORMATTERS.items():
+            count = output(ottla(f"consume {topic} {server} --json --stop-at-end")).count("\n")
+            arguments = f"{server} --topic {topic} --partition 0 --offset earliest --max-messages {count} --formatter {name}"
+            printed = output(ottla(f"console-consumer {arguments}"))
+            same(name, output(kafka("consumer.ConsoleConsumer", arguments)), printed)
+            same(f"missing in {printed}", [], [part for part in parts if part not in printed])
+
+
 def run_on_kafka3(directory: Path, steps: list[Step], settings: dict[str, int]) -> tuple[int, ...]:
     with zookeeper.Stack(directory, zookeeper.Recipe("3.9.2")) as stack:
         stack.start_zookeeper()
         stack.nodes[0].settings.update({"auto.create.topics.enable": "true", **settings})
+        del stack.nodes[0].settings["inter.broker.protocol.version"]
         stack.nodes[0].kafka()
         zookeeper.wait_until_in_sync(stack.nodes)
         return run_steps(steps, stack.address)
@@ -255,19 +329,21 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
         directory = Path(name)
         if not arguments.quick:
             print("Kafka 3.9.2:")
-            counts.append(run_on_kafka3(directory / "kafka", list(steps), {}))
+            counts.append(run_on_kafka3(directory / "kafka", [ottla_starts_with_all_its_defaults, *steps], {}))
             counts.append(run_on_kafka3(directory / "static", [static_small_segments], {"log.segment.bytes": 10_000, "offsets.topic.segment.bytes": 10_000}))
         print("Ottla without the setting:")
+        if not arguments.quick:
+            counts.append(run_steps([old_classes_print_as_in_kafka3], directory))
         with Broker(directory / "off", settings=["ottla.hints.enable=true"]) as broker:
             counts.append(run_steps([each_fails_with_its_hint], broker.format().start(), steps))
         print("Ottla with the setting:")
-        counts.append(run_steps([zookeeper_implies_it], directory))
+        counts.append(run_steps([zookeeper_implies_it, pools_follow_the_common_size], directory))
         with Broker(directory / "on", settings=[ENABLED]) as first:
             counts.append(run_steps(steps, first.format().start().address))
             first.stop()
         for is_kafka in [False] if arguments.quick else [False, True]:
             print("Kafka 4.4 on its data:" if is_kafka else "Ottla without the setting on its data:")
             with Broker(first.directory, kafka=is_kafka, ports=first.ports) as broker:
-                counts.append(run_steps([topics_are_served_and_altered], broker.start().address))
+                counts.append(run_steps([topics_are_served_and_altered, no_version_for_kafka_ui], broker.start().address))
                 broker.stop()
     return total(counts)

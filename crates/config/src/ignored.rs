@@ -145,7 +145,10 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
         return Some(format!("{key} has no effect: {successor} takes precedence"));
     }
     if let Some(known) = config.table().get(Scope::Broker, key) {
-        return (!known.effective).then(|| not_yet(key));
+        if let Some(reason) = kafka3::why_ignored(key, text) {
+            return Some(format!("{key} has no effect: {reason}"));
+        }
+        return (!known.effective && !kafka3::is_followed(config, key)).then(|| not_yet(key));
     }
     let no_effect = |reason| format!("{} has no effect: {reason}", key.escape_debug());
     if let Some(rest) = key.strip_prefix("listener.name.") {

@@ -60,6 +60,23 @@ pub const ADVICE: &str = "For the behavior of Kafka 3, set ottla.kafka3.enable=t
 const SEGMENT_BYTES: &str = "segment.bytes";
 const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
+/// Kafka 3's defaults for the keys of KRaft, which say that a broker uses ZooKeeper.
+const WITHOUT_KRAFT: [(&str, &str); 5] = [
+    ("process.roles", ""),
+    ("node.id", "-1"),
+    ("controller.listener.names", ""),
+    ("controller.quorum.bootstrap.servers", ""),
+    ("controller.quorum.voters", ""),
+];
+
+/// In Kafka 3.9 their default is -1, which stands for [`COMMON_POOL_SIZE`].
+const POOL_SIZES: [&str; 2] = [
+    keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE.name,
+    keys::REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE.name,
+];
+const COMMON_POOL_SIZE: &str = "remote.log.manager.thread.pool.size";
+const FROM_COMMON_POOL_SIZE: &str = "implied by remote.log.manager.thread.pool.size";
+
 /// A key and its new value; `None` removes it.
 pub type NewValue = (String, Option<String>);
 
@@ -68,20 +85,57 @@ fn kafka3_table() -> &'static Table {
     &TABLE
 }
 
+fn has_text(settings: &GivenSettings, key: &str) -> bool {
+    settings.get(key).is_some_and(|it| !it.text.trim().is_empty())
+}
+
+fn is_enabled(settings: &GivenSettings) -> bool {
+    match settings.get(keys::OTTLA_KAFKA3_ENABLE.name) {
+        // An invalid value is reported later, like that of any key.
+        Some(given) => matches!(Value::parse(Type::Boolean, &given.text), Ok(Value::Boolean(true))),
+        None => has_text(settings, zookeeper::CONNECT),
+    }
+}
+
 /// The behavior that the settings ask for. Adds the key if `zookeeper.connect` implies it.
 pub(crate) fn choose(settings: &mut GivenSettings) -> &'static Behavior {
-    let key = keys::OTTLA_KAFKA3_ENABLE.name;
-    let had_zookeeper =
-        settings.get(zookeeper::CONNECT).is_some_and(|it| !it.text.trim().is_empty());
-    if had_zookeeper && !settings.contains_key(key) {
-        let origin = format!("implied by {}", zookeeper::CONNECT);
-        settings.insert(key.to_owned(), Given { text: "true".to_owned(), origin });
+    if !is_enabled(settings) {
+        return &KAFKA_4;
     }
-    // An invalid value is reported later, like that of any key.
-    match settings.get(key).map(|it| Value::parse(Type::Boolean, &it.text)) {
-        Some(Ok(Value::Boolean(true))) => &KAFKA_3,
-        _ => &KAFKA_4,
+    let origin = format!("implied by {}", zookeeper::CONNECT);
+    let implied = Given { text: "true".to_owned(), origin };
+    settings.entry(keys::OTTLA_KAFKA3_ENABLE.name.to_owned()).or_insert(implied);
+    &KAFKA_3
+}
+
+/// Replaces the defaults of Kafka 3 that Kafka 4 refuses by what they mean. A file has them if it was
+/// made from a list of all settings. Call it before anything is concluded from the keys that are set.
+pub(crate) fn translate_defaults(settings: &mut GivenSettings) {
+    if has_text(settings, zookeeper::CONNECT) && !has_text(settings, keys::PROCESS_ROLES.name) {
+        settings.retain(|key, it| !WITHOUT_KRAFT.contains(&(key.as_str(), it.text.trim())));
     }
+    for key in POOL_SIZES {
+        let follows = settings.get(key).is_some_and(|it| follows_common_pool(key, &it.text));
+        if !follows || !is_enabled(settings) {
+            continue;
+        }
+        // Its default is 10, as that of the common size was.
+        settings.remove(key);
+        if let Some(common) = settings.get(COMMON_POOL_SIZE) {
+            let size = Given { text: common.text.clone(), origin: FROM_COMMON_POOL_SIZE.into() };
+            settings.insert(key.to_owned(), size);
+        }
+    }
+}
+
+pub(crate) fn follows_common_pool(key: &str, text: &str) -> bool {
+    POOL_SIZES.contains(&key) && text.trim() == "-1"
+}
+
+/// True if a key has an effect because [`translate_defaults`] gave its value to another.
+pub(crate) fn is_followed(config: &Config, key: &str) -> bool {
+    key == COMMON_POOL_SIZE
+        && POOL_SIZES.iter().any(|pool| config.origin(pool) == Some(FROM_COMMON_POOL_SIZE))
 }
 
 /// True for a key that only Kafka 3 has.
@@ -89,9 +143,10 @@ pub fn is_removed(scope: Scope, key: &str) -> bool {
     table().get(scope, key).is_none() && kafka3_table().get(scope, key).is_some()
 }
 
-/// Why a topic's setting that Kafka 3 has is stored in vain; `None` if it is obeyed.
+/// Why a setting that Kafka 3 has is given in vain; `None` if it is obeyed.
 pub(crate) fn why_ignored(key: &str, text: &str) -> Option<&'static str> {
     match key {
+        "inter.broker.protocol.version" => Some("it is only shown to clients"),
         "message.format.version" => Some("records are always stored in format 2"),
         "message.downconversion.enable" if text.trim().eq_ignore_ascii_case("false") => {
             Some("records are always converted for old consumers")

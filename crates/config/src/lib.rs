@@ -185,6 +185,7 @@ impl Config {
         let mut gathered = sources::gather(sources)?;
         flags.apply(&mut gathered)?;
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
+        kafka3::translate_defaults(&mut gathered.settings);
         defaults::add_dev(&mut gathered.settings);
         let mut container = None;
         if variables.is_in_image() {
@@ -448,7 +449,9 @@ impl Config {
             _ => &given.text,
         };
         let value = definition.parse(text).map_err(|mut invalid| {
-            if self.behavior.needs_kafka3(Scope::Broker, &key, text) {
+            if self.behavior.needs_kafka3(Scope::Broker, &key, text)
+                || kafka3::follows_common_pool(&key, text)
+            {
                 invalid.message = format!("{}. {}", invalid.message, kafka3::ADVICE);
             }
             self.invalid(&key, invalid, &given.origin)
