@@ -1,11 +1,12 @@
-"""How the broker's process ends, and what it keeps to itself while it runs."""
+"""How the broker and the tools end, and what the broker keeps to itself while it runs."""
 
 import signal
 import socket
+import subprocess
 from collections.abc import Callable
 from pathlib import Path, PureWindowsPath
 
-from checks.windows.program import CLEAN_SHUTDOWN, Server, installed, require_no_errors
+from checks.windows.program import CLEAN_SHUTDOWN, SECONDS, Program, Server, installed, require_no_errors
 from rig import wine, wire
 from rig.broker import Broker
 from rig.steps import expect, require, until
@@ -64,6 +65,34 @@ def temporary_data_is_gone_after_the_end_of_input(binary: Path) -> None:
     leaves_no_temporary_data(binary, Server.close_input)
 
 
+def interrupt(ottla: Program, arguments: str, is_working: Callable[[str], bool]) -> str:
+    """Presses Ctrl-C for a tool that has read a line. Returns all that it has printed, and its exit code."""
+    log = ottla.directory / "tool.log"
+    command = ["env", "--default-signal=INT", str(ottla.launcher), *arguments.split()]
+    with open(log, "wb") as output, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output, bufsize=0) as process:
+        try:
+            process.stdin.write(b"book\n")
+            until(f"{arguments} works", lambda: is_working(log.read_text()), SECONDS)
+            process.send_signal(signal.SIGINT)
+            code = process.wait(SECONDS)
+        finally:
+            process.kill()
+    return f"{log.read_text()}exit code {code}"
+
+
+def tools_finish_their_work_after_ctrl_c(binary: Path) -> None:
+    with installed(binary) as ottla, ottla.serving("--override=group.initial.rebalance.delay.ms=0") as server:
+        ottla.run("topics", "create", "orders")
+        printed = interrupt(ottla, "produce orders", lambda _: "book" in ottla.run("consume", "orders", "--stop-at-end"))
+        expect(r"\Aexit code 130$", printed)
+        for group, tool, ending in [("new", "consume orders", "exit code 0"),
+                                    ("old", "console-consumer --topic orders --from-beginning", "Processed a total of 1 messages\nexit code 0")]:
+            expect(f"book\n{ending}$", interrupt(ottla, f"{tool} --group {group}", lambda text: "book" in text))
+            # It has committed, and left its group.
+            expect(f"{group} +orders +0 +1 +1 +0 +- ", ottla.run("groups", "describe", group))
+        server.close_input()
+
+
 def a_second_broker_on_the_directory_or_port_is_refused(binary: Path) -> None:
     with installed(binary) as ottla, ottla.serving() as server:
         expect("another process", ottla.run("--data-dir=OTTLA-DATA", "--port=0", code=1))
@@ -76,5 +105,6 @@ STEPS = [
     a_kill_is_abrupt_and_a_stop_is_clean,
     temporary_data_is_gone_after_ctrl_c,
     temporary_data_is_gone_after_the_end_of_input,
+    tools_finish_their_work_after_ctrl_c,
     a_second_broker_on_the_directory_or_port_is_refused,
 ]
