@@ -77,6 +77,17 @@ def paths_in_properties_files_with_crlf(binary: Path) -> None:
         ottla.run("storage", "verify", "-c", properties)
 
 
+def single_backslashes_get_a_warning(binary: Path) -> None:
+    with installed(binary) as ottla:
+        broker = Broker(ottla.directory, binary=ottla.launcher, settings=[r"log.dirs=C:\kafka\data"])
+        warning = "log.dirs loses its backslashes"
+        expect(warning, ottla.run("storage", "info", "-c", broker.properties.name, code=1))
+        expect(warning, ottla.run(broker.properties.name, code=1))
+        (ottla.directory / "client.properties").write_text("security.protocol=SSL\nssl.truststore.location=keys\\ca.p12")
+        printed = ottla.run("topics", "list", "-b", broker.address, "--command-config", "client.properties", code=1)
+        expect("line 2: ssl.truststore.location loses its backslashes", printed)
+
+
 def clusters_and_the_import_from_zookeeper_are_refused_at_once(binary: Path) -> None:
     with installed(binary) as ottla, socket.create_server(("127.0.0.1", 0)) as zookeeper:
         settings = ["broker.id=1", "log.dirs=old", "listeners=PLAINTEXT://127.0.0.1:9092", f"zookeeper.connect=127.0.0.1:{zookeeper.getsockname()[1]}"]
@@ -91,4 +102,5 @@ def clusters_and_the_import_from_zookeeper_are_refused_at_once(binary: Path) -> 
         require(not select.select([zookeeper], [], [], 0)[0], "it has connected to ZooKeeper")
 
 
-STEPS = [everyday_commands_with_paths_in_flags, paths_in_properties_files_with_crlf, clusters_and_the_import_from_zookeeper_are_refused_at_once]
+STEPS = [everyday_commands_with_paths_in_flags, paths_in_properties_files_with_crlf, single_backslashes_get_a_warning,
+         clusters_and_the_import_from_zookeeper_are_refused_at_once]

@@ -5,12 +5,12 @@
 //! source provides one table with flat keys.
 
 use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use ::config::{Map, Source, Value, ValueKind};
 
 use super::images::Template;
-use super::images::variables::Variables;
+use super::images::variables::{Variables, key_of_variable};
 use super::providers::Providers;
 use super::{ConfigError, ignored};
 use crate::properties;
@@ -99,8 +99,8 @@ impl Source for Layer {
 
 /// Merges the file with variables and overrides.
 pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
-    let (file, template) = file_layer(sources)?;
-    let mut warnings = Vec::from_iter(file.0.iter().filter_map(lost_backslashes));
+    let mut warnings = Vec::from_iter(sources.env.iter().filter_map(lost_backslashes));
+    let (file, template) = file_layer(sources, &mut warnings)?;
     let mut layers = [
         file,
         Layer(Variables(&sources.env).settings(sources.file.is_some(), &mut warnings)),
@@ -118,18 +118,10 @@ pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     Ok(Gathered { settings: settings.collect(), warnings, template })
 }
 
-/// Warns of a path on Windows such as `C:\kafka\data`, which a properties file turns into `C:kafkadata`.
-fn lost_backslashes((key, given): &(String, Given)) -> Option<String> {
-    let path = Path::new(&given.text);
-    let is_path = [".dir", ".dirs", ".location", ".file"].iter().any(|end| key.ends_with(end));
-    let has_drive = matches!(path.components().next(), Some(Component::Prefix(_)));
-    (is_path && has_drive && !path.has_root()).then(|| {
-        format!(
-            "{} ({}) is read as {path:?}. In a properties file, write / or \\\\ between folders",
-            key.escape_debug(),
-            given.origin
-        )
-    })
+/// A variable is read like a line of a properties file.
+fn lost_backslashes((name, value): &(String, String)) -> Option<String> {
+    let warning = properties::path_warning(&key_of_variable(name)?, value)?;
+    Some(format!("environment {name}: {warning}"))
 }
 
 /// Replaces references to config providers. Returns the former texts of the values that had some.
@@ -172,9 +164,15 @@ pub fn read_text(path: &Path) -> Result<String, ReadError> {
     Ok(properties::decode(&bytes))
 }
 
-fn file_layer(sources: &Sources) -> Result<(Layer, Option<Template>), ReadError> {
+fn file_layer(
+    sources: &Sources,
+    warnings: &mut Vec<String>,
+) -> Result<(Layer, Option<Template>), ReadError> {
     let Some(path) = &sources.file else { return Ok((Layer::default(), None)) };
     let text = read_text(path)?;
+    for (line, warning) in properties::path_warnings(&text) {
+        warnings.push(format!("{}:{line}: {warning}", path.display()));
+    }
     let template = Template::of(&text, Variables(&sources.env));
     let mut lines = properties::parse(&text);
     lines.retain(|line| template.is_none_or(|it| !it.is_unchanged(&line.key, &line.value)));
@@ -232,7 +230,7 @@ mod tests {
         std::fs::write(&file, "log.dirs=C:\\kafka\nlog.dir=C:/kafka\nssl.key.password=a:b")
             .unwrap();
         let sources = Sources { file: Some(file.path().into()), ..Sources::default() };
-        assert_eq!(gather(&sources).unwrap().warnings.len(), usize::from(cfg!(windows)));
+        assert_eq!(gather(&sources).unwrap().warnings.len(), 1);
     }
 
     #[test]

@@ -75,6 +75,12 @@ pub fn natural_lines(text: &str) -> Vec<&str> {
 }
 
 fn assignment(line: usize, logical: &str) -> Property {
+    let (key, value) = split(logical);
+    Property { key: unescape(key), value: unescape(value), line }
+}
+
+/// Key and value, as they are written.
+fn split(logical: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = logical.find(|c: char| {
         let stop = !escaped && matches!(c, '=' | ':' | ' ' | '\t' | '\u{c}');
@@ -85,7 +91,56 @@ fn assignment(line: usize, logical: &str) -> Property {
     let blanks = [' ', '\t', '\u{c}'];
     let rest = rest.trim_start_matches(blanks);
     let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(blanks);
-    Property { key: unescape(key), value: unescape(value), line }
+    (key, value)
+}
+
+/// The [`path_warning`] of each entry that has one, with its line.
+pub fn path_warnings(text: &str) -> Vec<(usize, String)> {
+    let natural = natural_lines(text);
+    let of_line = |line: &str| {
+        let (key, value) = split(line.trim_start());
+        path_warning(&unescape(key), value)
+    };
+    let of_entry = |(line, logical): (usize, String)| {
+        // A backslash at the end of a path is no longer in the logical line.
+        Some((line, of_line(&logical).or_else(|| of_line(natural.get(line - 1)?))?))
+    };
+    logical_lines(text).into_iter().filter_map(of_entry).collect()
+}
+
+/// Warns of a path of Windows whose backslashes are read as escapes: in the value of a key for paths,
+/// or after a drive in any value. The value is left out, even that of a path: a backslash at its end
+/// has appended the next line, which may have a password.
+pub fn path_warning(key: &str, written: &str) -> Option<String> {
+    const FOR_PATHS: [&str; 7] = ["dir", "dirs", "file", "location", "path", "paths", "root"];
+    let is_path = key.rsplit('.').next().is_some_and(|last| FOR_PATHS.contains(&last));
+    let written = written.replace(r"\\", "/");
+    let is_lost = written.match_indices('\\').any(|(at, _)| {
+        let (before, rest) = written.as_bytes().split_at(at);
+        (is_path || ends_with_drive(before)) && !is_meant_as_escape(before, rest)
+    });
+    is_lost.then(|| {
+        let key = key.escape_debug();
+        format!(r"{key} loses its backslashes: C:\kafka\data is read as C:kafkadata. Write / or \\")
+    })
+}
+
+fn ends_with_drive(text: &[u8]) -> bool {
+    let Some(text) = text.strip_suffix(b":") else { return false };
+    let word = text.rsplit(|byte| !byte.is_ascii_alphanumeric()).next();
+    matches!(word, Some([letter]) if letter.is_ascii_alphabetic())
+}
+
+/// `rest` begins with a single backslash.
+fn is_meant_as_escape(before: &[u8], rest: &[u8]) -> bool {
+    match rest {
+        // People continue a line between the parts of a value.
+        [_] | [_, b'\r' | b'\n', ..] => before.last().is_none_or(|last| b",/ \t".contains(last)),
+        [_, b'u', code @ ..] => {
+            code.get(..4).is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
+        }
+        _ => rest.get(1).is_some_and(|next| b" :=#!/,\"'".contains(next)),
+    }
 }
 
 fn unescape(text: &str) -> String {
@@ -211,6 +266,32 @@ mod tests {
     }
 
     #[test]
+    fn paths_that_lose_backslashes_get_a_warning_without_their_value() {
+        for entry in [
+            r"log.dirs=C:\kafka\data",
+            r"log.dirs=C:/one,D:\\two\three",
+            r"log.dir=.\users",
+            r"log.dir=D:\",
+            r"log.dir=C:\\kafka\",
+            "log.dirs=C:/one,\\\n  D:\\two",
+            r"ssl.keystore.location=\\server\keys",
+            r"ssl.key.password=${file:C:\hidden:key}",
+            r"ottla.remote.storage.url=file:///c:\tiers",
+        ] {
+            let warnings = path_warnings(&format!("# C:\\kafka\r\n{entry}\r\npassword=hidden"));
+            assert!(matches!(&*warnings, [(2, text)] if !text.contains("hidden")), "{entry}");
+        }
+        for entry in [
+            r"log.dirs=C:\\kafka\\,D:/kafka,\\\\server\\share",
+            r"log.dirs=C\:\\Zo\u00eb\ B",
+            "log.dirs=\\\n  /one,\\\n  /two",
+            r"ssl.keystore.key=Bag Attributes:\nabc\n",
+        ] {
+            assert_eq!(path_warnings(entry), [], "{entry}");
+        }
+    }
+
+    #[test]
     fn byte_order_marks_are_no_part_of_the_first_key() {
         let text = "\u{feff}a=\u{e9}\r\n";
         let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -240,6 +321,7 @@ mod tests {
         #[test]
         fn no_text_is_refused(text in "[ -~\\n\\r\\t\\\\]{0,80}") {
             parse(&text);
+            path_warnings(&format!("log.dir={text}"));
         }
     }
 }

@@ -54,6 +54,10 @@ pub fn run(Arguments { file, overrides }: Arguments) -> Result<u8, CommandError>
 }
 
 async fn start(settings: Settings) -> Result<Server, Box<dyn std::error::Error>> {
+    // First, because they explain why a file is not found.
+    for (line, warning) in &settings.path_warnings {
+        warn!("Schema registry: line {line}: {warning}");
+    }
     let (client, mut warnings) = settings.client()?;
     let topic = settings.topic()?;
     let defaults = settings.defaults()?;

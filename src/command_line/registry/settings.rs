@@ -45,6 +45,8 @@ pub struct Settings {
     /// The variables, with the registry's Java options in the place of Kafka's.
     env: Vec<(String, String)>,
     read: RefCell<SortedSet<String>>,
+    /// By line of the file.
+    pub path_warnings: Vec<(usize, String)>,
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
@@ -54,7 +56,9 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 impl Settings {
     pub fn load(sources: &Sources) -> Result<Self, String> {
         let file = sources.file.as_deref().map(read_file).transpose()?.unwrap_or_default();
-        let file = properties::parse(&properties::decode(&file));
+        let text = properties::decode(&file);
+        let path_warnings = properties::path_warnings(&text);
+        let file = properties::parse(&text);
         let mut values = BTreeMap::from_iter(file.into_iter().map(|it| (it.key, it.value)));
         let mut options = String::new();
         for (name, value) in &sources.env {
@@ -76,7 +80,7 @@ impl Settings {
         let mut env = sources.env.clone();
         env.retain(|(name, _)| name != "KAFKA_OPTS");
         env.push(("KAFKA_OPTS".to_owned(), options));
-        Ok(Self { values, env, read: RefCell::default() })
+        Ok(Self { values, env, read: RefCell::default(), path_warnings })
     }
 
     /// False if these are the settings of something else, such as a broker.
