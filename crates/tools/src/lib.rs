@@ -230,7 +230,15 @@ fn read_properties(path: &Path) -> Result<Properties, Failure> {
     }
 }
 
+/// At once, because it explains why a file is not found.
+fn warn_of_paths(text: &str) {
+    for (line, warning) in properties::path_warnings(text) {
+        let _ = writeln!(io::stderr(), "Warning: line {line}: {warning}");
+    }
+}
+
 fn parse_properties(text: &str) -> Properties {
+    warn_of_paths(text);
     properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
 }
 

@@ -95,6 +95,7 @@ pub struct Options {
 }
 
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
+const KAFKA3_LINE_READER: &str = "kafka.tools.ConsoleProducer$LineMessageReader";
 
 /// Replaces old names of options. Only one of both can be given.
 pub fn replaced(
@@ -189,7 +190,7 @@ impl Options {
         client: &mut ClientConfig,
         console: &mut Console<'_>,
     ) -> Result<Option<SchemaReader>, Failure> {
-        if self.line_reader == LINE_READER {
+        if [LINE_READER, KAFKA3_LINE_READER].contains(&self.line_reader.as_str()) {
             warn_of_others(reading, &LineFormat::PROPERTIES, console.err)?;
             return Ok(None);
         }
