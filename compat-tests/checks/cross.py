@@ -2,8 +2,10 @@
 
 The program for macOS is not run, and its tests are only type-checked. Zig compiles the C libraries and links, so no SDK is needed.
 The standard libraries come from rustup if it has them, otherwise from conda-forge.
+The image's static binary is built by docker/compile, with Debian's GCC.
 On Linux, records of all codecs must survive kill -9. The check needs rustup's targets or micromamba."""
 
+import argparse
 import random
 import shlex
 import struct
@@ -14,7 +16,7 @@ from pathlib import Path
 from rig import software
 from rig.broker import Broker
 from rig.software import sh
-from rig.steps import require, run_steps
+from rig.steps import require, run_steps, select_steps
 from rig.toolchain import MACOS, TARGET_DIR, Toolchain
 
 LINUX = "aarch64-unknown-linux-gnu"
@@ -77,15 +79,13 @@ def stored_codecs(broker, topic):
         position += 12 + length
 
 
-def arm64_linux_keeps_records_of_all_codecs_through_a_kill():
+def keeps_records_of_all_codecs_through_a_kill(*qemu_arguments: str | Path) -> None:
     software.need("kcat", "qemu-aarch64")
-    if not (SYSROOT / "lib/libgcc_s.so.1").exists():
-        software.need("arm64 libraries")
     numbers = random.Random(1)
     records = "".join(f"{index} {numbers.randbytes(20).hex() * numbers.randint(1, 10)}\n" for index in range(2000)).encode()
     with tempfile.TemporaryDirectory(prefix="ottla-cross-") as directory:
         emulated = Path(directory) / "ottla"
-        emulated.write_text(f'#!/bin/sh\nexec qemu-aarch64 -L {SYSROOT} {shlex.quote(str(build(LINUX)))} "$@"\n')
+        emulated.write_text(f'#!/bin/sh\nexec qemu-aarch64 {shlex.join(map(str, qemu_arguments))} "$@"\n')
         emulated.chmod(0o755)
         with Broker(directory, binary=emulated).format() as broker:
             for copies in (1, 2):
@@ -96,9 +96,36 @@ def arm64_linux_keeps_records_of_all_codecs_through_a_kill():
                     require(codec in stored_codecs(broker, codec), f"kcat did not use {codec}")
                     read = kcat(broker, codec, "-C", "-o", "beginning", "-e", "-X", "check.crcs=true")
                     require(read == records * copies, f"{codec}: other records after start {copies}")
+            # A static glibc resolves names without its modules.
+            sh([emulated, "healthcheck", "--timeout", "60", "--bootstrap-server", f"localhost:{broker.address.rpartition(':')[2]}"])
             require(broker.stop() == 0, broker.tail())
+
+
+def arm64_linux_keeps_records_of_all_codecs_through_a_kill() -> None:
+    if not (SYSROOT / "lib/libgcc_s.so.1").exists():
+        software.need("arm64 libraries")
+    keeps_records_of_all_codecs_through_a_kill("-L", SYSROOT, build(LINUX))
+
+
+def static_arm64_binary_of_the_image_links_and_serves() -> None:
+    """With the script, the GCC and the glibc that the Dockerfile uses on a Mac."""
+    software.need("aarch64-linux-gnu-gcc")
+    if not (SYSROOT / "lib/libc.a").exists():
+        software.need("arm64 headers")
+    toolchain = Toolchain(MACOS, LINUX)
+    environment = toolchain.environment() | {"CARGO_TARGET_DIR": str(TARGET_DIR)}
+    if toolchain.conda:
+        environment["CARGO_UNSTABLE_BUILD_STD"] = "std"
+    binary = sh(["bash", software.REPOSITORY / "docker/compile", "dev", "--arm64"], env=environment).splitlines()[-1]
+    require("INTERP" not in sh(["aarch64-linux-gnu-readelf", "--program-headers", binary]), "it needs a loader, which the small image lacks")
+    keeps_records_of_all_codecs_through_a_kill(binary)
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--only", action="append", metavar="TEXT", help="only the steps with this text in their names")
 
 
 def run(arguments):
     software.need_linux("qemu's user mode")
-    return run_steps([macos_binary_links, arm64_linux_keeps_records_of_all_codecs_through_a_kill, macos_tests_compile])
+    return run_steps(select_steps([macos_binary_links, arm64_linux_keeps_records_of_all_codecs_through_a_kill,
+                                   static_arm64_binary_of_the_image_links_and_serves, macos_tests_compile], arguments.only))

@@ -49,6 +49,8 @@ DEBIAN = {
     "valgrind": "valgrind",
     "qemu-aarch64": "qemu-user",
     "arm64 libraries": "libgcc-s1-arm64-cross",
+    "arm64 headers": "libc6-dev-arm64-cross",
+    "aarch64-linux-gnu-gcc": "gcc-aarch64-linux-gnu",
     "shellcheck": "shellcheck",
     "timeout": "coreutils",
     "dpkg-deb": "dpkg",
