@@ -1,7 +1,8 @@
 # Builds Ottla's image from source, with nothing but Docker:
 #   docker build --tag ottla .
 # docs/containers.md has the arguments. Nothing here needs BuildKit. Scripts run through bash, because a clone may have lost their modes.
-ARG OTTLA_BASE_IMAGE=rust:1.95-bookworm
+# The base image has its full name, because Podman has no default registry.
+ARG OTTLA_BASE_IMAGE=docker.io/library/rust:1.95-bookworm
 
 FROM $OTTLA_BASE_IMAGE AS base
 WORKDIR /ottla
@@ -55,7 +56,8 @@ EXPOSE 9092 9404
 # As in Kafka's images, so that both can use the same volume.
 USER 1000:1000
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["ottla", "healthcheck"]
+# Starting a check is costly, so one lasts 30 s while the broker stays healthy: see src/command_line/healthcheck/watch.rs.
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["ottla", "healthcheck", "--watch=30"]
 ENTRYPOINT ["ottla"]
 
 # Adds a shell, Kafka's tools under their names, and the start scripts of Kafka's images.
@@ -65,6 +67,6 @@ COPY --from=files --chown=1000:1000 /files/kafka-writable /
 ENV KAFKA_HOME=/opt/kafka \
     COMPONENT=kafka
 # Does not depend on the listeners, which a start script may set.
-HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready"]
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
 ENTRYPOINT []
 CMD ["/usr/libexec/ottla/run"]

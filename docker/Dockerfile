@@ -16,7 +16,8 @@ EXPOSE 9092 9404
 # As in Kafka's images, so that both can use the same volume.
 USER 1000:1000
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["ottla", "healthcheck"]
+# Starting a check is costly, so one lasts 30 s while the broker stays healthy: see src/command_line/healthcheck/watch.rs.
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["ottla", "healthcheck", "--watch=30"]
 ENTRYPOINT ["ottla"]
 
 # Adds a shell, Kafka's tools under their names, and the start scripts of Kafka's images.
@@ -26,6 +27,6 @@ COPY --chown=1000:1000 kafka-writable /
 ENV KAFKA_HOME=/opt/kafka \
     COMPONENT=kafka
 # Does not depend on the listeners, which a start script may set.
-HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready"]
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
 ENTRYPOINT []
 CMD ["/usr/libexec/ottla/run"]

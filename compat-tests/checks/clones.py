@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from rig import clone, software
-from rig.steps import run_steps
+from rig.steps import expect, run_steps
 
 
 def windows_gets_the_same_bytes(origin: Path) -> None:
@@ -54,9 +54,14 @@ def both_dockerfiles_end_with_the_same_stages(origin: Path) -> None:
         raise RuntimeError(f"to match docker/Dockerfile, Dockerfile must end with\n{expected}")
 
 
+def the_base_image_has_its_registry_for_podman(origin: Path) -> None:
+    expect(r"(?m)^ARG OTTLA_BASE_IMAGE=\w+\.[\w.]+/", (origin / "Dockerfile").read_text())
+
+
 def run(_arguments: object) -> tuple[int, int, int]:
     with tempfile.TemporaryDirectory() as scratch:
         origin = Path(scratch, "origin")
         clone.copy_work_tree(origin)
         clone.commit(origin)
-        return run_steps([windows_gets_the_same_bytes, modes_of_a_clone_do_not_reach_the_image, both_dockerfiles_end_with_the_same_stages], origin)
+        return run_steps([windows_gets_the_same_bytes, modes_of_a_clone_do_not_reach_the_image, both_dockerfiles_end_with_the_same_stages,
+                          the_base_image_has_its_registry_for_podman], origin)

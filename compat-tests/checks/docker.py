@@ -96,6 +96,21 @@ def inspect(path, name):
     return json.loads(docker("inspect", "--format", "{{json " + path + "}}", name))
 
 
+def build_image(profile: str, name: str, target: str = "kafka") -> None:
+    """With CHECKED_BINARY, the image gets that binary and the libraries that it needs."""
+    need("busybox")
+    if not os.environ.get("CHECKED_BINARY"):
+        sh([software.REPOSITORY / "docker/build", *(["--small"] if target == "small" else []), "--profile", profile, name], quiet=False)
+        return
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as context:
+        sh(["bash", software.REPOSITORY / "docker/prepare", target, profile, context, binary])
+        linked = subprocess.run(["ldd", binary], capture_output=True, text=True, check=False).stdout
+        for library in re.findall(r"/\S+", linked):
+            sh(["install", "-D", library, f"{context}/small{library}"])
+        docker("build", "--quiet", "--target", target, "--tag", name, context)
+
+
 def build_client():
     """Builds an image that contains only a client."""
     with tempfile.TemporaryDirectory() as context:
@@ -441,9 +456,9 @@ def run(arguments):
     os.environ["OTTLA_PORT"] = str(free_ports(1)[0])
     try:
         with Engine():
-            need("docker-compose", "kcat", "busybox")
+            need("docker-compose", "kcat")
             build_client()
-            sh([software.REPOSITORY / "docker" / "build", "--profile", arguments.profile], quiet=False)
+            build_image(arguments.profile, "ottla")
             print(f"image: {inspect('.Size', 'ottla') / 2**20:.1f} MiB", flush=True)
             with tempfile.TemporaryDirectory() as scratch:
                 return run_checks(Path(scratch))

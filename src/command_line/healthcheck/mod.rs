@@ -8,6 +8,8 @@
 //! A node whose login other nodes refuse serves clients, but cannot replicate. So where nodes log in
 //! to each other, `/ready` must succeed, too; without an HTTP listener, the command tries that login.
 
+mod watch;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use clap::Args;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 
+use self::watch::{Marks, PAUSE};
 use super::{CommandError, Settings};
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
 use crate::config::{Config, keys};
@@ -29,7 +32,7 @@ use crate::network::{HttpClient, HttpError};
 use crate::node::transports::{own_security, security_for_brokers};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::sys::clock::{SystemClock, within};
+use crate::sys::clock::{SystemClock, sleep, within};
 use ottla_tools::client_security;
 
 /// The client id, for the broker's log.
@@ -55,6 +58,12 @@ pub struct Arguments {
     /// Such a setting, which takes precedence over the file. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     command_property: Vec<String>,
+    /// For the image: ask only /ready on this port of localhost, and read no settings.
+    #[arg(long, hide = true, conflicts_with_all = ["bootstrap_server", "in_sync"])]
+    ready_port: Option<u16>,
+    /// For the image: if the container's last check has passed, keep probing for so many seconds.
+    #[arg(long, hide = true)]
+    watch: Option<u16>,
     #[command(flatten)]
     settings: Settings,
 }
@@ -70,6 +79,7 @@ fn host_and_port(text: &str) -> Result<Address, String> {
 }
 
 /// How the broker is asked.
+#[derive(Clone)]
 enum Probe {
     /// Metadata, which must have the node with this id, or any.
     Metadata(Security, Option<i32>),
@@ -83,9 +93,44 @@ enum Probe {
 /// Returns 0 and writes a line to `out` when the broker serves requests; otherwise an error that
 /// says why it does not.
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let seconds = arguments.timeout;
-    let ((address, probe), of_login) = targets(arguments)?;
+    let line = match arguments.watch.and_then(|it| Some((it, Marks::of_container()?))) {
+        Some((seconds, marks)) => {
+            marks.around(|may_watch| check_for(arguments, if may_watch { seconds } else { 0 }))
+        }
+        None => check_for(arguments, 0),
+    }?;
+    writeln!(out, "{line}")?;
+    Ok(0)
+}
+
+/// Probes once, and then again until a probe fails or the seconds are over.
+fn check_for(arguments: Arguments, seconds: u16) -> Result<String, CommandError> {
+    let timeout = arguments.timeout;
+    let (first, of_login) = targets(arguments)?;
+    let check = || check_once(first.clone(), of_login.clone(), timeout);
+    let next_failure = async {
+        loop {
+            sleep(PAUSE).await;
+            if let Err(error) = check().await {
+                return error;
+            }
+        }
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(async {
+        let line = check().await?;
+        within(Duration::from_secs(seconds.into()), next_failure).await.map_or(Ok(line), Err)
+    });
+    // Resolving the host name may still block; do not wait for it.
+    runtime.shutdown_background();
+    result
+}
+
+async fn check_once(
+    (address, probe): Target,
+    of_login: Option<Target>,
+    seconds: u16,
+) -> Result<String, CommandError> {
     let check = async {
         let Healthy { details, is_alone } = probe.run(&address).await?;
         // A single broker needs no credentials that work.
@@ -94,19 +139,13 @@ pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError
         }
         Ok::<_, Failure>(details)
     };
-    let answer =
-        runtime.block_on(async { within(Duration::from_secs(seconds.into()), check).await });
-    // Resolving the host name may still block; do not wait for it.
-    runtime.shutdown_background();
-    let failure = match answer {
-        Some(Ok(details)) => {
-            writeln!(out, "serving at {}:{} {details}", address.0, address.1)?;
-            return Ok(0);
-        }
+    let (host, port) = &address;
+    let failure = match within(Duration::from_secs(seconds.into()), check).await {
+        Some(Ok(details)) => return Ok(format!("serving at {host}:{port} {details}")),
         Some(Err(failure)) => failure.to_string(),
         None => format!("no answer within {seconds} s"),
     };
-    Err(CommandError::Refused(format!("not serving at {}:{}: {failure}", address.0, address.1)))
+    Err(CommandError::Refused(format!("not serving at {host}:{port}: {failure}")))
 }
 
 /// Where and how to ask.
@@ -114,6 +153,9 @@ type Target = (Address, Probe);
 
 /// The probe of whether the node serves, and that of its login if the first does not cover it.
 fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandError> {
+    if let Some(port) = arguments.ready_port {
+        return Ok(((("localhost".to_owned(), port), Probe::Http("/ready")), None));
+    }
     let Arguments { bootstrap_server, command_config, command_property, settings, in_sync, .. } =
         arguments;
     // No certificate is made for the local address of a listener.
