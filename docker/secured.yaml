@@ -1,15 +1,16 @@
 # One node with TLS, SCRAM users and ACLs. docker/secured creates its keys and passwords, and starts it.
-# Clients on this machine connect to localhost:9092, those in containers of the same network to ottla:19092.
+# Clients on this machine connect to localhost:9092, those in containers of the same network to ottla:9092.
 services:
   ottla:
     image: ottla
     ports:
-      - "127.0.0.1:${OTTLA_PORT:-9092}:9092"
+      - "127.0.0.1:${OTTLA_PORT:-9092}:29092"
       - "127.0.0.1:${OTTLA_HTTP_PORT:-9404}:9404"
     environment:
-      KAFKA_LISTENERS: HOST://:9092,DOCKER://:19092,CONTROLLER://localhost:9093
-      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:${OTTLA_PORT:-9092},DOCKER://ottla:19092
-      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:SASL_SSL,DOCKER:SASL_SSL,CONTROLLER:SASL_SSL
+      # A listener advertises one address, so the host has its own: HOST.
+      KAFKA_LISTENERS: HOST://:29092,CONTAINERS://:9092,DOCKER://:19092,CONTROLLER://localhost:9093
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:${OTTLA_PORT:-9092},CONTAINERS://ottla:9092,DOCKER://ottla:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:SASL_SSL,CONTAINERS:SASL_SSL,DOCKER:SASL_SSL,CONTROLLER:SASL_SSL
       KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
 
       KAFKA_SSL_KEYSTORE_TYPE: PEM

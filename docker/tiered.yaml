@@ -1,20 +1,24 @@
-# One node with tiered storage on an S3 server, for development: docker/build, then
+# One node with tiered storage on an S3 server, for development. Run `docker compose build` or docker/build, then
 #   docker compose -f docker/tiered.yaml up -d
-#   docker compose -f docker/tiered.yaml exec ottla kafka-topics --bootstrap-server ottla:19092 \
+#   docker compose -f docker/tiered.yaml exec ottla kafka-topics --bootstrap-server ottla:9092 \
 #     --create --topic events --config remote.storage.enable=true --config local.retention.ms=10000
 # Records of that topic leave the node's disk within a minute, and are then read from the bucket.
-# Clients on this machine connect to localhost:9092, those in containers of the same network to ottla:19092.
+# Clients on this machine connect to localhost:9092, those in containers of the same network to ottla:9092.
 services:
   ottla:
     image: ottla
     depends_on: [s3]
     ports:
-      - "127.0.0.1:${OTTLA_PORT:-9092}:9092"
+      - "127.0.0.1:${OTTLA_PORT:-9092}:29092"
       - "127.0.0.1:${OTTLA_HTTP_PORT:-9404}:9404"
     environment:
-      KAFKA_LISTENERS: PLAINTEXT://:9092,DOCKER://:19092,CONTROLLER://localhost:9093
-      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:${OTTLA_PORT:-9092},DOCKER://ottla:19092
-      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
+      # A listener advertises one address, so the host has its own: PLAINTEXT.
+      KAFKA_LISTENERS: PLAINTEXT://:29092,CONTAINERS://:9092,DOCKER://:19092,CONTROLLER://localhost:9093
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:${OTTLA_PORT:-9092},CONTAINERS://ottla:9092,DOCKER://ottla:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,CONTAINERS:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
+      # Remove this if you publish a port beyond 127.0.0.1. It turns off the warning that other hosts can connect.
+      OTTLA_PUBLISHED_ON_LOOPBACK: "true"
 
       KAFKA_OTTLA_REMOTE_STORAGE_URL: s3://segments
       KAFKA_RSM_CONFIG_STORAGE_S3_ENDPOINT_URL: http://s3:9000

@@ -1,7 +1,8 @@
 """Runs `docker compose up` in a new clone, which compiles Ottla in Docker.
 
 The clone is made as on Windows. Java clients, on this machine and in a container, must be served, and so must the registry and the web UI. A tiny
-workspace shows that the cache keeps dependencies but no old code, and that a git URL builds. No image is downloaded."""
+workspace shows that the cache keeps dependencies but no old code, and that a git URL builds. The README's commands run through
+`docker compose exec`, with each of our Compose files. No image is downloaded, and the image `ottla` is replaced and removed."""
 
 import argparse
 import json
@@ -11,7 +12,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from checks import compose_builds
+from checks import compose_builds, compose_files
 from checks.docker import READY_SECONDS, Engine, NoEngine, docker, inspect, same
 from rig import base_image, clone, software
 from rig.broker import free_ports
@@ -55,10 +56,9 @@ def in_container(*arguments: str | Path) -> str:
 
 
 def builds_and_starts(source: Path) -> None:
-    compose(source, "up", "--wait", quiet=False)
+    compose(source, "up", "--wait", "--build", quiet=False)
     warnings = [line for line in compose(source, "logs").splitlines() if "WARN" in line or "ERROR" in line]
-    # The broker cannot see that its ports are published only on loopback.
-    same("warnings", [], [line for line in warnings if "without authentication" not in line])
+    same("warnings", [], warnings)
 
 
 def publishes_only_on_loopback(source: Path) -> None:
@@ -75,7 +75,7 @@ def serves_java_in_a_container(_source: Path) -> None:
     java = Path(shutil.which(program)).resolve()
     # Debian's Java has links into /etc.
     mounts = [f"--volume={path}:{path}:ro" for path in (java.parent.parent, *Path("/etc").glob("java*"), software.WORK)]
-    expect(LETTERS, in_container(*mounts, os.environ["OTTLA_BASE_IMAGE"], "timeout", str(READY_SECONDS), java, *arguments, "ottla:19092"))
+    expect(LETTERS, in_container(*mounts, os.environ["OTTLA_BASE_IMAGE"], "timeout", str(READY_SECONDS), java, *arguments, "ottla:9092"))
 
 
 def serves_the_registry_on_both_sides(source: Path) -> None:
@@ -108,13 +108,14 @@ def run_in_a_new_clone(scratch: Path, profile: str) -> tuple[int, int, int]:
         return run_steps([builds_and_starts, publishes_only_on_loopback, serves_java_on_the_host, serves_java_in_a_container,
                           serves_the_registry_on_both_sides, serves_the_web_ui, keeps_its_data_after_down], source)
     finally:
-        compose(source, "down", "--volumes", "--rmi", "local")
+        compose(source, "down", "--volumes", "--rmi", "all")
 
 
 def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--profile", default="release", help="Cargo's profile of the binary (default release; dev is built sooner)")
     parser.add_argument("--base-image", help="an image with Rust, in place of one that is made of this machine's files")
-    parser.add_argument("--only", choices=["tiny", "clone"], help="only the steps with the tiny workspace, or those with Ottla")
+    parser.add_argument("--only", choices=["files", "tiny", "clone"], help="only the steps with each file, the tiny workspace, or the new clone")
+    parser.add_argument("--step", action="append", metavar="TEXT", help="of the steps with each file, only those with this text in their names")
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
@@ -125,10 +126,14 @@ def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
         with Engine(), tempfile.TemporaryDirectory() as directory:
             scratch = Path(directory)
             need_plugins(scratch / "config")
+            counts = []
+            if arguments.only in (None, "files"):
+                counts.append(compose_files.run(scratch, arguments.profile, arguments.step))
+            if arguments.only == "files":
+                return total(counts)
             if not arguments.base_image:
                 base_image.create(BASE_IMAGE)
             try:
-                counts = []
                 if arguments.only != "clone":
                     counts.append(compose_builds.run(scratch))
                 if arguments.only != "tiny":

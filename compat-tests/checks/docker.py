@@ -387,8 +387,9 @@ def secured_example(secrets):
             wait_until_healthy(container)
             same("produced with a wrong password", False, produces("wrong"))
             same("produced", True, produces(password))
-            read = f"kafka-console-consumer {admin} --from-beginning --max-messages 3 2>/dev/null"
-            same("numbers", NUMBERS, docker("exec", container, "sh", "-c", read, timeout=READY_SECONDS))
+            for server in ("ottla:19092", "ottla:9092", "localhost:9092"):
+                read = f"kafka-console-consumer {admin.replace('ottla:19092', server)} --from-beginning --max-messages 3 2>/dev/null"
+                same(f"numbers at {server}", NUMBERS, docker("exec", container, "sh", "-c", read, timeout=READY_SECONDS))
         finally:
             secured("down", "--volumes")
     return check

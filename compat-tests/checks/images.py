@@ -6,17 +6,18 @@ import re
 import struct
 import subprocess
 import tempfile
+import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from checks.docker import DATA, READY_SECONDS, Engine, NoEngine, docker, inspect, same, wait_until_healthy
+from checks.docker import DATA, READY_SECONDS, Engine, NoEngine, build_image, docker, inspect, same, wait_until_healthy
 from rig import certificates, software, wire
 from rig.broker import free_ports
-from rig.software import need, sh
 from rig.steps import expect, run_steps, until
 
 IMAGE = NETWORK = VOLUME = "ottla-families"
 BROKER = "ottla-families-kafka"
+SMALL_IMAGE = f"{IMAGE}-small"
 INSIDE = f"{BROKER}:9092"
 NUMBERS = "1\n2\n3\n"
 ZOOKEEPER = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}
@@ -30,11 +31,11 @@ def attempt(*arguments):
 
 
 @contextmanager
-def broker(*options, command=(), name=BROKER, network=NETWORK, **variables):
+def broker(*options, command=(), name=BROKER, network=NETWORK, image=IMAGE, **variables):
     """A healthy container, which is removed afterwards with its anonymous volumes."""
     try:
         settings = [f"--env={key}={value}" for key, value in variables.items()]
-        docker("run", "--detach", "--name", name, "--network", network, *options, *settings, IMAGE, *command)
+        docker("run", "--detach", "--name", name, "--network", network, *options, *settings, image, *command)
         wait_until_healthy(name)
         yield
     finally:
@@ -373,13 +374,48 @@ def failures_on_demand_need_their_variable():
             expect(text, output)
 
 
+def open_ports_get_warnings_unless_they_are_published_on_loopback() -> None:
+    for value, warnings in (("", 2), ("false", 2), ("true", 0)):
+        with broker(KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER=":8081", OTTLA_PUBLISHED_ON_LOOPBACK=value):
+            same(f"warnings with {value!r}", warnings, docker("logs", BROKER).count("without authentication"))
+
+
+def health_checks() -> str:
+    """The last five that have ended, as + and -."""
+    return "".join("-" if check["ExitCode"] else "+" for check in inspect(".State.Health.Log", BROKER))
+
+
+def few_health_checks_notice_a_broker_that_hangs() -> None:
+    for image in (IMAGE, SMALL_IMAGE):
+        with broker("--health-retries=1", "--read-only", image=image):
+            # Time for four more checks, if each ended after its first probe.
+            time.sleep(10)
+            expect(r"^-*\+{1,2}$", health_checks())
+            docker("kill", "--signal=STOP", BROKER)
+            until("it is unhealthy", lambda: inspect(".State.Health.Status", BROKER) == "unhealthy")
+            expect("no answer within", inspect(".State.Health.Log", BROKER)[-1]["Output"])
+            docker("kill", "--signal=CONT", BROKER)
+            wait_until_healthy(BROKER)
+
+
+def the_health_check_yields_to_a_shorter_timeout() -> None:
+    """The timeout also shows that the first check after a start does not watch."""
+    with broker("--health-timeout=5s"):
+        until("checks pass again after one was killed", lambda: "+-++" in health_checks())
+        docker("restart", BROKER)
+        until("the same after a restart", lambda: health_checks().endswith("+++-"))
+        same("status", "healthy", inspect(".State.Health.Status", BROKER))
+
+
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
          apaches_steps_are_sourced_one_by_one, a_folder_at_etc_kafka_hides_no_start_command,
          copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
          formatting_needs_no_voters, variables_take_precedence_over_a_replaced_file, licences_are_included,
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
-         confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable]
+         confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable,
+         open_ports_get_warnings_unless_they_are_published_on_loopback, few_health_checks_notice_a_broker_that_hangs,
+         the_health_check_yields_to_a_shorter_timeout]
 
 
 def options(parser):
@@ -390,13 +426,13 @@ def options(parser):
 def run(arguments):
     try:
         with Engine():
-            need("busybox")
-            sh([software.REPOSITORY / "docker" / "build", "--profile", arguments.profile, IMAGE], quiet=False)
+            build_image(arguments.profile, IMAGE)
+            build_image(arguments.profile, SMALL_IMAGE, "small")
             docker("network", "create", NETWORK)
             try:
                 return run_steps([step for step in STEPS if not arguments.step or step.__name__ in arguments.step])
             finally:
                 attempt("network", "rm", NETWORK)
-                attempt("rmi", IMAGE)
+                attempt("rmi", IMAGE, SMALL_IMAGE)
     except NoEngine as reason:
         raise software.Missing(f"needs Docker's engine: {reason}") from reason

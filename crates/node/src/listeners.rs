@@ -71,6 +71,11 @@ fn bind_one(
     Ok(listener)
 }
 
+/// True if other hosts cannot connect, whatever addresses the listeners are bound to.
+pub fn is_published_on_loopback(config: &Config) -> bool {
+    config.container().is_some_and(|container| container.is_published_on_loopback)
+}
+
 /// One line about the listeners that are bound to more than loopback and do not authenticate, with
 /// the settings that restrict them.
 pub fn exposure_warning<'l>(

@@ -100,6 +100,9 @@ pub struct Container {
     pub is_in_kubernetes: bool,
     /// The same for a task of Amazon ECS.
     pub is_in_ecs: bool,
+    /// True if the user says that the host publishes the ports only on loopback, which cannot be seen
+    /// from inside.
+    pub is_published_on_loopback: bool,
 }
 
 impl Container {
@@ -143,6 +146,7 @@ pub fn complete(
         host_name: canonical_name(&super::host_name(), &hosts),
         is_in_kubernetes: variables.get("KUBERNETES_SERVICE_HOST").is_some(),
         is_in_ecs: variables.get("ECS_CONTAINER_METADATA_URI_V4").is_some(),
+        is_published_on_loopback: variables.get("OTTLA_PUBLISHED_ON_LOOPBACK") == Some("true"),
     })
 }
 
