@@ -4,11 +4,12 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ottla_config::added_listeners;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
-use crate::config::Config;
+use crate::config::{Config, keys};
 use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
 use crate::sys::clock::within;
@@ -23,6 +24,9 @@ const REST_OF_START: Duration = Duration::from_secs(5);
 
 const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start a second one with \
                              --port 9192 --data-dir DIRECTORY";
+
+const ADDED_PORTS: &str =
+    "SASL_SSL has the port of ottla.sasl.ssl.port, and DOCKER that of --docker-port";
 
 /// Runs a broker until SIGTERM, SIGINT, or SIGHUP unless that is ignored. Returns 0 after a clean
 /// stop, 1 when the broker does not start or fails.
@@ -72,6 +76,10 @@ async fn serve(
         }
     });
     let has_flags = !is_of_library && !config.has_file() && config.container().is_none();
+    let advice = match (added_listeners::login(&config), config.get(keys::OTTLA_DOCKER_PORT)) {
+        (None, None) => SECOND_BROKER.to_owned(),
+        _ => format!("{SECOND_BROKER}. {ADDED_PORTS}"),
+    };
     let mut start = pin!(Broker::start_or_explain(config));
     let started = tokio::select! {
         started = &mut start => started,
@@ -86,7 +94,7 @@ async fn serve(
     };
     let broker = match started {
         Ok(broker) => broker,
-        Err(it) if has_flags && it.is_taken => return failed(&it.error, SECOND_BROKER),
+        Err(it) if has_flags && it.is_taken => return failed(&it.error, &advice),
         Err(it) => return failed(&it.error, ""),
     };
     if let Some(line) = broker.overridden_addresses() {

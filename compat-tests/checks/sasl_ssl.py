@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from checks.clients import SECURED
-from rig import certificates, software
-from rig.broker import Broker, free_ports
+from rig import software
+from rig.broker import Broker
 from rig.security_columns import JOB_SECONDS, Job
 from rig.steps import expect, require, run_steps, select_steps, total
 
@@ -27,7 +27,6 @@ SECRET = "hunter2"
 PASSWORD = SECRET + " \"'\\n:=,;#${x}ä€\\"
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 ROWS = ("confluent-kafka", "kafka-python", "aiokafka", "kafkajs", "platformatic", "franz-go", "kafka-go", "sarama-4.3")
-JAAS = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
 def output(*command: object, text: str = "", **variables: str) -> str:
@@ -116,6 +115,7 @@ def the_registry_needs_the_login_and_nothing_shows_it(directory: Path) -> None:
         for login, status in ("", 401), ("app:wrong", 401), (f"app:{PASSWORD}", 200):
             expect(f"^{status}", get(started["schema_registry"], "/subjects", login))
         expect("^SUBJECT", ottla("schemas", "list", "--command-config", started["sasl_ssl"]["java_file"]))
+        require("no effect" not in topics(started["sasl_ssl"]["java_file"]), "a tool warns of the registry's settings")
         for text in (get(started["nodes"][0]["http"], "/api/broker?id=1"), ottla("config", "--print", f"--sasl-ssl=app:{PASSWORD}"),
                      ottla("configs", "--bootstrap-server", started["bootstrap_servers"], "--describe", "--all", "--broker", 1),
                      ottla("config", "--print", f"--sasl-ssl={SECRET}")):
@@ -147,21 +147,10 @@ def only_a_new_host_or_damage_changes_the_ca(directory: Path) -> None:
         os.truncate(directory / "data/sasl-ssl-server.pem", 900)
 
 
-def own_listeners_keep_their_keys_and_users(directory: Path) -> None:
-    port, = free_ports(1)
-    own = certificates.directory()
-    settings = [f"listeners=PLAINTEXT://127.0.0.1:0,OWN://127.0.0.1:{port}", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OWN:SASL_SSL",
-                f"ssl.keystore.key={(own / 'broker.key').read_text()}", f"ssl.keystore.certificate.chain={(own / 'broker.pem').read_text()}",
-                "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512"]
-    (directory / "jaas").write_text(f'KafkaServer {{ {JAAS} user_bob="own"; }};')
-    bob = f'sasl.jaas.config={JAAS} username="bob" password="own";'
-    at_own = (f"bootstrap.servers=127.0.0.1:{port}", "ssl.truststore.certificates=", f"ssl.truststore.location={own}/ca.pem")
-    with node(directory, *(f"--override={each}" for each in settings), KAFKA_OPTS="-Djava.security.auth.login.config=jaas") as started:
-        file = started["sasl_ssl"]["java_file"]
-        for lines in (), (bob,), (bob, *at_own):
-            expect("^orders", topics(with_lines(file, *lines)))
-        expect("Authentication failed", topics(with_lines(file, *at_own)))
-        expect("^401", get(started["nodes"][0]["http"], "/api/topics"))
+def a_secured_broker_refuses(_directory: Path) -> None:
+    """Its SCRAM users would get in without their client certificates."""
+    own = ["--override=listeners=PLAINTEXT://127.0.0.1:0,OWN://127.0.0.1:1", "--override=listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OWN:SASL_SSL"]
+    expect("is for a broker without TLS and SASL", ottla("config", "--print", "--sasl-ssl=app:secret", *own))
 
 
 def the_advice_against_open_ports_can_be_followed(directory: Path) -> None:
@@ -179,8 +168,9 @@ def the_image_takes_a_variable(directory: Path) -> None:
 
 def a_command_gets_variables_and_a_cluster_refuses(_directory: Path) -> None:
     script = ('ls "$OTTLA_SASL_SSL_CA_FILE" "$OTTLA_SASL_SSL_LIBRDKAFKA_FILE" && '
-              '"$0" topics create made -b "$OTTLA_SASL_SSL_BOOTSTRAP_SERVERS" --command-config "$OTTLA_SASL_SSL_JAVA_FILE"; false')
-    expect("(?s)Created topic made.*The broker's report", ottla("run", "--port=0", f"--sasl-ssl=app:{PASSWORD}", "--", "sh", "-c", script, software.ottla()))
+              '"$0" topics create made -b "$KAFKA_BOOTSTRAP_SERVERS" && "$0" schemas list; false')
+    expect("(?s)Created topic made.*SUBJECT.*The broker's report",
+           ottla("run", "--port=0", "--schema-registry", f"--sasl-ssl=app:{PASSWORD}", "--", "sh", "-c", script, software.ottla()))
     for option in "--sasl-ssl", "--override=ottla.sasl.ssl.login":
         expect("only for a single broker", ottla("cluster", "--temporary", "--port=0", f"{option}=app:secret"))
 
@@ -221,7 +211,7 @@ def kafka_opens_the_directory(directory: Path) -> None:
 
 
 QUICK = [the_files_serve_the_tools_and_kcat, the_registry_needs_the_login_and_nothing_shows_it, only_a_new_host_or_damage_changes_the_ca,
-         own_listeners_keep_their_keys_and_users, the_advice_against_open_ports_can_be_followed, the_image_takes_a_variable,
+         a_secured_broker_refuses, the_advice_against_open_ports_can_be_followed, the_image_takes_a_variable,
          a_command_gets_variables_and_a_cluster_refuses]
 
 

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from checks.clients import CONFLUENT
 from checks.reset import KEEP_TOPICS, ResettableCluster
 from rig import software
 from rig.broker import STARTED
@@ -32,6 +33,10 @@ FILES = {
     "records/zone.jsonl": '{"value": "last"}\n',
     "offsets.csv": "audit,events,0,11\n",
 }
+REPLACE_SETTINGS = """import sys
+from confluent_kafka.admin import AdminClient, ConfigResource
+admin = AdminClient({"bootstrap.servers": sys.argv[1]})
+[it.result() for it in admin.alter_configs([ConfigResource("topic", "events", {"retention.ms": sys.argv[2]})]).values()]"""
 LAST_FILE = "records/zone.jsonl"
 
 
@@ -57,17 +62,22 @@ class Seeded(ResettableCluster):
 
     @contextlib.contextmanager
     def held_before_the_last_file(self) -> Iterator[None]:
-        """Starts all nodes. The load goes on afterwards."""
-        path = self.folder / LAST_FILE
-        path.unlink()
-        os.mkfifo(path)
-        with open(path, "r+b", buffering=0) as pipe:
+        """Starts all nodes."""
+        with self.without_the_last_file():
             for node in self.nodes:
                 node.format().spawn()
             until("records are loaded", lambda: any(it.stat().st_size for it in self.nodes[0].data.glob("users-*/*.log")), pause=0.02)
             yield
-            path.unlink()
-            path.write_text(FILES[LAST_FILE])
+
+    @contextlib.contextmanager
+    def without_the_last_file(self) -> Iterator[None]:
+        """A load waits there, and goes on afterwards."""
+        path = self.folder / LAST_FILE
+        path.unlink()
+        os.mkfifo(path)
+        with open(path, "r+b", buffering=0) as pipe:
+            yield
+            write_folder(self.folder, {".new": FILES[LAST_FILE]}).joinpath(".new").replace(path)
             pipe.write(FILES[LAST_FILE].encode())
 
 
@@ -128,7 +138,7 @@ def existing_data_stays_and_old_records_last_until_their_retention_changes(direc
         expect("is not loaded now", cluster.nodes[0].log.read_text())
         require("ottla" not in cluster.tool("configs --describe --topic events --all"), "the topic has a setting that Kafka lacks")
         for retention, left in [(60000, 3), (60001, 0)]:
-            cluster.tool(f"configs --alter --topic events --add-config retention.ms={retention}")
+            tool(software.venv(*CONFLUENT), "-c", REPLACE_SETTINGS, cluster.address, retention)
             cluster.tool(f"faults run-retention --url 127.0.0.1:{cluster.http_ports[0]}")
             equal("the events", len(cluster.values("events")), left)
 
@@ -140,16 +150,41 @@ def a_reset_returns_to_the_folder(directory: Path, binary: Path) -> None:
             for options, versions in [(KEEP_TOPICS, [1, 2]), ("", [1])]:
                 cluster.tool("produce events", "of-a-test\n")
                 cluster.values("events --group audit")
-                cluster.tool("topics delete zone")
+                for command in ("topics delete zone", "topics delete large", "topics create large -p 1",
+                                "configs --alter --topic events --add-config retention.ms=1"):
+                    cluster.tool(command)
+                url = f"--url=127.0.0.1:{cluster.http_ports[-1]}"
+                mark = cluster.tool(f"wait mark events {url}").strip()
                 registry.require("PUT", "/config/users-value", {"compatibility": "NONE"})
                 added = registry.require("POST", "/subjects/users-value/versions", {"schema": '"int"'})["id"]
                 registry.require("DELETE", "/subjects/users-value/versions/1")
                 cluster.reset(options)
+                expect("retention.ms=60000", cluster.tool("topics describe events"))
+                tool(binary, "wait", "records", "events", 1, "--after", mark, "--timeout=0.2", url, code=1)
                 cluster.expect_folder()
                 equal("the versions", registry.require("GET", "/subjects/users-value/versions"), versions)
                 equal("a cached id", registry.require("GET", f"/schemas/ids/{added}")["schema"], '"int"')
             equal("the subject's own level", registry.call("GET", "/config/users-value")[0], 404)
             cluster.expect_no_errors()
+            if nodes > 1:
+                cluster.nodes[cluster.active_controller() % nodes].stop()
+                cluster.reset()
+                equal("the events with a node down", cluster.values("events --group audit"), ["e2"])
+
+
+def a_reset_outlasts_its_caller_and_a_killed_one_is_reported(directory: Path, binary: Path) -> None:
+    with Seeded(directory, binary, 1).start() as cluster:
+        impatient = [binary, "faults", "reset", "--timeout=1", f"--url=127.0.0.1:{cluster.http_ports[0]}"]
+        with cluster.without_the_last_file():
+            tool(*impatient, code=1)
+            until("the topic is empty", lambda: not any(it.stat().st_size for it in cluster.nodes[0].data.glob("zone-0/*.log")))
+        cluster.wait("records zone 1")
+        with cluster.without_the_last_file():
+            tool(*impatient, code=1)
+            until("the topic is empty", lambda: not any(it.stat().st_size for it in cluster.nodes[0].data.glob("zone-0/*.log")))
+            cluster.nodes[0].kill()
+        cluster.restart()
+        expect("a reset has not finished", cluster.nodes[0].log.read_text())
 
 
 def a_secured_cluster_loads_it(directory: Path, binary: Path) -> None:
@@ -171,7 +206,8 @@ def the_flag_brings_the_registry_and_an_export_gives_the_folder_back(directory: 
 
 STEPS = [clients_wait_for_the_load, a_killed_load_is_refused_without_the_seed_and_repeated_with_it, a_cluster_loads_all_once_whichever_nodes_are_killed,
          a_mistake_names_its_line_and_leaves_nothing, existing_data_stays_and_old_records_last_until_their_retention_changes, a_reset_returns_to_the_folder,
-         a_secured_cluster_loads_it, the_flag_brings_the_registry_and_an_export_gives_the_folder_back]
+         a_reset_outlasts_its_caller_and_a_killed_one_is_reported, a_secured_cluster_loads_it,
+         the_flag_brings_the_registry_and_an_export_gives_the_folder_back]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_config::added_listeners::is_sasl_ssl;
 #[cfg(feature = "program")]
 use ottla_tools::schemas::RemoteRegistry;
 use tracing::warn;
@@ -52,13 +51,9 @@ pub fn configure(
             let missing = || format!("{key} is {name}, which is no SASL listener of this node");
             Some(named.ok_or_else(|| StartError::Bind(missing()))?)
         }
+        // The users of the inter-broker listener are often only the brokers.
         None => {
-            // The listener of `--sasl-ssl` comes first. The users of the inter-broker listener are
-            // often only the brokers.
-            let rank = |name: &str| {
-                (!is_sasl_ssl(config, name), name == config.node().inter_broker_listener)
-            };
-            all.min_by_key(|it| rank(it.listener())).filter(|it| {
+            all.min_by_key(|it| it.listener() == config.node().inter_broker_listener).filter(|it| {
                 // A password alone must not open the page if it does not open the listener.
                 let needs_certificate = config.node().protocols.get(it.listener())
                     == Some(&SecurityProtocol::SaslSsl)

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::Config;
-use crate::config::seed::LOADING;
+use crate::config::seed::{LOADING, SUSPENDED_RETENTION, folder};
 pub use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{Commit, Identity, PartitionCommit};
 use crate::coordinator::shard_of;
@@ -30,7 +30,7 @@ use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
 use crate::steps::{self, StepError, StepResult, applied, committed, keeps_leaders};
 use crate::sys::clock::within;
 use crate::sys::tasks::blocking;
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// The tagged field with an `Order` as a line of JSON and then its batches, or with its result.
 pub const TAG: u32 = 10_011;
@@ -55,7 +55,30 @@ pub trait Seed: fmt::Debug + Send + Sync {
 
 /// True from the beginning of a load to its end, also after a kill.
 pub fn is_loading(image: &ClusterImage) -> bool {
-    image.settings(&ConfigResource::all_brokers()).is_some_and(|it| it.contains_key(LOADING))
+    has_mark(image, LOADING)
+}
+
+pub fn has_mark(image: &ClusterImage, key: &str) -> bool {
+    image.settings(&ConfigResource::all_brokers()).is_some_and(|it| it.contains_key(key))
+}
+
+/// True for a node that is only a controller, if it can tell that its brokers have a seed.
+pub(crate) fn is_seeded_controller(parts: &BrokerParts) -> bool {
+    let config = parts.config.current();
+    let has_records =
+        || parts.controller.image().configs.values().any(|it| it.contains_key(SUSPENDED_RETENTION));
+    !config.node().is_broker && (folder(&config).is_some() || has_records())
+}
+
+/// The offset after the records that the last load or reset has written to a partition.
+pub fn end_of_seed(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    topic: &str,
+    partition: i32,
+) -> Option<Offset> {
+    let key = (image.topic(topic)?.id, partition);
+    parts.faults.as_ref()?.seed_ends.lock().get(&key).copied()
 }
 
 /// True for the topics that a reset does not simply empty, and a seed therefore cannot have.
@@ -71,7 +94,8 @@ enum Step {
     Append(String, i32),
     /// A group, and topics with partitions and offsets.
     Commit(String, Vec<(String, i32, i64)>),
-    Replicate,
+    /// With the topics, partitions and offsets at which the seed ends.
+    Replicate(Vec<(String, i32, i64)>),
     Sync,
 }
 
@@ -118,8 +142,9 @@ impl<'p> SeedWriter<'p> {
     }
 
     /// Waits until consumers can read all that was appended, and it is on each replica's disk.
-    pub async fn finish(self) -> StepResult {
-        self.everywhere(Step::Replicate).await?;
+    pub async fn finish(self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
+        let ends = ends.iter().map(|(name, end)| (name.topic.to_string(), name.partition, *end));
+        self.everywhere(Step::Replicate(ends.collect())).await?;
         self.everywhere(Step::Sync).await?;
         // A new leader can lack what its predecessor had not committed.
         keeps_leaders(&self.image, &self.parts.controller.image())
@@ -180,7 +205,7 @@ async fn carry_out(parts: &BrokerParts, order: Order, batches: Bytes) -> StepRes
             }
             Step::Append(topic, partition) => return append(parts, &topic, partition, &batches),
             Step::Commit(group, offsets) => commit(parts, group.into(), offsets).await?,
-            Step::Replicate => replicate(parts).await?,
+            Step::Replicate(ends) => replicate(parts, &ends).await?,
             Step::Sync => sync(parts).await?,
         }
         Ok(0)
@@ -235,8 +260,14 @@ async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<(String, i32, i64
         .map_or(Ok(()), |it| Err(failed(format!("group {group:?}: {it:?}"))))
 }
 
-async fn replicate(parts: &BrokerParts) -> StepResult {
+async fn replicate(parts: &BrokerParts, ends: &[(String, i32, i64)]) -> StepResult {
     let before = Arc::clone(&parts.image.borrow());
+    if let Some(faults) = &parts.faults {
+        let by_id = ends.iter().filter_map(|(topic, index, end)| {
+            Some(((before.topic(topic)?.id, *index), Offset(*end)))
+        });
+        *faults.seed_ends.lock() = by_id.collect();
+    }
     let mut images = parts.image.subscribe();
     let mut led = parts.partitions.online();
     led.retain(|replica| replica.is_leader());

@@ -129,6 +129,14 @@ fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), Confi
     let Some(first) = config.node.listeners.first() else {
         return Err(refusal(config, LOGIN, "needs a node that is a broker"));
     };
+    // Its users would get in without the certificates, mechanisms or addresses that it demands.
+    if let Some(own) =
+        config.node.listeners.iter().find(|it| it.protocol != SecurityProtocol::Plaintext)
+    {
+        let reason =
+            format!("is for a broker without TLS and SASL, but this one has the listener {own}");
+        return Err(refusal(config, LOGIN, &reason));
+    }
     let port = match port(config, keys::OTTLA_SASL_SSL_PORT)? {
         Some(port) => port,
         None if wants_free_ports || first.port == 0 => 0,
@@ -215,7 +223,7 @@ mod tests {
     fn refusals_do_not_quote_the_password() {
         let logins = ["hunter2", ":hunter2", "hunter2:", "a:hunter2 ", "a:hunter2\nb"];
         let others = [
-            (("listeners", "SASL_SSL://:9092"), "has that name or port"),
+            (("listeners", "SASL_SSL://:9092"), "without TLS and SASL"),
             (("ottla.sasl.ssl.port", "9093"), "CONTROLLER://:9093 has"),
             (("ottla.docker.port", "70000"), "Not a port"),
             (("ottla.sasl.ssl.hosts", "kafka:9094"), "without a port"),

@@ -14,10 +14,11 @@ pub const SUBJECTS: &str = "subjects.jsonl";
 /// client is served meanwhile, so it is the order to delete all topics if the load does not end.
 pub const LOADING: &str = "ottla.seed.loading";
 
+/// The same for a reset. Clients are served meanwhile, so it only causes a warning.
+pub const RESETTING: &str = "ottla.seed.resetting";
+
 /// A setting of topics that have got records: their `retention.ms` at that time.
 pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";
-/// Its value for a topic without a `retention.ms` of its own.
-pub const INHERITED: &str = "default";
 
 /// The folder that a new cluster loads.
 pub fn folder(config: &Config) -> Option<PathBuf> {
@@ -32,6 +33,6 @@ pub fn has_schemas(folder: &str) -> bool {
 /// A seed's records are as old as their source. `retention.ms=-1` would keep them too, but only until
 /// an application or a script declares the topic's usual settings.
 pub(crate) fn suspends_retention(own: &Overrides) -> bool {
-    let present = own.get("retention.ms").map_or(INHERITED, |it| it.trim());
-    own.get(SUSPENDED_RETENTION).is_some_and(|it| **it == *present)
+    let of_load = own.get(SUSPENDED_RETENTION);
+    of_load.is_some_and(|then| own.get("retention.ms").is_none_or(|now| now.trim() == &**then))
 }

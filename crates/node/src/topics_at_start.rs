@@ -26,14 +26,24 @@ pub async fn create(
     config: &Config,
     topics: &[TopicAtStart],
 ) -> Result<(), StartError> {
+    wait_for_brokers(controller, config, topics).await;
+    create_now(controller, config, topics).await
+}
+
+fn missing<'t>(controller: &Controller, topics: &'t [TopicAtStart]) -> Vec<&'t TopicAtStart> {
     let image = controller.image();
-    let missing: Vec<_> =
-        topics.iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
+    topics.iter().filter(|topic| image.topic(&topic.name).is_none()).collect()
+}
+
+/// As [`create`], with the brokers that the cluster has.
+pub async fn create_now(
+    controller: &Controller,
+    config: &Config,
+    topics: &[TopicAtStart],
+) -> Result<(), StartError> {
+    let missing = missing(controller, topics);
     if missing.is_empty() {
         return Ok(());
-    }
-    if config.has_quorum_settings() || config.shares_listener() {
-        wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
     let commands: Vec<_> = missing.iter().map(|topic| CreateTopic::from(*topic)).collect();
@@ -109,7 +119,11 @@ fn goes_on(config: &Config) -> bool {
 }
 
 /// The nodes of a new cluster start together, so the first one finds too few brokers for replicas.
-pub async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&TopicAtStart]) {
+pub async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[TopicAtStart]) {
+    let topics = missing(controller, topics);
+    if topics.is_empty() || !(config.has_quorum_settings() || config.shares_listener()) {
+        return;
+    }
     let replicas = |topic: &&TopicAtStart| match topic.replication_factor {
         -1 => config.get(keys::DEFAULT_REPLICATION_FACTOR),
         given => given.into(),

@@ -362,6 +362,13 @@ impl ClientConfig {
         // `add-controller` takes the file of a node, where that node's keys do have an effect.
         let is_of_node = self.properties.contains_key("process.roles");
         let unread = unread.filter(|key| !(is_of_node && crate::config::ignored::is_known(key)));
+        // A file that names a registry is shared with the tools that call it.
+        let skips_registry = self.properties.contains_key(variables::REGISTRY_SETTING)
+            && !read.contains(variables::REGISTRY_SETTING);
+        let is_of_registry = |key: &str| {
+            ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it))
+        };
+        let unread = unread.filter(|key| !(skips_registry && is_of_registry(key)));
         // Values are left out, since they may be passwords.
         // So is the rest of a key whose `=` was mistyped.
         let unread =

@@ -25,15 +25,18 @@ const HTTP: &str = "OTTLA_FAULTS_URL";
 
 /// The variables that are added or replaced.
 pub fn for_command<'a>(ready: &'a Ready, http: Option<&'a str>) -> Vec<(&'static str, &'a str)> {
-    let mut all = Vec::from(SERVERS.map(|name| (name, ready.bootstrap_servers.as_str())));
+    // Whoever asks for SASL_SSL has an application that speaks it.
+    let servers =
+        ready.sasl_ssl.as_ref().map_or(&ready.bootstrap_servers, |it| &it.bootstrap_servers);
+    let mut all = Vec::from(SERVERS.map(|name| (name, servers.as_str())));
     // The tools refuse an empty value. Without any, `ottla faults reset` could reach another broker.
     all.push((HTTP, http.unwrap_or_default()));
     if let Some(url) = &ready.schema_registry {
         all.extend(REGISTRY.map(|name| (name, url.as_str())));
     }
     if let Some(listener) = &ready.sasl_ssl {
-        all.push(("OTTLA_SASL_SSL_BOOTSTRAP_SERVERS", &listener.bootstrap_servers));
         let files = [
+            ("OTTLA_COMMAND_CONFIG", &listener.java_file),
             ("OTTLA_SASL_SSL_CA_FILE", &listener.ca_file),
             ("OTTLA_SASL_SSL_JAVA_FILE", &listener.java_file),
             ("OTTLA_SASL_SSL_LIBRDKAFKA_FILE", &listener.librdkafka_file),

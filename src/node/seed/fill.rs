@@ -35,9 +35,7 @@ pub async fn fill(
     folder: &Arc<Folder>,
     schemas_topic: Option<String>,
 ) -> StepResult<Filled> {
-    if folder.topics.values().any(|it| it.has_offsets()) {
-        metadata::create(parts, folder, &[metadata::offsets_topic(parts)]).await?;
-    }
+    metadata::create(parts, folder, metadata::offsets_topic(folder, parts).as_slice()).await?;
     let writer = SeedWriter::new(parts).await;
     let config = parts.config.current();
     let targets = folder.topics.keys().map(|name| target(&writer.image, &config, name));
@@ -56,6 +54,7 @@ pub async fn fill(
         Ok(warnings)
     });
     let mut offsets = SortedMap::<String, Vec<_>>::new();
+    let mut ends = SortedMap::new();
     let mut total = 0;
     while let Some(Chunk { name, batches, records, groups }) = chunks.recv().await {
         let first = writer.append(&name, batches).await?;
@@ -68,6 +67,7 @@ pub async fn fill(
         }
         if folder.topics.contains_key(&*name.topic) {
             total += records as usize;
+            ends.insert(name, first + records);
         }
     }
     let warnings = reading.await.map_err(StepError::Failed)?;
@@ -80,7 +80,7 @@ pub async fn fill(
     for (group, offsets) in offsets {
         writer.commit(&group, offsets).await?;
     }
-    writer.finish().await?;
+    writer.finish(&ends).await?;
     Ok(Filled { summary, warnings })
 }
 

@@ -11,10 +11,11 @@ use ottla_tools::folder::Folder;
 
 use crate::broker::BrokerParts;
 use crate::broker::faults::actions::{TOPICS_PER_CREATION, TOPICS_PER_DELETION};
-use crate::broker::seed::{GROUP_TOPIC, REMOTE_METADATA_TOPIC, is_internal, is_loading};
+use crate::broker::seed::{GROUP_TOPIC, REMOTE_METADATA_TOPIC, has_mark, is_internal, is_loading};
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, Topic};
-use crate::config::seed::{INHERITED, LOADING, SUSPENDED_RETENTION};
+use crate::config::seed::SUSPENDED_RETENTION;
+use crate::config::topic::retention_ms;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
 use crate::controller::{
@@ -51,12 +52,12 @@ pub fn check_names(folder: &Folder, config: &Config) -> Result<(), String> {
     }
 }
 
-pub fn topics(folder: &Folder) -> Vec<TopicAtStart> {
+pub fn topics(folder: &Folder, config: &Config) -> Vec<TopicAtStart> {
     let all = folder.topics.values().map(|topic| {
         let mut new = topic.definition.clone();
         if topic.has_records() {
             let own = new.settings.iter().find(|it| it.0 == "retention.ms");
-            let retention = own.map_or(INHERITED, |it| &it.1).to_owned();
+            let retention = own.map_or_else(|| retention_ms(config).to_string(), |it| it.1.clone());
             new.settings.push((SUSPENDED_RETENTION.to_owned(), retention));
         }
         new
@@ -77,10 +78,11 @@ pub fn schemas_topic(folder: &Folder, config: &Config) -> Option<TopicAtStart> {
 }
 
 /// As the first group would create it.
-pub fn offsets_topic(parts: &BrokerParts) -> TopicAtStart {
+pub fn offsets_topic(folder: &Folder, parts: &BrokerParts) -> Option<TopicAtStart> {
+    folder.topics.values().find(|it| it.has_offsets())?;
     let brokers = parts.controller.image().unfenced_brokers().count();
     let topic = automatic_topic(GROUP_TOPIC, &parts.config.current(), brokers);
-    TopicAtStart {
+    Some(TopicAtStart {
         name: topic.name,
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
@@ -89,14 +91,14 @@ pub fn offsets_topic(parts: &BrokerParts) -> TopicAtStart {
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
             .collect(),
-    }
+    })
 }
 
 /// Creates those that are missing.
 pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart]) -> StepResult {
     let config = parts.config.current();
     for topics in topics.chunks(TOPICS_PER_CREATION) {
-        topics_at_start::create(&parts.controller, &config, topics).await.map_err(|error| {
+        topics_at_start::create_now(&parts.controller, &config, topics).await.map_err(|error| {
             let name = if let StartError::Topic { name, .. } = &error { &**name } else { "" };
             StepError::Failed(folder.topic_error(name, error.to_string()))
         })?;
@@ -112,12 +114,12 @@ pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart
 }
 
 enum Change {
-    Mark(bool),
+    Mark(&'static str, bool),
     DeleteUnfinished,
 }
 
-pub async fn set_mark(parts: &BrokerParts, is_set: bool) -> Result<(), String> {
-    Change::Mark(is_set).make(&parts.controller).await
+pub async fn set_mark(parts: &BrokerParts, key: &'static str, is_set: bool) -> Result<(), String> {
+    Change::Mark(key, is_set).make(&parts.controller).await
 }
 
 /// Deletes the topics of a load that has not ended.
@@ -134,7 +136,7 @@ impl Change {
                 && !self.is_made(&image)
             {
                 let sent = match self {
-                    Self::Mark(is_set) => send_mark(controller, is_set).await,
+                    Self::Mark(key, is_set) => send_mark(controller, key, is_set).await,
                     Self::DeleteUnfinished => send_deletion(controller, &image).await,
                 };
                 if let Err(error) = sent
@@ -161,25 +163,25 @@ impl Change {
 
     fn is_made(&self, image: &ClusterImage) -> bool {
         match self {
-            Self::Mark(is_set) => is_loading(image) == *is_set,
+            Self::Mark(key, is_set) => has_mark(image, key) == *is_set,
             Self::DeleteUnfinished => !is_loading(image) || data_topics(image).next().is_none(),
         }
     }
 }
 
-async fn send_mark(controller: &Controller, is_set: bool) -> Result<(), ApiError> {
+async fn send_mark(controller: &Controller, key: &str, is_set: bool) -> Result<(), ApiError> {
     if controller.is_active() {
         let change = if is_set { SettingChange::Set("true".into()) } else { SettingChange::Delete };
         let resources = vec![AlterSettings {
             resource: ConfigResource::all_brokers(),
-            changes: vec![(LOADING.into(), change)],
+            changes: vec![(key.into(), change)],
         }];
         let results =
             controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await?;
         return results.into_iter().collect();
     }
     let configs = vec![AlterableConfig {
-        name: LOADING.into(),
+        name: key.into(),
         config_operation: if is_set { SET } else { DELETE },
         value: is_set.then(|| "true".into()),
         ..Default::default()

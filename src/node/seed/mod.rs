@@ -9,6 +9,7 @@
 
 mod fill;
 mod metadata;
+mod reset;
 mod start;
 mod turn;
 
@@ -22,16 +23,14 @@ use tracing::warn;
 
 use super::{StartError, gate};
 use crate::broker::BrokerParts;
-use crate::broker::faults::actions::{ResetKind, check_controller};
+use crate::broker::faults::actions::ResetKind;
 use crate::broker::faults::apis::is_client_id_of_nodes;
 use crate::broker::seed::{PendingReset, Seed};
-use crate::broker::steps::{StepError, applied};
+use crate::broker::steps::applied;
 use crate::config::{Config, keys, seed};
-use crate::faults::FaultError;
 use crate::http::Started;
 use crate::network::Dispatcher;
 use crate::protocol::apis::ListenerKind;
-use crate::sys::clock::sleep;
 use crate::sys::tasks::blocking;
 use crate::sys::thread::{Priority, run_with_stack};
 use crate::sys::watch;
@@ -141,44 +140,6 @@ impl NodeSeed {
         let folder = on_thread(move || Folder::open(&path, table)).await?;
         metadata::check_names(&folder, config)?;
         Ok(Arc::new(folder))
-    }
-
-    /// The folder is read again, so that its parts fit together after an edit.
-    async fn reload(&self, parts: &Arc<BrokerParts>, kind: ResetKind) -> Result<(), FaultError> {
-        let failed = |reason| FaultError::Conflict(format!("The seed cannot be loaded: {reason}."));
-        let _alone = self.resetting.lock().await;
-        check_controller(parts).await?;
-        let config = parts.config.current();
-        let folder = self.read(&config).await.map_err(failed)?;
-        self.restore_schemas(&folder, kind).await.map_err(failed)?;
-        let mut topics = metadata::topics(&folder);
-        topics.extend(
-            config
-                .topics_at_start()
-                .iter()
-                .filter(|it| !folder.topics.contains_key(&it.name))
-                .cloned(),
-        );
-        for _ in 0..fill::ATTEMPTS {
-            kind.run(parts, &topics).await?;
-            match fill::fill(parts, &folder, None).await {
-                Ok(_) => return Ok(()),
-                Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
-                Err(StepError::Failed(reason)) => return Err(failed(reason)),
-            }
-        }
-        Err(failed(fill::UNSTABLE.to_owned()))
-    }
-
-    async fn restore_schemas(&self, folder: &Arc<Folder>, kind: ResetKind) -> Result<(), String> {
-        let started = self.started.get().and_then(Weak::upgrade);
-        let Some(registry) = started.and_then(|it| it.registry.get().cloned()) else {
-            return Ok(());
-        };
-        let folder = Arc::clone(folder);
-        // Clients that stay alive do not register their schemas again.
-        on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Whole))
-            .await
     }
 }
 

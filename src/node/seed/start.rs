@@ -11,9 +11,10 @@ use super::fill::{self, Filled};
 use super::metadata;
 use super::turn::{Turn, turn};
 use crate::broker::BrokerParts;
-use crate::broker::seed::{SeedWriter, is_loading};
+use crate::broker::seed::{SeedWriter, has_mark, is_loading};
 use crate::broker::steps::{StepError, StepResult};
 use crate::config::keys;
+use crate::config::seed::{LOADING, RESETTING};
 use crate::config::topics_at_start::TopicAtStart;
 use crate::sys::clock::{sleep, within};
 
@@ -27,10 +28,16 @@ pub async fn load_or_wait(
     folder: &Arc<Folder>,
 ) -> Result<Vec<String>, String> {
     let shown = path.display();
-    let mut topics = metadata::topics(folder);
+    let mut topics = metadata::topics(folder, &parts.config.current());
     topics.extend(metadata::schemas_topic(folder, &parts.config.current()));
     let image = parts.controller.image();
     let first = turn(&image, parts.node_id);
+    if first == Turn::Serve && has_mark(&image, RESETTING) {
+        return Ok(vec![format!(
+            "The cluster has only a part of the seed {shown}, because a reset has not finished. Run \
+             `ottla faults reset` again"
+        )]);
+    }
     if first == Turn::Serve {
         return Ok(vec![format!(
             "The seed {shown} is not loaded now, because the cluster has topics already. To start \
@@ -83,12 +90,13 @@ async fn load(
     topics: &[TopicAtStart],
 ) -> Result<Filled, String> {
     // So that they are asked whether they hold their clients back.
-    wait_for_brokers(&parts.controller, &parts.config.current(), &Vec::from_iter(topics)).await;
+    let all = [topics, metadata::offsets_topic(folder, parts).as_slice()].concat();
+    wait_for_brokers(&parts.controller, &parts.config.current(), &all).await;
     let mut reason = fill::UNSTABLE.to_owned();
     for _ in 0..fill::ATTEMPTS {
         match attempt(parts, folder, topics).await {
             // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
-            Ok(filled) => return metadata::set_mark(parts, false).await.map(|()| filled),
+            Ok(filled) => return metadata::set_mark(parts, LOADING, false).await.map(|()| filled),
             Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
             Err(StepError::Failed(lasting)) => {
                 reason = lasting;
@@ -98,11 +106,11 @@ async fn load(
     }
     // At once: the other brokers end when the load is undone, and point to this log.
     if parts.controller.image().brokers.len() > 1 {
-        error!("The load is undone: {reason}");
+        error!("The load has failed: {reason}");
     }
     // If this fails too, the mark stays for the next start.
     if is_loading(&parts.controller.image()) && metadata::delete_unfinished(parts).await.is_ok() {
-        let _ = metadata::set_mark(parts, false).await;
+        let _ = metadata::set_mark(parts, LOADING, false).await;
     }
     Err(reason)
 }
@@ -117,8 +125,9 @@ async fn attempt(
     if turn(&parts.controller.image(), parts.node_id) != Turn::Load {
         return Err(StepError::Failed("the cluster has got other topics meanwhile".into()));
     }
-    metadata::set_mark(parts, true).await.map_err(StepError::Failed)?;
+    metadata::set_mark(parts, LOADING, true).await.map_err(StepError::Failed)?;
     metadata::delete_unfinished(parts).await.map_err(StepError::Failed)?;
+    metadata::set_mark(parts, RESETTING, false).await.map_err(StepError::Failed)?;
     info!("Creating the {} topics of the seed", topics.len());
     metadata::create(parts, folder, topics).await?;
     let schemas = metadata::schemas_topic(folder, &parts.config.current());

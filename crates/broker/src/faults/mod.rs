@@ -27,7 +27,9 @@ pub use self::rule::{Effect, Rule};
 use self::rule_set::RuleSet;
 pub use self::rule_set::RuleStatus;
 use crate::config::{Config, keys};
+use crate::sys::hash::HashMap;
 use crate::sys::watch;
+use crate::types::{Offset, TopicId};
 
 /// What a node keeps while failures on demand are on.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub struct FaultState {
     rules: Mutex<RuleSet>,
     is_armed: AtomicBool,
     emptied: Mutex<emptied::Emptied>,
+    /// Where the records of the last load of a seed end, by topic and partition.
+    pub(crate) seed_ends: Mutex<HashMap<(TopicId, i32), Offset>>,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -58,6 +62,7 @@ impl FaultState {
                 rules: Mutex::default(),
                 is_armed: false.into(),
                 emptied: Mutex::default(),
+                seed_ends: Mutex::default(),
                 recent,
                 stopping,
             })

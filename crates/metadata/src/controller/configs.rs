@@ -13,6 +13,7 @@ use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
 use crate::config::kafka3::NewValue;
 use crate::config::lists;
+use crate::config::seed::SUSPENDED_RETENTION;
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
@@ -106,7 +107,8 @@ impl ControllerMachine {
                 .map(|(key, value)| (key.clone(), Some(value.clone())))
                 .collect();
             let given = |key: &str| wanted.settings.iter().any(|(name, _)| name == key);
-            let gone = current.keys().filter(|key| !given(key));
+            // A client cannot send back what it has never seen.
+            let gone = current.keys().filter(|key| !given(key) && ***key != *SUSPENDED_RETENTION);
             new.extend(gone.map(|key| (key.to_string(), None)));
             (&wanted.resource, Ok(new))
         });

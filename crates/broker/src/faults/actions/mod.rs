@@ -16,7 +16,7 @@ use std::time::Duration;
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
 pub use self::keep_topics::{RESET_TAG, respond_to_reset};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
-pub use self::topics::{TOPICS_PER_CREATION, TOPICS_PER_DELETION, check_controller, move_leader};
+pub use self::topics::{TOPICS_PER_CREATION, TOPICS_PER_DELETION, move_leader};
 use super::FaultError;
 use crate::BrokerParts;
 use crate::config::topics_at_start::TopicAtStart;
@@ -53,6 +53,7 @@ impl ResetKind {
         parts: &Arc<BrokerParts>,
         topics: &[TopicAtStart],
     ) -> Result<(), FaultError> {
+        self.check(parts).await?;
         match self {
             Self::Whole => topics::reset(parts, topics).await,
             Self::KeepingTopics => keep_topics::reset_keeping_topics(parts, topics).await,

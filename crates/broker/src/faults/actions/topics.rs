@@ -9,7 +9,7 @@ use ottla_groups::Quoted;
 use tokio::task::JoinSet;
 use tracing::info;
 
-use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, applied, choices, in_time};
+use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, ResetKind, applied, choices, in_time};
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::topics_at_start::TopicAtStart;
@@ -24,6 +24,7 @@ use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::protocol::{ApiError, ErrorCode};
+use crate::seed::is_seeded_controller;
 use crate::sys::clock::{sleep, within};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::blocking;
@@ -43,15 +44,26 @@ pub const TOPICS_PER_CREATION: usize = 100;
 /// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
 
+impl ResetKind {
+    /// Fails unless this node can begin such a reset.
+    pub async fn check(self, parts: &BrokerParts) -> Result<(), FaultError> {
+        if self == Self::Whole && !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
+            let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
+            return Err(FaultError::Conflict(text.to_owned()));
+        }
+        if is_seeded_controller(parts) {
+            let text = "A node that is only a controller cannot load the seed again, so it resets nothing.";
+            return Err(FaultError::Conflict(text.to_owned()));
+        }
+        in_time(NO_QUORUM, check_active(parts)).await
+    }
+}
+
 /// Deletes all topics but those of `survives_reset`, and creates `topics` again.
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
 pub async fn reset(parts: &Arc<BrokerParts>, topics: &[TopicAtStart]) -> Result<(), FaultError> {
-    if !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
-        let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
-        return Err(FaultError::Conflict(text.to_owned()));
-    }
     in_time(NO_QUORUM, async {
         let (mut deleted, mut created) = (HashSet::default(), HashSet::default());
         // Repeated if a client has created one of the topics first, with other settings.
@@ -256,11 +268,6 @@ async fn elect(
         Err(error) if error.code == ErrorCode::ElectionNotNeeded => Ok(()),
         elected => elected,
     }
-}
-
-/// Fails unless this node can begin a reset.
-pub async fn check_controller(parts: &BrokerParts) -> Result<(), FaultError> {
-    in_time(NO_QUORUM, check_active(parts)).await
 }
 
 /// Waits until there is an active controller, and fails if it is another node.

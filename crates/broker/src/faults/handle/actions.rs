@@ -88,8 +88,13 @@ impl Faults {
 
     async fn reset_as(&self, kind: ResetKind) -> Result<(), FaultError> {
         let parts = self.broker()?;
-        match parts.seed.get() {
-            Some(seed) => self.run(seed.reset(&parts, kind)).await?,
+        match parts.seed.get().cloned() {
+            Some(seed) => {
+                // In a task of its own, so that a caller who gives up does not leave half a load.
+                let this = self.clone();
+                let task = tokio::spawn(async move { this.run(seed.reset(&parts, kind)).await });
+                task.await.map_err(|_| stopped())??;
+            }
             None => self.run(kind.run(&parts, parts.config.current().topics_at_start())).await?,
         }
         self.clear_rules();

@@ -13,6 +13,7 @@ use super::state::PartitionName;
 use super::text::plural;
 use super::wait::Unmet;
 use super::{Inspector, partitions};
+use crate::broker::seed::end_of_seed;
 use crate::cluster::ClusterImage;
 use crate::types::SortedSet;
 
@@ -39,7 +40,11 @@ impl Records {
         counter: &mut Counter,
     ) -> Result<(), Unmet> {
         let partitions = partitions(image, &self.topic);
-        let start = |index| self.after.as_ref().map_or(0, |it| it.start(image, index));
+        // What a reset has loaded again since the mark is not new.
+        let seeded =
+            |index| end_of_seed(inspector.parts, image, &self.topic, index as i32).map_or(0, |it| it.0);
+        let start =
+            |index| self.after.as_ref().map_or(0, |it| it.start(image, index).max(seeded(index)));
         let ranges = partitions.iter().cloned().zip((0..).map(start)).collect();
         let counts = counter.count(inspector, image, ranges, &[]).await;
         let is_counting = counts.values().any(|it| !it.is_complete() && it.next > it.from);
