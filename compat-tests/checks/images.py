@@ -407,6 +407,29 @@ def the_health_check_yields_to_a_shorter_timeout() -> None:
         same("status", "healthy", inspect(".State.Health.Status", BROKER))
 
 
+def a_seed_is_loaded_once() -> None:
+    def has_the_seed() -> None:
+        expect(r"PartitionCount: 3\b", docker("exec", BROKER, "ottla", "topics", "--describe", "--topic", "orders"))
+        read = docker("exec", BROKER, "ottla", "consume", "orders", "--stop-at-end", timeout=READY_SECONDS)
+        same("records", ["book", "lamp"], sorted(re.findall("book|lamp", read)))
+
+    with tempfile.TemporaryDirectory() as directory:
+        seed = Path(directory)
+        (seed / "records").mkdir()
+        (seed / "topics.txt").write_text("orders:3\n")
+        (seed / "records/orders.jsonl").write_text('{"key":"a","value":"book"}\n{"key":"b","value":"lamp"}\n')
+        software.sh(["chmod", "-R", "a+rX", seed])
+        mount = f"--volume={seed}:/seed:ro"
+        # Only the small image has an entry point, and so takes flags alone.
+        for started in (broker(mount, KAFKA_OTTLA_SEED_DIR="/seed"), broker(mount, command=["ottla", "--seed", "/seed"]),
+                        broker(mount, image=SMALL_IMAGE, command=["--seed", "/seed"])):
+            with started:
+                has_the_seed()
+                docker("restart", BROKER)
+                wait_until_healthy(BROKER)
+                has_the_seed()
+
+
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
          apaches_steps_are_sourced_one_by_one, a_folder_at_etc_kafka_hides_no_start_command,
@@ -415,7 +438,7 @@ STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_n
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
          confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable,
          open_ports_get_warnings_unless_they_are_published_on_loopback, few_health_checks_notice_a_broker_that_hangs,
-         the_health_check_yields_to_a_shorter_timeout]
+         the_health_check_yields_to_a_shorter_timeout, a_seed_is_loaded_once]
 
 
 def options(parser):
