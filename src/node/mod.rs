@@ -318,6 +318,9 @@ fn warn_of_exposure<'l>(
     bound: impl Iterator<Item = &'l Listener>,
     http: Option<&Http>,
 ) {
+    if listeners::is_published_on_loopback(config) {
+        return;
+    }
     // The advice is a value for `listeners`, which must not name those that a flag has added.
     let given = config.get(keys::LISTENERS);
     let names =

@@ -93,7 +93,9 @@ fn start(
              listener, or ottla.http.ssl.enable and listener.name.http.ssl.client.auth"
         );
     } else if is_exposed && !needs_login {
-        warn!("Other hosts can use the schema registry at {address} without authentication");
+        if !listeners::is_published_on_loopback(&broker.parts.config.current()) {
+            warn!("Other hosts can use the schema registry at {address} without authentication");
+        }
     } else if is_exposed && security.tls.is_none() {
         warn!(
             "The schema registry at {address} takes passwords without TLS; see ottla.http.ssl.enable"
