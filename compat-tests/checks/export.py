@@ -75,7 +75,8 @@ class Source:
 
     def file(self, login: Login) -> Path:
         """As an application would have it."""
-        more = [] if login == self.security.admin else ["group.id=billing", "enable.auto.commit=true", "isolation.level=read_uncommitted"]
+        more = [] if login == self.security.admin else ["group.id=billing", "enable.auto.commit=true", "isolation.level=read_uncommitted",
+                                                        "fetch.min.bytes=9000000", "fetch.max.wait.ms=60000"]
         return login.file(self.directory, f"bootstrap.servers={self.kafka.address}", f"schema.registry.url={self.url}", *more)
 
     def admin(self, command: str) -> str:
@@ -150,9 +151,18 @@ def records_and_groups_come_only_on_request(source: Source) -> None:
     folder = source.directory / "chosen"
     for words, expected in [("--last 2 --topic payments --group billing", r"(?s)unread by billing.*1 topic, \d+ subjects, 4 records and 1 group"),
                             ("--since 5d --records-of sparse|stamped", r"12 topics, \d+ subjects, 5 records and 0 groups"),
+                            ("--last 1 --records-of customers --all-records-of stamped", r"(?s)older keys.*: customers.* 7 records"),
                             ("--exclude [oO]rders", r"10 topics, \d+ subjects, 0 records and 0 groups")]:
         expect(expected, source.export(folder, *words.split()))
     equal("the files", sorted(os.listdir(folder)), [".exported", "schemas", "subjects.jsonl", "topics.txt"])
+    with open(folder / "topics.txt", "a") as file:
+        file.write("mine:2\n")
+    source.export(folder)
+    expect("(?s)\norders:3.*\nmine:2\n$", (folder / "topics.txt").read_text())
+    # Neither the registry of `ottla run` nor none may replace the schemas.
+    without_registry = source.security.client.file(source.directory, f"bootstrap.servers={source.kafka.address}")
+    export = [source.binary, "export", folder, "--command-config", without_registry]
+    expect("(?s)No schemas are read.*any schema", tool(source.binary, "run", "--port=0", "--schema-registry", "--", *export, code=1).stderr)
 
 
 def a_failed_export_names_its_gaps_and_leaves_the_previous_one(source: Source) -> None:
@@ -187,9 +197,17 @@ def secrets_in_schemas_are_left_out(source: Source) -> None:
     require(b"a-secret" not in b"".join(contents(source.directory / "guarded").values()), "the secret is written")
 
 
+def a_group_without_a_coordinator_is_a_gap(source: Source) -> None:
+    with serving([source.binary, "cluster", "--temporary", "--seed", source.folder, "--override=offsets.topic.replication.factor=1"],
+                 source.directory / "down.log") as ready:
+        tool(source.binary, "faults", "stop-node", 3, "--url", ready["control"])
+        expect("Cannot read all groups", tool(source.binary, "export", source.directory / "down", "--groups", "-b", ready["bootstrap_servers"], code=1).stderr)
+
+
 STEPS = [all_twelve_topics_are_alike, they_are_alike_a_month_later, they_are_alike_on_three_nodes, they_are_alike_after_a_checkout_on_windows,
          kafka_opens_a_seeded_directory, a_second_export_changes_nothing_and_has_no_secret, records_and_groups_come_only_on_request,
-         a_failed_export_names_its_gaps_and_leaves_the_previous_one, the_source_is_unchanged, secrets_in_schemas_are_left_out]
+         a_failed_export_names_its_gaps_and_leaves_the_previous_one, the_source_is_unchanged, secrets_in_schemas_are_left_out,
+         a_group_without_a_coordinator_is_a_gap]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -23,7 +23,7 @@ TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "customers": (2, {"cleanup.policy": "compact"}),
     "sparse": (8, {}),
     "large": (1, {"max.message.bytes": "3000000"}),
-    "packed": (1, {}),
+    "packed": (1, {"segment.bytes": "1048576", "retention.bytes": "100000"}),
     "unchecked": (1, {}),
     "empty": (4, {"min.insync.replicas": "2"}),
     "payments": (2, {}),

@@ -232,6 +232,14 @@ fn consumer_heartbeat(member_epoch: i32) -> requests::ConsumerGroupHeartbeat {
     }
 }
 
+async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+    ResetKind::Whole.run(parts, parts.config.current().topics_at_start()).await
+}
+
+async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+    ResetKind::KeepingTopics.run(parts, parts.config.current().topics_at_start()).await
+}
+
 #[test]
 fn a_classic_group_rebalances_and_loses_members() {
     let rig = Rig::start("t");

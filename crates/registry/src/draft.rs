@@ -55,8 +55,10 @@ impl Draft {
     pub fn set_config(&self, scope: &str, config: Config) -> Result<(), String> {
         let level =
             config.get("compatibilityLevel").map(|it| it.as_str().and_then(Level::from_name));
-        // The name in PUT would be stored without an effect.
-        if level == Some(None) || level.is_none() && config.contains_key("compatibility") {
+        // The name in PUT, or another spelling, would be stored without an effect.
+        let is_meant =
+            |key: &String| key == "compatibility" || key.to_ascii_lowercase().ends_with("level");
+        if level == Some(None) || level.is_none() && config.keys().any(is_meant) {
             return Err(format!(
                 "expected compatibilityLevel with one of {}",
                 Level::NAMES.join(", ")

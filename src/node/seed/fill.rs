@@ -86,9 +86,12 @@ pub async fn fill(
 
 fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {
     let own = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
+    let log = log_config(&own, config);
+    let largest = log.max_message_bytes.min(log.segment_bytes.try_into().unwrap_or(usize::MAX));
     Some(Target {
         partitions: image.topic(name)?.partitions.len().try_into().ok()?,
-        is_compacted: log_config(&own, config).cleanup_policy.compact,
+        is_compacted: log.cleanup_policy.compact,
+        max_plain_bytes: if log.retention_bytes < 0 { largest } else { 0 },
         has_append_time: get::<String>("message.timestamp.type", &own, config)? == "LogAppendTime",
     })
 }

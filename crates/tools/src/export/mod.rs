@@ -16,18 +16,20 @@ use std::path::PathBuf;
 
 use clap::{Parser, value_parser};
 
+use self::records::Extent;
 use self::staging::Staging;
-use crate::client::consumer::{FetchSettings, Reset};
+use self::topics::Topics;
 use crate::client::{Client, ClientError};
 use crate::client_config::ClientConfig;
 use crate::escape::visible;
-use crate::folder::INCOMPLETE;
+use crate::folder::{INCOMPLETE, SCHEMAS, summary};
 use crate::pattern::Pattern;
 use crate::progress::Progress;
 use crate::records::consume::{MAX_LAST, time};
 use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
-use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals};
+use crate::types::SortedMap;
+use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals, variables};
 
 /// Names in one message.
 const MAX_LISTED: usize = 10;
@@ -36,7 +38,7 @@ const MAX_LISTED: usize = 10;
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ottla export kafka/ --command-config team.properties --last 1000
-  ottla export kafka/ --all-records --records-of 'countries|rates' --groups
+  ottla export kafka/ --all-records-of 'countries|rates' --groups
   ottla --dev --seed kafka/")]
 pub struct Options {
     /// The folder. The files of an earlier export are replaced, and others stay.
@@ -62,6 +64,9 @@ pub struct Options {
     /// Takes records only from the topics whose whole name matches.
     #[arg(long, value_name = "REGEX", requires = "records")]
     records_of: Option<String>,
+    /// Takes all records of the topics whose whole name matches, whatever it takes of others.
+    #[arg(long, value_name = "REGEX")]
+    all_records_of: Option<String>,
     /// Takes the offsets of all consumer groups.
     #[arg(long)]
     groups: bool,
@@ -94,19 +99,14 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let records_of = pattern(self.records_of.as_deref())?;
         let mut config = ClientConfig::new(&self.cluster.properties()?);
         let cluster = self.cluster.name(&config)?;
-        let is_registry_named = self.registry.urls(&config).is_some();
-        let registry = self.registry.client(&mut config)?;
-        // The file of an application must not make the export create topics, skip records, or turn
-        // aborted ones into real ones.
-        let fetching = FetchSettings {
-            reset: Reset::None,
-            read_committed: true,
-            creates_topics: false,
-            ..config.fetching(&FetchSettings::default())?
-        };
+        // The registry of this computer or shell says nothing about a cluster that is named otherwise.
+        let is_registry_named = config.text(variables::REGISTRY_SETTING).is_some()
+            || self.registry.is_given()
+            || variables::registry().is_some()
+                && (cluster.variable.is_some() || cluster.is_default());
+        let registry = (!self.no_schemas).then(|| self.registry.client(&mut config)).transpose()?;
         let mut client = self.cluster.client(config, "ottla-export")?;
         client.metadata(Some(&[])).map_err(|error| explain("", error))?;
         stop_on_signals(&client)?;
@@ -117,37 +117,58 @@ impl Tool for Options {
             Export { options: &self, client, files, progress, gaps: Vec::new(), err: console.err };
 
         let topics = export.topics()?;
-        // Each part is read before what it refers to: offsets, their records, and their schemas.
-        let offsets = export.offsets(&topics.partitions)?;
-        // A wrong login should not show only after gigabytes. The registry of this computer says
-        // nothing about another cluster.
-        let has_registry = !self.no_schemas
-            && (is_registry_named || cluster.is_default() && topics.has_registry)
-            && export.reaches(&registry)?;
-        let mut chosen = topics.partitions.clone();
-        chosen.retain(|name, _| {
-            self.takes_records() && records_of.as_ref().is_none_or(|it| it.is_match(name))
-        });
-        if records_of.is_some() && chosen.is_empty() {
-            return Err(Failure::told("No topic matches --records-of."));
+        let chosen = self.extents(&topics)?;
+        let mut registry =
+            registry.filter(|_| is_registry_named || cluster.is_default() && topics.has_registry);
+        // A wrong login should not show only after gigabytes.
+        match &registry {
+            Some(client) if !export.reaches(client)? => registry = None,
+            None if !self.no_schemas => export.tell("No schemas are read. Name a registry with --schema-registry or the setting schema.registry.url."),
+            _ => {}
         }
-        let records = export.records(&chosen, &offsets, &fetching)?;
-        let subjects = if has_registry { export.subjects(&registry)? } else { 0 };
-        if !has_registry && !is_registry_named && !self.no_schemas {
-            export.tell("No schemas were read. Name a registry with --schema-registry or the setting schema.registry.url.");
+        // Each part is read before what it refers to: offsets, their records, and their schemas.
+        let offsets = export.offsets(&topics)?;
+        let records = export.records(&topics, &chosen, &offsets)?;
+        let subjects = registry.map_or(Ok(0), |it| export.subjects(&it))?;
+        // A registry hides subjects from a user without rights.
+        if subjects == 0
+            && !self.no_schemas
+            && export.files.outdated().any(|it| it.starts_with(SCHEMAS))
+        {
+            export.gap(
+                "any schema",
+                &"the previous export has some. To remove them, add --no-schemas.",
+            );
         }
         export.finish()?;
-        let folder = self.folder.display();
-        let counts =
-            crate::folder::summary(topics.partitions.len(), subjects, records, offsets.len());
-        writeln!(console.err, "Wrote {counts} to {folder}.")?;
+        let counts = summary(topics.partitions.len(), subjects, records, offsets.len());
+        writeln!(console.err, "Wrote {counts} to {}.", self.folder.display())?;
         Ok(())
     }
 }
 
 impl Options {
-    fn takes_records(&self) -> bool {
-        self.all_records || self.last.is_some() || self.since.is_some()
+    /// Which records to take, for the topics of which any are wanted.
+    fn extents(&self, topics: &Topics) -> Result<SortedMap<String, Extent>, Failure> {
+        let usual = self.last.map(Extent::Last).or_else(|| self.since.map(Extent::Since));
+        let usual = usual.or_else(|| self.all_records.then_some(Extent::All));
+        let mut chosen = SortedMap::new();
+        for (text, extent) in [
+            (&self.records_of, usual),
+            (&self.all_records_of, self.all_records_of.as_ref().map(|_| Extent::All)),
+        ] {
+            let Some(extent) = extent else { continue };
+            let pattern = pattern(text.as_deref())?;
+            let names = topics
+                .partitions
+                .keys()
+                .filter(|name| pattern.as_ref().is_none_or(|it| it.is_match(name)));
+            if let (Some(text), None) = (text, names.clone().next()) {
+                return Err(Failure::Told(format!("No topic matches {text}.")));
+            }
+            chosen.extend(names.map(|name| (name.clone(), extent)));
+        }
+        Ok(chosen)
     }
 }
 
@@ -202,11 +223,18 @@ impl Export<'_> {
             if !self.options.partial {
                 return Err(Failure::told(
                     "The folder is unchanged, since the export would be incomplete. Leave those parts out, as with \
-                     --exclude, or accept that with --partial.",
+                     --exclude or --no-schemas, or accept that with --partial.",
                 ));
             }
             self.files.write(INCOMPLETE, self.gaps.concat().as_bytes())?;
             self.warn(&format!("the export is incomplete; {INCOMPLETE} lists what it lacks"));
+        }
+        let removed = Vec::from_iter(self.files.outdated().cloned());
+        if !removed.is_empty() {
+            self.tell(&format!(
+                "Removing what only the previous export has: {}.",
+                listed(&removed)
+            ));
         }
         self.files.commit()
     }

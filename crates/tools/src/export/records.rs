@@ -3,11 +3,11 @@
 //! Partitions are read one after the other, so that the order of a file does not depend on timing.
 
 use super::staging::StagedFile;
-use super::topics::Partitions;
+use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
 use crate::client::ClientError;
-use crate::client::consumer::{Consumer, FetchSettings, Source};
+use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
 use crate::client::groups::committed;
 use crate::client::producer::NewRecord;
 use crate::folder::names::FileNames;
@@ -21,6 +21,15 @@ use crate::types::{SortedMap, SortedSet, TopicPartition};
 /// By group.
 pub type GroupOffsets = SortedMap<String, Offsets>;
 
+/// Which records of each partition are taken.
+#[derive(Clone, Copy)]
+pub enum Extent {
+    All,
+    Last(u32),
+    /// Milliseconds since 1970.
+    Since(i64),
+}
+
 /// The file of one topic.
 struct TopicFile {
     path: String,
@@ -33,11 +42,14 @@ struct TopicFile {
 }
 
 impl Export<'_> {
-    pub(super) fn offsets(&mut self, topics: &Partitions) -> Result<GroupOffsets, Failure> {
+    pub(super) fn offsets(&mut self, topics: &Topics) -> Result<GroupOffsets, Failure> {
         let named = &self.options.group;
         let mut all = GroupOffsets::new();
         if !self.options.groups && named.is_empty() {
             return Ok(all);
+        }
+        if self.options.groups && topics.hides_groups {
+            self.gap("all groups", &"a partition of __consumer_offsets has no leader.");
         }
         let mut groups = self.client.groups(&[], &[])?;
         groups.retain(|it| named.is_empty() || named.iter().any(|name| **name == *it.group_id));
@@ -58,7 +70,10 @@ impl Export<'_> {
             match committed(&mut self.client, name) {
                 Ok(found) => {
                     let exists = |it: &TopicPartition| {
-                        topics.get(&*it.topic).is_some_and(|count| (it.partition as usize) < *count)
+                        topics
+                            .partitions
+                            .get(&*it.topic)
+                            .is_some_and(|count| (it.partition as usize) < *count)
                     };
                     let offsets: Offsets = found
                         .into_iter()
@@ -84,14 +99,22 @@ impl Export<'_> {
     /// Returns their number.
     pub(super) fn records(
         &mut self,
-        topics: &Partitions,
+        all: &Topics,
+        topics: &SortedMap<String, Extent>,
         groups: &GroupOffsets,
-        settings: &FetchSettings,
     ) -> Result<usize, Failure> {
+        // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
+        let settings = FetchSettings {
+            reset: Reset::Earliest,
+            read_committed: true,
+            creates_topics: false,
+            ..FetchSettings::default()
+        };
+        let mut cut_tables = Vec::new();
         let names = FileNames::new(&mut topics.keys());
         let mut kept_reader = None;
         let mut total = 0;
-        for (done, (topic, count)) in topics.iter().enumerate() {
+        for (done, (topic, extent)) in topics.iter().enumerate() {
             let mut reader = match kept_reader.take() {
                 Some(reader) => reader,
                 None => Consumer::new(
@@ -109,31 +132,48 @@ impl Export<'_> {
                 records: 0,
                 secrets: 0,
             };
-            let partitions =
-                Vec::from_iter((0..).take(*count).map(|it| TopicPartition::new(&**topic, it)));
-            match self.copy_topic(&mut reader, &partitions, groups, &mut file) {
-                Ok(()) => kept_reader = Some(reader),
+            let partitions = Vec::from_iter(
+                (0..).take(all.partitions[topic]).map(|it| TopicPartition::new(&**topic, it)),
+            );
+            match self.copy_topic(&mut reader, &partitions, *extent, groups, &mut file) {
+                Ok(is_cut) => {
+                    cut_tables
+                        .extend((is_cut && all.compacted.contains(topic)).then(|| topic.clone()));
+                    kept_reader = Some(reader);
+                }
                 Err(Failure::Client(error)) => {
                     self.unless_refused(&format!("the records of {topic}"), error)?
                 }
                 Err(other) => return Err(other),
             }
             if file.secrets > 0 {
-                self.warn(&format!("{} records of {topic} are left out: they are settings of Kafka Connect, which can have passwords", file.secrets));
+                self.warn(&format!(
+                    "{} records of {topic} are left out: they are settings or errors of Kafka \
+                     Connect, which can have passwords",
+                    file.secrets
+                ));
             }
             total += file.records;
             file.file.map(StagedFile::finish).transpose()?;
         }
+        if !cut_tables.is_empty() {
+            self.warn(&format!(
+                "compacted topics lack their older keys, unless --all-records-of names them: {}",
+                listed(&cut_tables)
+            ));
+        }
         Ok(total)
     }
 
+    /// True if the topic has older records, too.
     fn copy_topic(
         &mut self,
         reader: &mut Consumer,
         partitions: &[TopicPartition],
+        extent: Extent,
         groups: &GroupOffsets,
         file: &mut TopicFile,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         // These are about one partition, such as one without a leader.
         let as_refusal = |failure| match failure {
             Failure::Told(text) => ClientError::refused(ErrorCode::OffsetNotAvailable, text).into(),
@@ -142,19 +182,21 @@ impl Export<'_> {
         let bounds =
             Bounds::look_up(&mut self.client, partitions, true, self.err).map_err(as_refusal)?;
         let earliest = bounds.nearest(0);
-        let starts = match (self.options.last, self.options.since) {
-            (Some(count), _) => bounds.last_with(reader, true, count)?,
-            (_, Some(millis)) => bounds.since(&mut self.client, millis).map_err(as_refusal)?,
-            _ => earliest.clone(),
+        let starts = match extent {
+            Extent::Last(count) => bounds.last_with(reader, true, count)?,
+            Extent::Since(millis) => bounds.since(&mut self.client, millis).map_err(as_refusal)?,
+            Extent::All => earliest.clone(),
         };
+        let mut is_cut = false;
         let mut behind = SortedSet::new();
         for name in partitions {
             let before = file.records;
             self.copy_partition(reader, name, starts[name]..bounds.ends[name], file)?;
             // With fewer records than were asked for, only markers and gaps come before them.
             let is_whole =
-                self.options.last.is_some_and(|count| file.records - before < count as usize);
+                matches!(extent, Extent::Last(count) if file.records - before < count as usize);
             let is_behind = |offset: &i64| !is_whole && earliest[name].max(*offset) < starts[name];
+            is_cut |= is_behind(&0);
             behind.extend(
                 groups
                     .iter()
@@ -169,7 +211,7 @@ impl Export<'_> {
                 listed(&Vec::from_iter(behind))
             ));
         }
-        Ok(())
+        Ok(is_cut)
     }
 
     fn copy_partition(
@@ -190,6 +232,13 @@ impl Export<'_> {
                 return Ok(());
             }
             let mut fetched = reader.fetch_at(name, rest.start, true)?;
+            if fetched.position.offset < rest.start {
+                return Err(ClientError::refused(
+                    ErrorCode::OffsetOutOfRange,
+                    format!("{name} has lost its end meanwhile."),
+                )
+                .into());
+            }
             fetched.stop_at(rest.end);
             fetched.read(|record, _| {
                 let contents = NewRecord {
@@ -229,13 +278,14 @@ impl Export<'_> {
     }
 }
 
-/// True for the settings of a connector or task, and for the workers' key. Their topic has no fixed name.
+/// True for the settings and errors of a connector or task, and for the workers' key. Their topic has no fixed name.
 fn is_of_connect(record: &NewRecord<'_>) -> bool {
     let (Some(key), Some(value)) = (record.key, record.value) else { return false };
     let has = |text: &str| memchr::memmem::find(value, text.as_bytes()).is_some();
     match key {
         b"session-key" => has("\"creation-timestamp\""),
         _ if key.starts_with(b"connector-") => has("\"connector.class\""),
+        _ if key.starts_with(b"status-") => has("\"worker_id\"") && has("\"trace\":\""),
         _ => key.starts_with(b"task-") && has("\"task.class\""),
     }
 }

@@ -94,6 +94,11 @@ impl Staging {
         file.finish()
     }
 
+    /// The files that a commit would remove now.
+    pub fn outdated(&self) -> impl Iterator<Item = &String> {
+        self.previous.difference(&self.written)
+    }
+
     pub fn commit(self) -> Result<(), Failure> {
         self.decide()?;
         move_into_place(&self.folder)

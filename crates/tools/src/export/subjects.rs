@@ -47,6 +47,9 @@ impl Export<'_> {
     /// Returns their number.
     pub(super) fn subjects(&mut self, registry: &Registry) -> Result<usize, Failure> {
         let listed = self.get(registry, ALL_SUBJECTS)?;
+        if !listed.is_array() {
+            self.gap("the schemas", &"the response is not that of a schema registry.");
+        }
         let subjects: SortedSet<_> =
             items(&listed).filter_map(Value::as_str).map(str::to_owned).collect();
         let names = FileNames::new(&mut subjects.iter());

@@ -8,9 +8,13 @@ use crate::client::{ClientError, check};
 use crate::cluster::configs::{Entry, Resource, describe};
 use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
-use crate::types::{Sort as _, SortedMap};
+use crate::text_file::read_text;
+use crate::types::{Sort as _, SortedMap, SortedSet};
 
-const HEADING: &str = "# Written by `ottla export`, which replaces it. Each line is NAME:PARTITIONS and the topic's settings.\n";
+const HEADING: &str =
+    "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";
+const OWN_LINES: &str = "# Add your own topics below this line. They stay.";
+const GROUP_TOPIC: &str = "__consumer_offsets";
 const REGISTRY_TOPIC: &str = "_schemas";
 /// Those of Kafka, and of the monitoring and licences of vendors.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
@@ -25,11 +29,16 @@ pub struct Topics {
     pub partitions: Partitions,
     /// The cluster has the topic of a schema registry.
     pub has_registry: bool,
+    /// Some groups have no coordinator, so no broker lists them.
+    pub hides_groups: bool,
+    pub compacted: SortedSet<String>,
 }
 
 impl Export<'_> {
     pub(super) fn topics(&mut self) -> Result<Topics, Failure> {
-        let topics = self.choose_topics()?;
+        let mut topics = self.choose_topics()?;
+        let path = &self.options.folder.join(TOPICS);
+        let previous = if path.exists() { read_text(path)? } else { String::new() };
         let names = Vec::from_iter(topics.partitions.keys());
         let mut text = HEADING.to_owned();
         let mut left_out = SortedMap::<String, Vec<String>>::new();
@@ -38,6 +47,11 @@ impl Export<'_> {
                 .show(format_args!("Reading the settings of {} topics", topics.partitions.len()));
             for (name, mut entries) in names.iter().zip(self.settings(names)?) {
                 let _ = write!(text, "{name}:{}", topics.partitions[*name]);
+                let compacts = |it: &Entry| {
+                    &*it.name == "cleanup.policy"
+                        && it.value.as_deref().is_some_and(|it| it.contains("compact"))
+                };
+                topics.compacted.extend(entries.iter().any(compacts).then(|| (*name).clone()));
                 entries.order_by(|a, b| a.name.cmp(&b.name));
                 for entry in &entries {
                     let key = &entry.name;
@@ -55,6 +69,16 @@ impl Export<'_> {
         }
         for (warning, names) in left_out {
             self.warn(&format!("{warning} ({})", listed(&names)));
+        }
+        let own = previous.lines().skip_while(|line| line.trim() != OWN_LINES).skip(1);
+        for line in [OWN_LINES].into_iter().chain(own) {
+            let name = line.trim().split([':', ' ', '\t']).next().unwrap_or_default();
+            match topics.partitions.contains_key(name) {
+                true => self.warn(&format!(
+                    "the cluster has {name} now, which replaces your line {line:?}"
+                )),
+                false => _ = writeln!(text, "{line}"),
+            }
         }
         self.files.write(TOPICS, text.as_bytes())?;
         Ok(topics)
@@ -106,7 +130,14 @@ impl Export<'_> {
         if partitions.is_empty() && self.gaps.is_empty() {
             self.gap("any topic", &"none exists or matches, or you may not describe them.");
         }
-        Ok(Topics { partitions, has_registry: exists(REGISTRY_TOPIC) })
+        let of_groups = all.iter().filter(|it| it.name.as_deref() == Some(GROUP_TOPIC));
+        let hides_groups = of_groups.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0);
+        Ok(Topics {
+            partitions,
+            has_registry: exists(REGISTRY_TOPIC),
+            hides_groups,
+            compacted: SortedSet::new(),
+        })
     }
 
     /// A topic whose settings cannot be read has none.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_records::compression::Compression;
+use ottla_records::compression::{Codec, Compression};
 
 use crate::client::producer::{Batch, NewRecord};
 use crate::groups::offsets_file::Row;
@@ -21,6 +21,9 @@ pub struct Target {
     pub is_compacted: bool,
     /// `LogAppendTime`, with which all records of a batch have one timestamp.
     pub has_append_time: bool,
+    /// A larger batch is compressed. The topic's limits for size were chosen for batches that may have
+    /// been, and all clients read gzip.
+    pub max_plain_bytes: usize,
 }
 
 /// The next records of a partition.
@@ -46,11 +49,14 @@ struct Partition {
 }
 
 impl Partition {
-    fn close_batch(&mut self) {
+    fn close_batch(&mut self, target: Target) {
         if let Some((batch, _)) = self.open.take() {
+            let codec =
+                if batch.size() > target.max_plain_bytes { Codec::Gzip } else { Codec::None };
             // Only compression can fail.
-            self.batches
-                .extend_from_slice(&batch.encode(Compression::NONE, false).unwrap_or_default());
+            let plain = |_| batch.encode(Compression::NONE, false).unwrap_or_default();
+            let bytes = batch.encode(Compression::of(codec), false).unwrap_or_else(plain);
+            self.batches.extend_from_slice(&bytes);
         }
     }
 
@@ -68,7 +74,7 @@ impl Partition {
 
 pub(super) struct Chunker<'t> {
     topic: &'t str,
-    has_append_time: bool,
+    target: Target,
     partitions: Vec<Partition>,
     bytes: usize,
 }
@@ -81,7 +87,7 @@ impl<'t> Chunker<'t> {
             partitions[row.name.partition as usize].ahead.push((row.group.clone(), row.offset));
         }
         partitions.iter_mut().for_each(|it| it.ahead.order_by(|a, b| b.1.cmp(&a.1)));
-        Self { topic, has_append_time: target.has_append_time, partitions, bytes: 0 }
+        Self { topic, target, partitions, bytes: 0 }
     }
 
     /// `offset` is that in the source. Returns chunks when the buffer is full.
@@ -100,10 +106,10 @@ impl<'t> Chunker<'t> {
         // A large record may only just fit into a segment.
         let size = record.key.into_iter().chain(record.value).map(<[u8]>::len).sum::<usize>();
         let ends = |(batch, first): &(Batch<()>, Timestamp)| {
-            batch.size() + size > BATCH_BYTES || self.has_append_time && *first != time
+            batch.size() + size > BATCH_BYTES || self.target.has_append_time && *first != time
         };
         if partition.open.as_ref().is_some_and(ends) {
-            partition.close_batch();
+            partition.close_batch(self.target);
         }
         partition.open.get_or_insert_with(|| (Batch::new(Duration::ZERO), time)).0.push(
             record,
@@ -127,7 +133,7 @@ impl<'t> Chunker<'t> {
             .zip(&mut self.partitions)
             .filter(|(_, it)| it.records > 0 || !it.groups.is_empty());
         let chunks = used.map(|(index, partition)| {
-            partition.close_batch();
+            partition.close_batch(self.target);
             Chunk {
                 name: TopicPartition::new(self.topic, index),
                 batches: std::mem::take(&mut partition.batches).into(),

@@ -15,6 +15,7 @@ use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
 use crate::client::partitioner::partition_of;
 use crate::client::producer::NewRecord;
 use crate::reader::{Form, JsonRecord};
+use crate::records::record_sender::LIKELY_SECONDS;
 use crate::records::topic_options::check_partition;
 use crate::schemas::{Encoder, Part};
 use crate::types::Timestamp;
@@ -43,6 +44,9 @@ impl Folder {
         let mut warnings = Warnings { path, given: Vec::new() };
         let mut schemas =
             [Part::Key, Part::Value].map(|part| PartSchema::of(&self.subjects, name, part));
+        let unused_schema = self.subjects.loose.first().map(|subject| {
+            format!("the value stays JSON. To encode it with a schema such as {subject}, name its file {name}-value")
+        });
         read_objects(path, &mut |text, line| {
             let json = JsonRecord::parse(text, line)?;
             let mut buffers: [Buffers; 2] = Default::default();
@@ -58,9 +62,21 @@ impl Folder {
                 warnings
                     .add(line, "the record names another topic, but the name of the file decides");
             }
+            if json.forms[1] == Form::Json
+                && schemas[1].is_none()
+                && let Some(text) = &unused_schema
+            {
+                warnings.add(line, text);
+            }
             json.doubt.inspect(|it| warnings.add(line, it));
             let partition = partition_for(&json, record.key, target)?;
             let time = json.timestamp.map_or(now, Timestamp);
+            if json.offset.is_none() && LIKELY_SECONDS.contains(&time.0) {
+                warnings.add(
+                    line,
+                    "the timestamp is in 1970. Timestamps count milliseconds, not seconds",
+                );
+            }
             chunker.push(partition, json.offset, &record, time).into_iter().try_for_each(&mut *sink)
         })?;
         chunker.finish().into_iter().try_for_each(sink)?;
@@ -69,7 +85,12 @@ impl Folder {
 
     /// The records of the registry's topic.
     pub fn read_schemas(&self, topic: &str, now: Timestamp, sink: Sink<'_>) -> Result<()> {
-        let target = Target { partitions: 1, is_compacted: true, has_append_time: false };
+        let target = Target {
+            partitions: 1,
+            is_compacted: true,
+            has_append_time: false,
+            max_plain_bytes: usize::MAX,
+        };
         let mut chunker = Chunker::new(topic, target, &[]);
         for (key, value) in self.subjects.registry.records() {
             let record =

@@ -130,10 +130,16 @@ pub fn as_file(schema_type: &str, schema: &str) -> Option<(&'static str, String)
     (stored_text(format, &file).ok()? == schema).then_some((ending, file))
 }
 
+fn is_of_topic(subject: &str) -> bool {
+    subject.ends_with("-value") || subject.ends_with("-key")
+}
+
 #[derive(Default)]
 pub struct Subjects {
     pub registry: Draft,
     messages: SortedMap<String, String>,
+    /// The subjects from the names of files that can encode no topic's records.
+    pub(super) loose: Vec<String>,
 }
 
 impl Subjects {
@@ -171,6 +177,15 @@ impl Subjects {
             .iter()
             .filter_map(|(_, line)| Some((folder.join(line.file.as_ref()?), line.id.is_some())));
         subjects.add_other_files(folder, &files.collect(), warnings)?;
+        for (number, line) in &lines {
+            if line.message.is_some() && !subjects.registry.has_subject(&line.subject) {
+                return Err(at_line(
+                    path,
+                    *number,
+                    format!("there is no subject {}", line.subject),
+                ));
+            }
+        }
         Ok(subjects)
     }
 
@@ -179,7 +194,7 @@ impl Subjects {
         if let Some(config) = line.config.take() {
             self.registry.set_config(&line.subject, config)?;
         }
-        self.messages.extend(line.message.take().map(|it| (line.subject.clone(), it)));
+        self.messages.extend(line.message.clone().map(|it| (line.subject.clone(), it)));
         let Some(number) = line.version else { return Ok(()) };
         if let Some(path) = line.file.as_ref().map(|it| folder.join(it)) {
             let format = line.format(&path)?;
@@ -194,7 +209,7 @@ impl Subjects {
 
     /// Each file directly in `schemas/` is a subject. `named` says of the lines' files whether they have ids.
     fn add_other_files(
-        &self,
+        &mut self,
         folder: &Path,
         named: &SortedMap<PathBuf, bool>,
         warnings: &mut Vec<String>,
@@ -202,13 +217,17 @@ impl Subjects {
         let exported: SortedSet<_> =
             named.iter().filter(|it| *it.1).filter_map(|it| it.0.parent()).collect();
         for (name, path) in entries(&folder.join(SCHEMAS))? {
-            if exported.contains(&*path) {
+            // Other folders have imports.
+            let has_versions = path.is_dir() && is_of_topic(&name);
+            if has_versions || exported.contains(&*path) {
                 let unnamed = entries(&path)?.into_iter().filter(|it| !named.contains_key(&it.1));
                 warnings.extend(unnamed.map(|it| {
                     in_file(&it.1, format!("it is not read, since no line of {SUBJECTS} names it"))
                 }));
             } else if !path.is_dir() && !named.contains_key(&path) {
-                let subject = names::decoded(name.rsplit_once('.').map_or(&name, |it| it.0));
+                let stem = name.rsplit_once('.').map_or(&*name, |it| it.0);
+                let subject = names::decoded(stem.strip_suffix(".schema").unwrap_or(stem));
+                self.loose.extend((!is_of_topic(&subject)).then(|| subject.clone()));
                 warnings.extend(self.register(
                     folder,
                     &Line { subject, ..Line::default() },

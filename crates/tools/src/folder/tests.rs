@@ -24,6 +24,7 @@ fn load(path: &Path) -> Result<Vec<String>> {
             partitions: topic.definition.partitions.max(1),
             is_compacted,
             has_append_time: false,
+            max_plain_bytes: usize::MAX,
         };
         let warnings = folder.read_records(topic, target, Timestamp(7), &mut |chunk| {
             for batch in batches(&chunk.batches).map(Result::unwrap) {
@@ -106,6 +107,8 @@ fn a_mistake_names_its_file_and_line() {
             "line 1: there is no setting retention; did you mean retention.ms?",
         ),
         (&[(TOPICS, "a retention.ms=1d")], "line 1: Invalid value 1d"),
+        (&[(TOPICS, "a partitions=3")], "line 1: there is no setting partitions"),
+        (&[(SUBJECTS, r#"{"subject": "s", "message": "A"}"#)], "line 1: there is no subject s"),
         (&[("records/u.jsonl", "")], "u.jsonl: topics.txt has no topic"),
         (&[("records/t.csv", "")], "t.csv: expected a file"),
         (
@@ -156,6 +159,19 @@ fn what_is_left_out_has_a_warning() {
     ])
     .unwrap();
     assert_eq!(lines.len(), 3, "{lines:?}");
+}
+
+#[test]
+fn a_schema_that_was_meant_for_records_is_not_passed_over_silently() {
+    for (file, schema, expected) in [
+        ("schemas/t.avsc", USER, "name its file t-value"),
+        ("schemas/t-value/1.avsc", USER, "1.avsc: it is not read"),
+        ("schemas/t-value.schema.json", "{}", r"\x00\x00\x00\x00\x01{"),
+    ] {
+        let lines =
+            of(&[(file, schema), ("records/t.jsonl", r#"{"value": {"name": "a"}}"#)]).unwrap();
+        assert!(lines.concat().contains(expected), "{lines:?}");
+    }
 }
 
 #[test]

@@ -82,6 +82,9 @@ fn is_known(table: &Table, key: &str, value: &str) -> Result<bool> {
         Some(meant) if !is_foreign => {
             Err(format!("there is no setting {key}; did you mean {meant}?"))
         }
+        _ if !key.contains('.') || key == "replication.factor" || key == "num.partitions" => {
+            Err(format!("there is no setting {key}; a line begins with NAME:PARTITIONS:REPLICAS"))
+        }
         _ => Ok(false),
     }
 }

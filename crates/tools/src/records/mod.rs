@@ -20,7 +20,7 @@ pub mod lines;
 mod printer;
 pub mod produce;
 pub mod range;
-mod record_sender;
+pub mod record_sender;
 mod remote_log_metadata;
 mod schema_formatter;
 mod schema_reader;

@@ -24,7 +24,7 @@ use crate::text_file::decoded;
 use crate::types::Timestamp;
 
 /// Timestamps that are in early 1970, but would be after 2001 if they counted seconds.
-const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+pub const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 const SECONDS_WARNING: &str = "the timestamp is in 1970, so retention may soon delete the record. \
                                Timestamps count milliseconds, not seconds";
 const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its records are to be \

@@ -32,7 +32,7 @@ impl RegistryOption {
         self.schema_registry.is_some()
     }
 
-    pub fn urls(&self, config: &ClientConfig) -> Option<String> {
+    fn urls(&self, config: &ClientConfig) -> Option<String> {
         let setting = config.text(variables::REGISTRY_SETTING).map(str::to_owned);
         self.schema_registry.clone().or(setting).or_else(variables::registry)
     }

@@ -41,8 +41,9 @@ impl Records {
     ) -> Result<(), Unmet> {
         let partitions = partitions(image, &self.topic);
         // What a reset has loaded again since the mark is not new.
-        let seeded =
-            |index| end_of_seed(inspector.parts, image, &self.topic, index as i32).map_or(0, |it| it.0);
+        let seeded = |index| {
+            end_of_seed(inspector.parts, image, &self.topic, index as i32).map_or(0, |it| it.0)
+        };
         let start =
             |index| self.after.as_ref().map_or(0, |it| it.start(image, index).max(seeded(index)));
         let ranges = partitions.iter().cloned().zip((0..).map(start)).collect();
