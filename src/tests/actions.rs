@@ -1,5 +1,7 @@
 //! The actions on whole nodes, as clients see them.
 
+use std::sync::Arc;
+
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
