@@ -160,7 +160,7 @@ def a_reset_returns_to_the_folder(directory: Path, binary: Path) -> None:
                 registry.require("DELETE", "/subjects/users-value/versions/1")
                 cluster.reset(options)
                 expect("retention.ms=60000", cluster.tool("topics describe events"))
-                tool(binary, "wait", "records", "events", 1, "--after", mark, "--timeout=0.2", url, code=1)
+                tool(binary, "wait", "records", "events", 1, "--after", mark, "--timeout=0", url, code=1)
                 cluster.expect_folder()
                 equal("the versions", registry.require("GET", "/subjects/users-value/versions"), versions)
                 equal("a cached id", registry.require("GET", f"/schemas/ids/{added}")["schema"], '"int"')

@@ -10,13 +10,11 @@ use std::io::read_to_string;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ottla_system::sys::os::SHARED_MEMORY;
 use ottla_system::sys::os::process::open_proc;
 
 /// The time between two probes, which is the interval of the image's check.
 pub const PAUSE: Duration = Duration::from_secs(2);
-
-/// Any user can write there, also in a read-only container.
-const SHARED_MEMORY: &str = "/dev/shm";
 
 /// What a check leaves for the next one. They are empty directories, whose creation follows no link.
 /// If they cannot be written, each check probes once.

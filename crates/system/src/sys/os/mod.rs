@@ -35,6 +35,9 @@ pub use family::{
 
 pub const IS_WINDOWS: bool = cfg!(windows);
 
+/// On Linux, any user can write there, also in a read-only container.
+pub const SHARED_MEMORY: &str = "/dev/shm";
+
 /// True if a listener can bind the port of a socket that only reserves it.
 pub const BINDS_BESIDE_RESERVATION: bool = cfg!(target_os = "linux");
 
