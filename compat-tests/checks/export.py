@@ -200,7 +200,7 @@ def secrets_in_schemas_are_left_out(source: Source) -> None:
 def a_group_without_a_coordinator_is_a_gap(source: Source) -> None:
     with serving([source.binary, "cluster", "--temporary", "--seed", source.folder, "--override=offsets.topic.replication.factor=1"],
                  source.directory / "down.log") as ready:
-        tool(source.binary, "faults", "stop-node", 3, "--url", ready["control"])
+        tool(source.binary, "faults", "kill-node", 3, "--url", ready["control"])
         expect("Cannot read all groups", tool(source.binary, "export", source.directory / "down", "--groups", "-b", ready["bootstrap_servers"], code=1).stderr)
 
 
