@@ -16,6 +16,7 @@ use ottla_types::Sort as _;
 pub(crate) use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
 pub use self::parse::parse;
+pub use self::parse::plain_len;
 pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};
 use crate::{Result, SchemaError};
 

@@ -30,6 +30,30 @@ pub fn is_number(text: &str) -> bool {
     parser.number().is_ok() && parser.rest().is_empty()
 }
 
+/// The number of bytes before the first quote, backslash or control character.
+pub fn plain_len(bytes: &[u8]) -> usize {
+    const EACH: u64 = u64::MAX / 255;
+    let mut rest = bytes;
+    // Strings are most of a record, so eight bytes are tested at once. A subtraction sets the high bit
+    // of an ASCII byte only if some byte is less than what is subtracted.
+    while let Some((word, after)) = rest.split_first_chunk() {
+        let word = u64::from_be_bytes(*word);
+        let quotes = (word ^ (EACH * b'"' as u64)).wrapping_sub(EACH);
+        let backslashes = (word ^ (EACH * b'\\' as u64)).wrapping_sub(EACH);
+        let controls = word.wrapping_sub(EACH * b' ' as u64);
+        if (quotes | backslashes | controls) & !word & (EACH << 7) != 0 {
+            break;
+        }
+        rest = after;
+    }
+    while let [byte, after @ ..] = rest
+        && !matches!(byte, b'"' | b'\\' | ..b' ')
+    {
+        rest = after;
+    }
+    bytes.len() - rest.len()
+}
+
 pub(super) struct Parser<'a> {
     pub text: &'a str,
     pub at: usize,
@@ -187,6 +211,9 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
             self.at += 1;
+            if is_in_string {
+                self.at += plain_len(&bytes[self.at..]);
+            }
         }
         let text = &self.text[start..self.at];
         Some(if first == b'{' { Node::Object(Members(text)) } else { Node::Array(Items(text)) })
@@ -263,10 +290,7 @@ impl<'a> Parser<'a> {
     /// Plain text, and the escaped character after it; `None` at the end of the string.
     fn string_part(&mut self) -> Result<(&'a str, Option<char>)> {
         let start = self.at;
-        let bytes = self.text.as_bytes();
-        while self.at < bytes.len() && !matches!(bytes[self.at], b'"' | b'\\' | ..b' ') {
-            self.at += 1;
-        }
+        self.at += plain_len(&self.text.as_bytes()[start..]);
         let plain = &self.text[start..self.at];
         if self.take_byte(b'\\') {
             return Ok((plain, Some(self.escape()?)));
@@ -304,6 +328,23 @@ impl<'a> Parser<'a> {
         match char::from_u32(code) {
             None if self.is_strict => Err(self.expected("both halves of a surrogate pair")),
             found => Ok(found.unwrap_or('?')),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_ends_at_the_first_special_byte_wherever_that_is() {
+        for filler in [b' ', b'#', b']', 0x7f, 0x80, 0xa2, 0xff] {
+            for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
+                let mut bytes = [filler; 19];
+                bytes[at] = byte;
+                let expected = if matches!(byte, b'"' | b'\\' | ..b' ') { at } else { 19 };
+                assert_eq!(plain_len(&bytes), expected, "{bytes:?}");
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Splits text into JSON documents, or an array into its items, by counting brackets. `[P]`
 
+use ottla_schemas::json::plain_len;
 use serde::de::IgnoredAny;
 
 use super::{Counts, Item, Layout, Pending, Place, ReadError, Take, UTF8_MARK, Unit};
@@ -200,7 +201,7 @@ fn string_len(bytes: &[u8]) -> usize {
         rest = match rest {
             [b'\\', b' '..=u8::MAX, after @ ..] => after,
             [] | [b'"' | b'\\' | ..b' ', ..] => return bytes.len() - rest.len(),
-            [_, after @ ..] => after,
+            _ => &rest[plain_len(rest)..],
         };
     }
 }

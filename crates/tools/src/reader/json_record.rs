@@ -89,6 +89,7 @@ impl JsonRecord {
             return Err("missing field `value`".into());
         }
         values.add_headers(fields.get("headers").unwrap_or(&Node::Null))?;
+        let forms = [fields.get("key"), value].map(Form::of);
         let mut record = Self {
             key: values.content(fields.get("key").unwrap_or(&Node::Null))?,
             value: values.content(value.unwrap_or(&Node::Null))?,
@@ -97,8 +98,8 @@ impl JsonRecord {
             partition: partition(fields.get("partition").unwrap_or(&Node::Null))?,
             topic: fields.get("topic").and_then(Node::as_str).map(str::to_owned),
             offset: fields.get("offset").and_then(|it| it.as_number()?.parse().ok()),
-            has_json_value: value.is_some_and(|it| !is_bytes(it)),
-            forms: [fields.get("key"), value].map(Form::of),
+            has_json_value: forms[1] == Form::Json,
+            forms,
             doubt: None,
         };
         record.doubt = record.find_loss(&fields, text)?;
