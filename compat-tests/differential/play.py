@@ -31,6 +31,7 @@ NOT_YET = {3, 5, 6, 9}
 NO_SUCH_ID = 105
 # Only a client with this name can write to internal topics.
 ADMINISTRATOR = "__admin_client"
+UNKNOWN_PRODUCER_ID = 59
 
 
 @dataclass
@@ -237,6 +238,9 @@ class Player:
         left = [line for line in found.lines if not self.accepted.reason(found.api, *line)]
         if left:
             return Difference(found.step, found.api, left, found.answers)
+        # Neither broker may store a batch with a reused sequence number. If Kafka has, the following steps show it.
+        if found.api == "Produce" and all(ottla == UNKNOWN_PRODUCER_ID for _, _, ottla in found.lines):
+            return None
         return None if found.api.startswith(READS) or found.api.endswith("Describe") else False
 
     def _settled(self, after):

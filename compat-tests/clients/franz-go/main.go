@@ -37,6 +37,10 @@ type operation struct {
 }
 
 func main() {
+	if os.Args[1] == "impatient" {
+		produceImpatiently(os.Args[2], os.Args[3])
+		return
+	}
 	if os.Args[1] == "members" {
 		serveMembers()
 		return

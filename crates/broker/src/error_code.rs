@@ -82,6 +82,8 @@ pub fn producer_error(error: &ProducerError) -> ErrorCode {
     match error {
         ProducerError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+        // librdkafka recovers from this one by an abort with a new epoch. The one above is fatal.
+        ProducerError::ReusedSequence { .. } => ErrorCode::UnknownProducerId,
         ProducerError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
         ProducerError::TransactionCoordinatorFenced { .. } => {
             ErrorCode::TransactionCoordinatorFenced

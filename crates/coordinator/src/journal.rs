@@ -179,6 +179,7 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
                         Refusal::CoordinatorFenced
                     }
                     ProducerError::InvalidTxnState { .. }
+                    | ProducerError::ReusedSequence { .. }
                     | ProducerError::OutOfOrderSequence { .. } => Refusal::InvalidTransaction,
                 }),
                 NotEnoughReplicas { .. } => Some(Refusal::Unavailable),

@@ -11,7 +11,8 @@
 //!                    epoch < e: fenced
 //! ```
 //!
-//! A transaction is open from its first batch to its marker.
+//! A transaction is open from its first batch to its marker. After that, its batches cannot be
+//! repeated.
 
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
@@ -121,6 +122,31 @@ impl ProducerEntry {
         })
     }
 
+    /// Refuses a transactional batch that begins with a sequence number of an ended transaction.
+    ///
+    /// After an abort, librdkafka gives the numbers of unacknowledged records to new ones, in the
+    /// same epoch. As duplicates, these would be committed without being stored. A true duplicate
+    /// can be refused too: nobody waits for its response once its transaction has ended.
+    pub(super) fn check_reuse(&self, header: &BatchHeader) -> Result<(), ProducerError> {
+        if !header.attributes.is_transactional() || header.producer_epoch != self.epoch {
+            return Ok(());
+        }
+        let last_ended = self
+            .batches()
+            .iter()
+            .rfind(|batch| self.transaction_start.is_none_or(|start| batch.last_offset < start));
+        // Not only exact matches: the new batch can have another size, and a snapshot has only the
+        // last batch.
+        let sequence = header.base_sequence;
+        if last_ended.is_some_and(|batch| is_at_or_before(sequence, batch.last_sequence)) {
+            return Err(ProducerError::ReusedSequence {
+                producer_id: header.producer_id,
+                sequence,
+            });
+        }
+        Ok(())
+    }
+
     /// The state for a snapshot.
     pub fn to_snapshot(self, producer_id: ProducerId) -> SnapshotEntry {
         let last = self.batches().last();
@@ -209,6 +235,14 @@ pub enum ProducerError {
         sequence: i32,
         /// The last known one; -1 for none.
         last: i32,
+    },
+    /// UNKNOWN_PRODUCER_ID: the batch has a sequence number of a transaction that has ended.
+    #[error("producer {producer_id} reuses sequence {sequence} of a transaction that has ended")]
+    ReusedSequence {
+        /// The producer.
+        producer_id: ProducerId,
+        /// The first sequence number of the batch.
+        sequence: i32,
     },
     /// INVALID_TXN_STATE: the batch is not part of the open transaction, or belongs to one that the
     /// coordinator does not know.
@@ -414,6 +448,11 @@ impl PendingProducer {
         }
         Err(error)
     }
+}
+
+/// Sequence numbers wrap around, so the half of them that ends with `last` counts as the past.
+fn is_at_or_before(sequence: i32, last: i32) -> bool {
+    (last.wrapping_sub(sequence) & i32::MAX) <= i32::MAX / 2
 }
 
 fn follows(last: i32, next: i32) -> bool {

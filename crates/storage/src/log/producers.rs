@@ -125,9 +125,12 @@ impl Producers {
             let header = &facts.header;
             let entry = self.entries.get(&header.producer_id);
             if context.origin == AppendOrigin::Client
-                && let Some(batch) = entry.and_then(|entry| entry.duplicate_of(header))
+                && let Some(entry) = entry
             {
-                return Ok(Prepared::Duplicate(batch));
+                entry.check_reuse(header)?;
+                if let Some(batch) = entry.duplicate_of(header) {
+                    return Ok(Prepared::Duplicate(batch));
+                }
             }
             self.check_transaction(facts, entry, context)?;
             self.prepare_batch(facts, context, &mut update)?;

@@ -92,6 +92,7 @@ fn append(producers: &mut Producers, facts: &BatchFacts, context: &ProducerConte
         }
         Err(ProducerError::InvalidProducerEpoch { .. }) => "fenced".to_owned(),
         Err(ProducerError::OutOfOrderSequence { .. }) => "out of order".to_owned(),
+        Err(ProducerError::ReusedSequence { .. }) => "reused".to_owned(),
         Err(ProducerError::InvalidTxnState { .. }) => "transaction state".to_owned(),
         Err(ProducerError::TransactionCoordinatorFenced { .. }) => "coordinator".to_owned(),
     }
@@ -134,6 +135,41 @@ fn sequences_and_epochs_of_one_producer() {
         (data(PID, 1, 1, 10, 1), "ok"),
         (data(PID, 1, i32::MAX, 11, 1), "out of order"),
     ]);
+}
+
+#[test]
+fn sequences_of_an_ended_transaction_are_refused() {
+    let mut larger = txn(PID, 0, 0, 3);
+    larger.header.last_offset_delta = 4;
+    run(&[
+        (txn(PID, 0, i32::MAX, 0), "ok"),
+        (txn(PID, 0, 0, 1), "ok"),
+        (txn(PID, 0, i32::MAX, 2), "duplicate 0-0"),
+        (marker(PID, 0, 2, 0), "ok"),
+        (txn(PID, 0, i32::MAX, 3), "reused"),
+        (txn(PID, 0, 0, 3), "reused"),
+        (larger, "reused"),
+        (txn(PID, 0, 2, 3), "out of order"),
+        (txn(PID, 0, 1, 3), "ok"),
+        (txn(PID, 0, 0, 4), "reused"), // a late duplicate does not disturb the next transaction
+        (txn(PID, 0, 1, 4), "duplicate 3-3"),
+        (txn(PID, 0, 2, 4), "ok"),
+        (marker(PID, 0, 5, 0), "ok"),
+        (txn(PID, 1, 0, 6), "ok"),
+    ]);
+}
+
+#[test]
+fn no_batch_overtakes_a_reused_sequence_after_a_restart() {
+    let before =
+        run(&[(txn(PID, 0, 0, 0), "ok"), (txn(PID, 0, 1, 1), "ok"), (marker(PID, 0, 2, 0), "ok")]);
+    let mut producers = Producers::default();
+    producers.load(&before.to_snapshot(), Offset(3), Timestamp(3), DAY);
+    for (sequence, expected) in (0..).zip(["reused", "reused", "out of order"]) {
+        let guard = asks(&mut producers, PID, 0, sequence, false);
+        let context = ProducerContext { guard, ..ProducerContext::of(AppendOrigin::Client) };
+        assert_eq!(append(&mut producers, &txn(PID, 0, sequence, 3), &context), expected);
+    }
 }
 
 #[test]

@@ -1,0 +1,45 @@
+import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.ExecutionException;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/** Does what impatient_producer.py does, with one record in each batch. */
+public class ImpatientProducer {
+    public static void main(String[] arguments) throws InterruptedException {
+        String topic = arguments[1];
+        Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0], "transactional.id", topic,
+                "request.timeout.ms", 2000, "delivery.timeout.ms", 4000);
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            producer.initTransactions();
+            producer.beginTransaction();
+            var lines = new Scanner(System.in);
+            while (lines.hasNextLine()) {
+                try {
+                    follow(producer, topic, lines.nextLine().split(" "));
+                    System.out.println("ok");
+                } catch (KafkaException | ExecutionException error) {
+                    System.out.println(error);
+                }
+            }
+        }
+    }
+
+    private static void follow(KafkaProducer<String, String> producer, String topic, String[] words)
+            throws ExecutionException, InterruptedException {
+        if (words[0].equals("write")) {
+            for (int at = 1; at < words.length; at++) {
+                producer.send(new ProducerRecord<>(topic, words[at])).get();
+            }
+            return;
+        }
+        if (words[0].equals("commit")) {
+            producer.commitTransaction();
+        } else {
+            producer.abortTransaction();
+        }
+        producer.beginTransaction();
+    }
+}
