@@ -4,6 +4,7 @@ Arguments: the brokers' addresses, the topic, which is also the transactional id
 each command. Only for the value `aborted` does it not wait for retries."""
 
 import sys
+import time
 
 from confluent_kafka import KafkaError, KafkaException, Producer
 
@@ -18,8 +19,11 @@ def follow(producer: Producer, topic: str, command: str, *values: str) -> None:
         errors: list[KafkaError | None] = []
         for value in values:
             producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
-        if producer.flush(WRITE_SECONDS if "aborted" in values else TIMEOUT_SECONDS):
-            raise KafkaException("records were not acknowledged in time")
+        deadline = time.monotonic() + (WRITE_SECONDS if "aborted" in values else TIMEOUT_SECONDS)
+        # After an error, librdkafka can hold the remaining records until the abort.
+        while producer.flush(0.1) and not any(errors):
+            if time.monotonic() > deadline:
+                raise KafkaException("records were not acknowledged in time")
         if error := next(filter(None, errors), None):
             raise KafkaException(error)
     else:
