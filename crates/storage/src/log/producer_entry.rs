@@ -128,7 +128,9 @@ impl ProducerEntry {
     /// same epoch. As duplicates, these would be committed without being stored. A true duplicate
     /// can be refused too: nobody waits for its response once its transaction has ended.
     pub(super) fn check_reuse(&self, header: &BatchHeader) -> Result<(), ProducerError> {
-        if !header.attributes.is_transactional() || header.producer_epoch != self.epoch {
+        let is_in_transaction =
+            header.attributes.is_transactional() && !header.attributes.is_control();
+        if !is_in_transaction || header.producer_epoch != self.epoch {
             return Ok(());
         }
         let last_ended = self
