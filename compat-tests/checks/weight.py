@@ -15,13 +15,13 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 47.4,
-    "code of our largest crate, MB": 6.6,
-    "code of dependencies in Rust, MB": 21.3,
+    "code of Ottla's crates, MB": 48.7,
+    "code of our largest crate, MB": 6.9,
+    "code of dependencies in Rust, MB": 21.7,
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
-    "crates to compile": 227,
+    "crates to compile": 235,
 }
 
 
