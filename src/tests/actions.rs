@@ -88,7 +88,7 @@ impl Rig {
         }
     }
 
-    fn parts(&self) -> &std::sync::Arc<BrokerParts> {
+    fn parts(&self) -> &Arc<BrokerParts> {
         self.broker.as_ref().unwrap().parts()
     }
 
