@@ -202,6 +202,8 @@ def the_flag_brings_the_registry_and_an_export_gives_the_folder_back(directory: 
         done = tool(binary, *export, folders[2], "-b", ready["bootstrap_servers"], "--schema-registry", ready["schema_registry"])
     expect("4 topics, 1 subject, 8 records and 1 group", done.stderr)
     equal("the second export", contents(folders[2]), contents(folders[1]))
+    cluster = [binary, "cluster", "--temporary", "--port=0", "--stop-with-stdin", "--seed", folders[0]]
+    expect("only one of", tool("env", f"KAFKA_OTTLA_SEED_DIR={folders[1]}", *cluster, code=1).stderr)
 
 
 STEPS = [clients_wait_for_the_load, a_killed_load_is_refused_without_the_seed_and_repeated_with_it, a_cluster_loads_all_once_whichever_nodes_are_killed,

@@ -51,6 +51,7 @@ pub struct Layout {
 impl Layout {
     pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
         let mut fixed_address = arguments.fixture.fixed_address(Some(arguments.port))?;
+        let seed = seed_folder(arguments)?;
         let control = bind_control(arguments)?;
         let needs_http = arguments.fixture.json || control.is_some();
         // The metrics of a secured cluster would be open to all users of this host.
@@ -79,7 +80,7 @@ impl Layout {
                 }
                 _ => given,
             };
-            let mut registry = registry_listener(arguments, index);
+            let mut registry = registry_listener(arguments, seed.as_deref(), index);
             if let Some(host) = registry.as_deref().and_then(|it| it.strip_suffix(":0")) {
                 registry = Some(format!("{host}:{}", reserved.reserve()?));
             }
@@ -210,23 +211,30 @@ fn http_listener(arguments: &Arguments, index: u16) -> Option<String> {
 }
 
 /// The same for the schema registry.
-fn registry_listener(arguments: &Arguments, index: u16) -> Option<String> {
+fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> Option<String> {
     let usual = if arguments.port == 0 { "127.0.0.1:0" } else { "localhost:8081" };
     let set = given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name);
     // Each node would otherwise take port 8081 for it.
-    let is_implied = set.is_none() && seed_folder(arguments).is_some_and(|it| has_schemas(&it));
+    let is_implied = set.is_none() && seed.is_some_and(has_schemas);
     let usual = (arguments.schema_registry || is_implied).then(|| usual.to_owned());
     let first = set.filter(|it| !it.is_empty()).cloned().or(usual)?;
     Some(nth_address(first, index))
 }
 
-fn seed_folder(arguments: &Arguments) -> Option<String> {
-    let variable = std::env::var("KAFKA_OTTLA_SEED_DIR")
-        .ok()
-        .filter(|_| !arguments.fixture.ignores_variables());
-    variable
-        .or_else(|| arguments.seed.clone())
-        .or_else(|| given(arguments, keys::OTTLA_SEED_DIR.name).cloned())
+/// The nodes get it in their files, over which a variable would win without a word.
+fn seed_folder(arguments: &Arguments) -> Result<Option<String>, CommandError> {
+    const VARIABLE: &str = "KAFKA_OTTLA_SEED_DIR";
+    let key = keys::OTTLA_SEED_DIR.name;
+    let variable = std::env::var(VARIABLE).ok().filter(|_| !arguments.fixture.ignores_variables());
+    let mut all =
+        [arguments.seed.clone(), given(arguments, key).cloned(), variable].into_iter().flatten();
+    let first = all.next();
+    if all.any(|other| Some(other) != first) {
+        return Err(CommandError::Refused(format!(
+            "Name the seed with only one of --seed, --override {key} and {VARIABLE}."
+        )));
+    }
+    Ok(first)
 }
 
 fn nth_address(first: String, index: u16) -> String {
