@@ -245,3 +245,17 @@ fn an_unusable_temporary_directory_is_named_and_nothing_is_written() {
         assert_eq!(std::fs::read_dir(&parent).unwrap().count(), 1);
     }
 }
+
+#[test]
+fn a_full_log_file_is_rotated_and_the_node_goes_on_writing() {
+    let cluster = Cluster::start("1", &[]);
+    let node = &cluster.ready["nodes"][0];
+    let log = Path::new(node["log"].as_str().unwrap());
+    let first_line = std::fs::read_to_string(log).unwrap().lines().next().unwrap().to_owned();
+    std::fs::File::options().write(true).open(log).unwrap().set_len(17 << 20).unwrap();
+    until(|| log.metadata().unwrap().len() < 1 << 20);
+    assert!(std::fs::read(log.with_extension("log.1")).unwrap().starts_with(first_line.as_bytes()));
+    TcpStream::connect(node["address"].as_str().unwrap()).unwrap().write_all(b"GET /").unwrap();
+    until(|| std::fs::read_to_string(log).unwrap().contains("the client uses HTTP"));
+    assert!(log.metadata().unwrap().len() < 1 << 20);
+}

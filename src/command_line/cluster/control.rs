@@ -317,7 +317,7 @@ impl Control {
             tokio::spawn(Arc::clone(self).sync_when_ready(id, processes.starts(id), authorization));
         }
         if processes.state(id) == State::Failed {
-            return Err(failed(processes.last_error(id).unwrap_or_default()));
+            return Err(failed(processes.log(id).last_error().unwrap_or_default()));
         }
         self.ledger.lock().await.sync(processes, caller).await
     }

@@ -8,6 +8,7 @@ mod banner;
 mod control;
 mod layout;
 mod ledger;
+mod log_file;
 mod pages;
 mod peer;
 mod processes;
@@ -27,7 +28,6 @@ use tokio::net::TcpListener;
 use self::control::Control;
 use self::layout::Layout;
 use self::processes::{Processes, State};
-use self::seed_log::SeedLog;
 use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
 use crate::config::keys;
@@ -152,7 +152,6 @@ async fn supervise(
     if arguments.temporary {
         check_replicas(&config, arguments.nodes.into())?;
     }
-    let seed_log = SeedLog::before_start(processes);
     processes.ids().try_for_each(|id| processes.start(id))?;
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     if let Some(listener) = listener {
@@ -162,7 +161,7 @@ async fn supervise(
     let reports: &mut dyn Write = if arguments.fixture.json {
         if !processes.are_ready(processes.ids().len()).await {
             processes.report_ended(&mut errors)?;
-            seed_log.problems().iter().try_for_each(|it| writeln!(errors, "{it}"))?;
+            seed_log::problems(processes).iter().try_for_each(|it| writeln!(errors, "{it}"))?;
             return Ok(1);
         }
         let Layout { nodes, directory, .. } = &processes.layout;
@@ -174,7 +173,7 @@ async fn supervise(
             // The watchdog removes it.
             None,
             &processes.describe(),
-            &[config.warnings(), &seed_log.problems()].concat(),
+            &[config.warnings(), &seed_log::problems(processes)].concat(),
             out,
         )?;
         &mut errors
@@ -186,7 +185,7 @@ async fn supervise(
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;
         let are_ready = within(START_TIMEOUT, processes.are_ready(processes.ids().len())).await;
-        seed_log.problems().iter().try_for_each(|it| writeln!(out, "{it}"))?;
+        seed_log::problems(processes).iter().try_for_each(|it| writeln!(out, "{it}"))?;
         if processes.has_failed_start() {
             processes.report_ended(out)?;
             writeln!(out, "The cluster has not started, so all nodes stop.")?;
@@ -206,6 +205,10 @@ async fn supervise(
         sleep(CHECK_INTERVAL).await;
         // The reader of a pipe may be gone, and the nodes go on.
         let _ = processes.report_ended(reports);
+        for id in processes.ids() {
+            // They also go on if somebody has removed a log.
+            let _ = processes.log(id).rotate_if_full();
+        }
         if processes.ids().all(|id| processes.state(id) == State::Failed) {
             return Ok(1);
         }

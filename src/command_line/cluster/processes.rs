@@ -1,7 +1,7 @@
 //! The processes of the nodes: starts, pauses and ends them, and tells when they are ready.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
+use std::fs;
+use std::io::{self, Write};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -12,6 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use super::layout::{Addresses, Layout};
+use super::log_file::LogFile;
 use super::peer;
 use super::watchdog::{Leftovers, Watchdog, signal};
 use crate::command_line::CommandError;
@@ -22,9 +23,6 @@ use crate::sys::os::{ChildSignal, children, files};
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
 use crate::types::uuid_text;
-
-/// So much of the end of a log is searched for why the node ended.
-const LOG_TAIL_BYTES: u64 = 16 << 10;
 
 /// Pause between checks whether a process has ended or paused, and whether a node is ready.
 const PROCESS_POLL: Duration = Duration::from_millis(1);
@@ -216,10 +214,7 @@ impl Processes {
             return Ok(());
         }
         let (node, file) = (table.node(id), self.layout.file(id));
-        let log = OpenOptions::new().create(true).append(true).open(file.with_extension("log"))?;
-        if node.starts == 0 {
-            log.set_len(0)?;
-        }
+        let log = self.log(id).open(node.starts == 0)?;
         let mut command = self.command();
         command.arg(file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         node.process = Some(command.spawn()?);
@@ -330,7 +325,6 @@ impl Processes {
         let table = self.table();
         let nodes = self.ids().zip(&table.nodes).map(|(id, node)| {
             let Addresses { address, http, .. } = self.layout.node(id);
-            let log = self.layout.file(id).with_extension("log");
             json!({
                 "id": id,
                 "address": address,
@@ -338,7 +332,7 @@ impl Processes {
                 "schema_registry": self.layout.registry_url(id),
                 "pid": node.process.as_ref().map(Child::id),
                 "state": node.state.name(),
-                "log": log.to_string_lossy(),
+                "log": self.log(id).0.to_string_lossy(),
             })
         });
         nodes.collect()
@@ -372,7 +366,7 @@ impl Processes {
             writeln!(out, "node {id} has ended ({status}); `{program} {shown}` starts it again")?;
             // A node that was killed or stopped has logged no reason.
             if status.code().is_some_and(|code| code != 0)
-                && let Some(error) = self.last_error(id)
+                && let Some(error) = self.log(id).last_error()
             {
                 writeln!(out, "  {error}")?;
             }
@@ -380,21 +374,8 @@ impl Processes {
         out.flush()
     }
 
-    pub fn log_tail(&self, id: u16) -> Option<String> {
-        let mut file = fs::File::open(self.layout.file(id).with_extension("log")).ok()?;
-        let mut tail = Vec::new();
-        let start = file.metadata().ok()?.len().saturating_sub(LOG_TAIL_BYTES);
-        file.seek(SeekFrom::Start(start)).and_then(|_| file.read_to_end(&mut tail)).ok()?;
-        Some(String::from_utf8_lossy(&tail).into_owned())
-    }
-
-    /// The path of the log of a node that has failed, and its last error, or else its last line.
-    pub fn last_error(&self, id: u16) -> Option<String> {
-        let log = self.layout.file(id).with_extension("log");
-        let tail = self.log_tail(id)?;
-        let error = tail.lines().rfind(|line| line.contains("ERROR") || line.contains("panicked"));
-        let line = error.or_else(|| tail.lines().next_back())?;
-        Some(format!("{}: {line}", log.display()))
+    pub fn log(&self, id: u16) -> LogFile {
+        LogFile(self.layout.file(id).with_extension("log"))
     }
 }
 

@@ -109,7 +109,7 @@ fn of_node(processes: &Processes, id: u16, since: Timestamp) -> Vec<String> {
         (State::Failed, Some(status)) => format!("Node {id} has died ({status}). Its last lines:"),
         _ => format!("Node {id} is {}.", state.name()),
     };
-    let log = processes.log_tail(id).unwrap_or_default();
+    let log = processes.log(id).tail();
     let lines = log.lines().filter(|line| state == State::Failed || is_for_report(line, since));
     let lines = Vec::from_iter(lines);
     let latest = lines[lines.len().saturating_sub(MAX_LINES)..].iter();
