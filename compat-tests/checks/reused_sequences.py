@@ -3,12 +3,13 @@
 librdkafka gives the sequence numbers of the aborted records to the new ones, so that these look like duplicates."""
 
 import argparse
+import contextlib
 import os
 import select
 import signal
 import subprocess
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from rig import software, wire
 from rig.cluster import Cluster
@@ -22,6 +23,17 @@ SETTINGS = ["broker.session.timeout.ms=30000", "transaction.state.log.num.partit
 ATTEMPTS = 4
 PATIENCE_SECONDS = 90
 LIBRDKAFKA = software.python("impatient_producer.py", "confluent-kafka==2.16.1")
+KAFKAJS = software.node("transactional_producer.js", "kafkajs@2.2.4")
+
+
+@contextlib.contextmanager
+def running(client: Callable[[], list[object]], cluster: Cluster, topic: str, batch_records: int = 100) -> Iterator[subprocess.Popen[bytes]]:
+    command = [*map(str, client()), cluster.address, topic, str(batch_records)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as producer:
+        try:
+            yield producer
+        finally:
+            producer.kill()
 
 
 def tell(producer: subprocess.Popen[bytes], *words: str) -> bool:
@@ -47,14 +59,17 @@ def wait_for_leader(cluster: Cluster, topic: str, leader: int) -> None:
     until(f"node {leader} leads three replicas", lambda: wire.leaders(cluster.ask(wire.metadata([topic]))).get((topic, 0)) == (leader, 3))
 
 
+def create_topic(cluster: Cluster, topic: str, partitions: int = 1) -> None:
+    require(wire.created(cluster.ask(wire.create_assigned_topic(topic, partitions, [LEADER, NEXT_LEADER, FOLLOWER]))) == 0, "the topic was not created")
+    wait_for_leader(cluster, topic, LEADER)
+
+
 def write_after_timeout(cluster: Cluster, topic: str, client: Callable[[], list[object]] = LIBRDKAFKA, *, aborted: int = 1, new: int = 1,
                         batch_records: int = 100, after_abort: Callable[[Cluster, str], None] | None = None) -> None:
-    require(wire.created(cluster.ask(wire.create_assigned_topic(topic, 1, [LEADER, NEXT_LEADER, FOLLOWER]))) == 0, "the topic was not created")
-    wait_for_leader(cluster, topic, LEADER)
+    create_topic(cluster, topic)
     follower = cluster.nodes[FOLLOWER - 1].process
     values = [f"new-{number}" for number in range(new)]
-    command = [*map(str, client()), cluster.address, topic, str(batch_records)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as producer:
+    with running(client, cluster, topic, batch_records) as producer:
         try:
             commit(producer, ["first"])
             # This waits for the marker of the first transaction, which the pause would hold up.
@@ -69,7 +84,6 @@ def write_after_timeout(cluster: Cluster, topic: str, client: Callable[[], list[
             commit(producer, values)
         finally:
             follower.send_signal(signal.SIGCONT)
-            producer.kill()
     expect_committed(cluster, topic, ["first", *values])
 
 
@@ -120,7 +134,37 @@ def franz_go(cluster: Cluster) -> None:
     write_after_timeout(cluster, "franz-go", software.go("franz-go", "impatient"))
 
 
-STEPS = [batch_of_the_same_size, batch_of_another_size, several_batches_in_flight, new_leader, restarted_leader, java, franz_go]
+def late_duplicate_between_transactions(cluster: Cluster) -> None:
+    topic = "late"
+    leader = cluster.nodes[LEADER - 1]
+    create_topic(cluster, topic)
+    with running(LIBRDKAFKA, cluster, topic) as producer, contextlib.closing(wire.Connection(leader.address)) as connection:
+        require(tell(producer, "write", "first"), "the write has failed")
+        batch = next(leader.data.glob(f"{topic}-0/*.log")).read_bytes()
+        require(tell(producer, "commit"), "the commit has failed")
+        expect_committed(cluster, topic, ["first"])
+        error, _ = wire.produced(topic, connection.call(wire.produce(topic, {0: batch}, transactional_id=topic)))
+        require(error, "the duplicate was acknowledged")
+        commit(producer, ["second"])
+    expect_committed(cluster, topic, ["first", "second"])
+
+
+def kafkajs_after_a_send_that_failed_in_part(cluster: Cluster) -> None:
+    """It takes back the sequence numbers of all partitions, and gets no new epoch by an abort."""
+    topic = "kafkajs"
+    create_topic(cluster, topic, partitions=2)
+    with running(KAFKAJS, cluster, topic) as producer:
+        commit(producer, ["first"])
+        require(not tell(producer, "write", "aborted", "too-large"), "the large record was accepted")
+        require(tell(producer, "abort"), "the abort has failed")
+        require(not tell(producer, "write", "lost"), "a record was acknowledged as a duplicate")
+    with running(KAFKAJS, cluster, topic) as producer:
+        commit(producer, ["second"])
+    expect_committed(cluster, topic, ["first", "second"])
+
+
+STEPS = [batch_of_the_same_size, batch_of_another_size, several_batches_in_flight, new_leader, restarted_leader, java, franz_go,
+         late_duplicate_between_transactions, kafkajs_after_a_send_that_failed_in_part]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -69,10 +69,11 @@ def api_versions():
     return frame(API_VERSIONS, 2, b"")
 
 
-def produce(topic, batches, acks=-1):
+def produce(topic, batches, acks=-1, transactional_id=None):
     """`batches`: {partition: batch}."""
     partitions = [struct.pack(">i", partition) + blob(each) for partition, each in batches.items()]
-    return frame(PRODUCE, 7, struct.pack(">hhi", -1, acks, 30_000) + array([text(topic) + array(partitions)]))
+    transaction = text(transactional_id) if transactional_id else struct.pack(">h", -1)
+    return frame(PRODUCE, 7, transaction + struct.pack(">hi", acks, 30_000) + array([text(topic) + array(partitions)]))
 
 
 def produced(topic, answer):

@@ -130,23 +130,26 @@ impl ProducerEntry {
     pub(super) fn check_reuse(&self, header: &BatchHeader) -> Result<(), ProducerError> {
         let is_in_transaction =
             header.attributes.is_transactional() && !header.attributes.is_control();
-        if !is_in_transaction || header.producer_epoch != self.epoch {
-            return Ok(());
-        }
-        let last_ended = self
-            .batches()
-            .iter()
-            .rfind(|batch| self.transaction_start.is_none_or(|start| batch.last_offset < start));
-        // Not only exact matches: the new batch can have another size, and a snapshot has only the
-        // last batch.
         let sequence = header.base_sequence;
-        if last_ended.is_some_and(|batch| is_at_or_before(sequence, batch.last_sequence)) {
+        if is_in_transaction && self.has_ended(header.producer_epoch, sequence) {
             return Err(ProducerError::ReusedSequence {
                 producer_id: header.producer_id,
                 sequence,
             });
         }
         Ok(())
+    }
+
+    /// True if the sequence number belongs to a transaction that has ended.
+    fn has_ended(&self, epoch: ProducerEpoch, sequence: i32) -> bool {
+        let last_ended = self
+            .batches()
+            .iter()
+            .rfind(|batch| self.transaction_start.is_none_or(|start| batch.last_offset < start));
+        // Not only exact matches: the new batch can have another size, and a snapshot has only the
+        // last batch.
+        epoch == self.epoch
+            && last_ended.is_some_and(|it| is_at_or_before(sequence, it.last_sequence))
     }
 
     /// The state for a snapshot.
@@ -239,7 +242,9 @@ pub enum ProducerError {
         last: i32,
     },
     /// UNKNOWN_PRODUCER_ID: the batch has a sequence number of a transaction that has ended.
-    #[error("producer {producer_id} reuses sequence {sequence} of a transaction that has ended")]
+    #[error(
+        "producer {producer_id} reuses sequence {sequence} of an ended transaction; abort, or with KafkaJS create a new producer"
+    )]
     ReusedSequence {
         /// The producer.
         producer_id: ProducerId,
@@ -382,9 +387,15 @@ impl PendingProducer {
         let producer_id = self.producer_id;
         let out_of_order = ProducerError::OutOfOrderSequence { producer_id, sequence, last };
         if let Some(verification) = &self.verification {
+            // A refused batch with such a number had new records, which this one must not overtake, or
+            // was a late duplicate. They look alike, so the error must be one that a producer survives.
+            let lowest = verification.lowest_sequence;
+            if sequence > lowest && self.current.has_ended(verification.epoch, lowest) {
+                return Err(ProducerError::ReusedSequence { producer_id, sequence: lowest });
+            }
             let unknown = self.current.batches().is_empty();
             let gap = verification.supports_epoch_bump && sequence != 0 && unknown;
-            if gap || sequence > verification.lowest_sequence {
+            if gap || sequence > lowest {
                 return Err(out_of_order);
             }
         }

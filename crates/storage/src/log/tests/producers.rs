@@ -165,10 +165,10 @@ fn no_batch_overtakes_a_reused_sequence_after_a_restart() {
         run(&[(txn(PID, 0, 0, 0), "ok"), (txn(PID, 0, 1, 1), "ok"), (marker(PID, 0, 2, 0), "ok")]);
     let mut producers = Producers::default();
     producers.load(&before.to_snapshot(), Offset(3), Timestamp(3), DAY);
-    for (sequence, expected) in (0..).zip(["reused", "reused", "out of order"]) {
+    for sequence in 0..3 {
         let guard = asks(&mut producers, PID, 0, sequence, false);
         let context = ProducerContext { guard, ..ProducerContext::of(AppendOrigin::Client) };
-        assert_eq!(append(&mut producers, &txn(PID, 0, sequence, 3), &context), expected);
+        assert_eq!(append(&mut producers, &txn(PID, 0, sequence, 3), &context), "reused");
     }
 }
 
