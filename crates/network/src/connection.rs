@@ -252,7 +252,7 @@ impl Connection {
     /// must still be processed after a disconnect.
     async fn until_ended(&mut self) -> End {
         if self.buffer.is_empty() {
-            let read = self.stream.read_buf(&mut self.buffer, |buffer| reserve(buffer, READ_ROOM));
+            let read = self.stream.read_buf(&mut self.buffer, READ_ROOM);
             tokio::select! {
                 biased;
                 () = stopped(&mut self.stopping) => return End::Stopping,
@@ -294,9 +294,15 @@ impl Connection {
     /// Reads until the buffer can contain the frame, which needs `needed` bytes.
     pub(super) async fn read(&mut self, needed: usize) -> Result<(), End> {
         self.idle.extend(self.settings.max_idle);
+        // The start of a larger frame would only have to be copied.
+        let is_medium = (READ_ROOM + 1..=2 * UNCOUNTED_BYTES).contains(&self.proven.bytes());
+        let room = needed.max(if is_medium && self.buffer.is_empty() {
+            UNCOUNTED_BYTES
+        } else {
+            READ_ROOM
+        });
         poll_fn(|cx| {
-            let prepare = |buffer: &mut BytesMut| reserve(buffer, needed.max(READ_ROOM));
-            if let Poll::Ready(read) = self.stream.poll_read_buf(cx, &mut self.buffer, prepare) {
+            if let Poll::Ready(read) = self.stream.poll_read_buf(cx, &mut self.buffer, room) {
                 return Poll::Ready(received(read).map(drop));
             }
             if self.is_stopping() {
@@ -368,13 +374,6 @@ impl Connection {
     }
 }
 
-/// Prepares a buffer for a read, up to `room` bytes in total.
-fn reserve(buffer: &mut BytesMut, room: usize) {
-    if buffer.capacity() - buffer.len() < READ_ROOM.min(room.saturating_sub(buffer.len())).max(1) {
-        buffer.reserve(room.saturating_sub(buffer.len()).max(1));
-    }
-}
-
 /// The number of bytes of a read, unless it has found the end of the stream.
 fn received(read: io::Result<usize>) -> Result<usize, End> {
     match read? {
@@ -388,7 +387,7 @@ fn received(read: io::Result<usize>) -> Result<usize, End> {
 async fn until_disconnected(stream: &mut Stream, buffer: &mut BytesMut, max_idle: Duration) -> End {
     while buffer.len() < UNCOUNTED_BYTES {
         let room = buffer.len() + READ_ROOM;
-        if let Err(end) = received(stream.read_buf(buffer, |buffer| reserve(buffer, room)).await) {
+        if let Err(end) = received(stream.read_buf(buffer, room).await) {
             return end;
         }
     }

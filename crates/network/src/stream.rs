@@ -14,6 +14,7 @@ use bytes::{BufMut as _, BytesMut};
 use tokio::io::{AsyncReadExt as _, Interest};
 use tokio::net::TcpStream;
 
+use super::frame::UNCOUNTED_BYTES;
 use super::tls::TlsStream;
 use crate::sys::clock::sleep;
 use crate::sys::os;
@@ -24,9 +25,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Size of the buffer for the first bytes after an idle time.
 pub const READ_ROOM: usize = 16 * 1024;
 
+/// The sizes of buffers that are used again. The larger one takes a request with a few of Java's batches
+/// in one read.
+const SPARE_SIZES: [usize; 2] = [READ_ROOM, UNCOUNTED_BYTES];
+
 thread_local! {
-    /// An empty buffer for the next connection of this thread that has something to read.
-    static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
+    /// An empty buffer of each size, for the next connection of this thread that has something to read.
+    static SPARES: [Cell<Option<BytesMut>>; 2] = const { [Cell::new(None), Cell::new(None)] };
 }
 
 /// The transport of a connection. All its futures can be cancelled without losing bytes.
@@ -75,13 +80,13 @@ impl Stream {
         self.read(into).await
     }
 
-    /// As [`Self::read`], but appends to `buffer`. Calls `reserve` only when bytes have arrived, and
-    /// leaves an empty buffer to other connections meanwhile, so that an idle one has none.
+    /// As [`Self::read`], but appends to `buffer`. Makes `room` bytes in all only when some have
+    /// arrived, and leaves an empty buffer to other connections meanwhile, so that an idle one has none.
     pub fn poll_read_buf(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut BytesMut,
-        reserve: impl FnOnce(&mut BytesMut),
+        room: usize,
     ) -> Poll<io::Result<usize>> {
         release_if_empty(buffer);
         ready!(match self {
@@ -89,9 +94,10 @@ impl Stream {
             Self::Tls(tls) => tls.poll_read_ready(cx),
         })?;
         if buffer.is_empty() {
-            *buffer = SPARE.take().unwrap_or_default();
+            *buffer =
+                SPARES.with(|it| it[usize::from(room > READ_ROOM)].take()).unwrap_or_default();
         }
-        reserve(buffer);
+        reserve(buffer, room);
         let read = match self {
             Self::Plaintext(socket) => pin!(socket.read_buf(buffer)).poll(cx),
             Self::Tls(tls) => poll_decrypted(tls, cx, buffer),
@@ -104,9 +110,9 @@ impl Stream {
     pub fn read_buf(
         &mut self,
         buffer: &mut BytesMut,
-        reserve: impl Fn(&mut BytesMut),
+        room: usize,
     ) -> impl Future<Output = io::Result<usize>> {
-        poll_fn(move |cx| self.poll_read_buf(cx, buffer, &reserve))
+        poll_fn(move |cx| self.poll_read_buf(cx, buffer, room))
     }
 
     /// Ends when the client has closed the connection, or its sending half, with fewer than
@@ -137,13 +143,22 @@ impl Stream {
     }
 }
 
+/// Prepares a buffer for a read, up to `room` bytes in total.
+fn reserve(buffer: &mut BytesMut, room: usize) {
+    if buffer.capacity() - buffer.len() < READ_ROOM.min(room.saturating_sub(buffer.len())).max(1) {
+        buffer.reserve(room.saturating_sub(buffer.len()).max(1));
+    }
+}
+
 /// Makes it the thread's spare buffer, unless a request still has a slice of it. One that has grown is
 /// freed, or the next connection could hold all of it for a few bytes.
 fn release_if_empty(buffer: &mut BytesMut) {
     if buffer.is_empty() {
         let mut released = std::mem::take(buffer);
-        if released.try_reclaim(READ_ROOM) && released.capacity() == READ_ROOM {
-            SPARE.set(Some(released));
+        // Whatever is left of it, asking for all takes it back to its start.
+        let size = SPARE_SIZES.iter().rposition(|size| released.try_reclaim(*size));
+        if let Some(at) = size.filter(|at| released.capacity() == SPARE_SIZES[*at]) {
+            SPARES.with(|it| it[at].set(Some(released)));
         }
     }
 }
@@ -169,13 +184,15 @@ mod tests {
         let _request = Some(buffer.split_to(2000)).filter(|_| is_in_use);
         release_if_empty(&mut buffer);
         assert_eq!(buffer.capacity(), 0);
-        SPARE.take().is_some_and(|spare| spare.is_empty())
+        SPARES.with(|it| it.iter().find_map(Cell::take)).is_some_and(|it| it.capacity() == capacity)
     }
 
     #[test]
-    fn only_an_unused_buffer_of_the_usual_size_is_kept() {
+    fn only_an_unused_buffer_of_a_usual_size_is_kept() {
         assert!(is_kept(READ_ROOM, false));
         assert!(!is_kept(READ_ROOM, true));
-        assert!(!is_kept(4 * READ_ROOM, false));
+        assert!(is_kept(UNCOUNTED_BYTES, false));
+        assert!(!is_kept(2 * READ_ROOM, false));
+        assert!(!is_kept(2 * UNCOUNTED_BYTES, false));
     }
 }

@@ -275,7 +275,7 @@ async fn a_stream_that_waits_has_no_buffer() {
     // After this read, the socket still seems readable.
     assert_eq!(stream.read(&mut [0]).await.unwrap(), 1);
     let mut buffer = bytes::BytesMut::new();
-    let read = stream.read_buf(&mut buffer, |buffer| buffer.reserve(1000));
+    let read = stream.read_buf(&mut buffer, 1000);
     assert!(sys::clock::within(IDLE, read).await.is_none());
     assert_eq!(buffer.capacity(), 0);
 }

@@ -120,7 +120,7 @@ async fn bytes_arrive_whatever_the_sizes_of_reads_and_leave_no_buffer() {
         };
         assert!(tokio::join!(write, read).1 == sent);
         let mut buffer = BytesMut::new();
-        let read = stream.read_buf(&mut buffer, |buffer| buffer.reserve(1000));
+        let read = stream.read_buf(&mut buffer, 1000);
         assert!(within(Duration::from_millis(10), read).await.is_none());
         let Session { incoming, plain, unsent, .. } = session(&stream);
         assert_eq!(
