@@ -7,6 +7,7 @@ each record or partition is visible. Use bench to measure speed."""
 
 import contextlib
 import ctypes
+import itertools
 import json
 import os
 import re
@@ -45,10 +46,10 @@ LIMITS = {
     # With failures on demand but no rule, and with hints, as in the test libraries. The share of the time is far lower, since most
     # of that is the kernel's.
     "instructions, produce in tests, % more": 14,
-    # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch takes two or
-    # three more to receive, and goes out with sendfile, between header and trailer of the response, in a corked socket.
+    # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch
+    # goes out with sendfile, between header and trailer of the response, in a corked socket.
     "system calls, leader, 16 KB": 9.6,
-    "system calls, leader, 48 KB": 20.6,
+    "system calls, leader, 48 KB": 18.6,
     # A follower sends, receives and writes. It also peeks at its connection if the write has taken a millisecond, as it can under strace.
     "system calls, follower, 16 KB": 4.6,
     "instructions, leader, 16 KB": 575_000,
@@ -68,6 +69,7 @@ LIMITS = {
     "1000 partitions, KiB each": 2.72,
     "1000 partitions, descriptors each": 0.05,
     "500 idle connections, KiB each": 1.9,
+    "page faults, fetch of 1000 partitions": 5,
 }
 STARTS = 9
 PR_SET_THP_DISABLE = 41
@@ -274,6 +276,18 @@ class Guards:
                 found[name] = dump_instructions(broker, counts) / COUNTED
         return found
 
+    def page_faults(self) -> Iterator[tuple[str, float]]:
+        """librdkafka has no fetch sessions, so each of its requests names all partitions."""
+        request = wire.fetch(TOPIC, dict.fromkeys(range(1000), 0), wait_ms=1)
+        with Broker(self.directory / "page-faults", binary=self.binary) as broker:
+            wire.create_topic(broker.format().start().address, TOPIC, 1000)
+            connection = wire.Connection(broker.address)
+            counts = []
+            for _ in range(20):
+                connection.call(request)
+                counts.append(int(Path(f"/proc/{broker.process.pid}/stat").read_text().rpartition(")")[2].split()[7]))
+            yield "page faults, fetch of 1000 partitions", statistics.median(after - before for before, after in itertools.pairwise(counts))
+
     def tls(self) -> Iterator[tuple[str, float]]:
         trace, admin, times = self.directory / "tls-trace", Security().admin, 10
         request = wire.produce(TOPIC, {0: wire.batch([b"x" * 100_000] * 5)})
@@ -408,7 +422,7 @@ def run(arguments):
 
 def measure(guards):
     lines, failed = [], 0
-    for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions,
+    for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions, guards.page_faults,
                  guards.tls, guards.loading, guards.recovery, guards.temporary, guards.replicated_system_calls, guards.replicated_instructions):
         for figure, value in part():
             limit = LIMITS.get(figure)

@@ -15,7 +15,18 @@ pub fn run_program(main: fn() -> ExitCode, is_static: bool) -> ExitCode {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         super::resolver::static_glibc::avoid_modules();
     }
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    raise_allocator_thresholds();
     main()
+}
+
+/// glibc maps blocks above a threshold one by one, and shrinks a heap with twice as much free at its end.
+/// At the initial 128 KiB, each fetch of 1,000 partitions gets new pages. Freeing a mapped block raises
+/// the threshold to its size. `mallopt` would also fix it there, and overrule `GLIBC_TUNABLES`.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn raise_allocator_thresholds() {
+    const THRESHOLD: usize = 1 << 20;
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(THRESHOLD)));
 }
 
 /// The computer's name, which may not resolve.
