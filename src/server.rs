@@ -13,9 +13,9 @@ use crate::config::{Config, keys};
 use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
 use crate::sys::clock::within;
-use crate::sys::descriptors;
 use crate::sys::os::{process, terminal};
 use crate::sys::signals::{Quit, Signals};
+use crate::sys::{descriptors, memory};
 
 const END_OF_INPUT: &str = "the end of the standard input";
 
@@ -47,6 +47,13 @@ pub(crate) fn run_until(
 ) -> Result<(), String> {
     if let Err((error, limit)) = descriptors::raise_limit() {
         warn!("The limit of open files stays at {limit}: {error}");
+    }
+    if let Some(limit) = memory::limit() {
+        info!(
+            "The memory limit is {} MiB, so a buffer has at most {} MiB by default",
+            limit >> 20,
+            memory::budget(usize::MAX) >> 20
+        );
     }
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

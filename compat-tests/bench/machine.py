@@ -21,6 +21,16 @@ def describe() -> str:
     return f"{model[1] if model else platform.machine()}, {os.cpu_count()} cores, {gibibytes:.0f} GiB, Linux {platform.release().split('-')[0]}"
 
 
+def readahead(directory: Path) -> str:
+    """Of the disk that has the directory. A partition has that of its disk."""
+    device = directory.stat().st_dev
+    block = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}")
+    for path in (block / "queue/read_ahead_kb", block / "../queue/read_ahead_kb"):
+        if path.exists():
+            return f"{path.read_text().strip()} KiB of readahead"
+    return "unknown readahead"
+
+
 def java() -> str:
     return " ".join(subprocess.run(["java", "--version"], capture_output=True, text=True, check=True).stdout.split()[:2])
 

@@ -49,7 +49,7 @@ pub struct ConversionPermit {
 impl ConversionPermit {
     /// True if the response must be small, because other clients have not read theirs.
     pub fn is_memory_short(&self) -> bool {
-        self.unsent_bytes.load(Ordering::Relaxed) >= MAX_UNSENT_BYTES
+        self.unsent_bytes.load(Ordering::Relaxed) >= crate::sys::memory::budget(MAX_UNSENT_BYTES)
     }
 
     /// Ends the conversion. Its result is counted until it is dropped.

@@ -273,6 +273,14 @@ impl Config {
         Duration::from_millis(u64::try_from(self.get(key).into()).unwrap_or(0))
     }
 
+    /// The size of a buffer in bytes. Unless it is set, it follows the container's memory limit.
+    #[doc(hidden)]
+    pub fn memory_budget<T: FromValue + Default + Into<i64>>(&self, key: Key<T>) -> usize {
+        let is_set = self.in_force(key.name).is_some();
+        let bytes = usize::try_from(self.get(key).into()).unwrap_or(0);
+        if is_set { bytes } else { sys::memory::budget(bytes) }
+    }
+
     /// The current value of a broker key, and its source.
     pub fn lookup(&self, name: &str) -> Option<(Source, &Value)> {
         self.in_force(name).map(|(source, setting)| (source, &setting.value)).or_else(|| {

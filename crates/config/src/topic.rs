@@ -14,10 +14,10 @@ pub type Overrides = BTreeMap<Arc<str>, Arc<str>>;
 
 /// The limits of all cleaner threads together, since there is one.
 pub fn cleaner_limits(config: &Config) -> CleanerLimits {
-    let map_bytes = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+    let map_bytes = config.memory_budget(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
     let buffer = config.get(keys::LOG_CLEANER_IO_BUFFER_SIZE) / 2;
     CleanerLimits {
-        map_bytes: u64::try_from(map_bytes).unwrap_or(0).min(i32::MAX as u64),
+        map_bytes: (map_bytes as u64).min(i32::MAX as u64),
         load_factor: config.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
         buffer_bytes: usize::try_from(buffer).unwrap_or(0).max(4096),
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use memmap2::{MmapMut, MmapOptions};
 use parking_lot::Mutex;
 
-use crate::sys::os;
+use crate::sys::{memory, os};
 
 /// Minimum size of a buffer. Larger sizes are powers of two, so that a buffer can be reused for
 /// many frames.
@@ -79,7 +79,7 @@ impl FrameBuffers {
         let mut kept = self.kept.lock();
         kept.bytes += map.len();
         kept.maps.push(map);
-        while kept.bytes > KEPT {
+        while kept.bytes > memory::budget(KEPT) {
             let oldest = kept.maps.remove(0);
             kept.bytes -= oldest.len();
             evicted.push(oldest);

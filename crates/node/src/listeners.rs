@@ -21,7 +21,7 @@ use crate::network::{
 };
 use crate::protocol::apis::ListenerKind;
 use crate::sys::hash::HashMap;
-use crate::sys::resolver;
+use crate::sys::{memory, resolver};
 
 /// Memory for large requests if `queued.max.request.bytes` sets no limit. Kafka has no limit then
 /// and can run out of memory.
@@ -171,7 +171,7 @@ pub fn shared(
     let max_frame = config.get(keys::SOCKET_REQUEST_MAX_BYTES);
     let budget = match config.get(keys::QUEUED_MAX_REQUEST_BYTES) {
         bytes @ 1.. => usize::try_from(bytes).unwrap_or(usize::MAX),
-        _ => DEFAULT_BUDGET,
+        _ => memory::budget(DEFAULT_BUDGET),
     };
     let frames = unsigned(config.get(keys::QUEUED_MAX_REQUESTS));
     Arc::new(Shared {

@@ -161,7 +161,7 @@ impl Tiering {
     pub fn new(store: RemoteStore, settings: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Arc<Self> {
         let (config, settings) = (settings.current(), settings.clone());
         let downloads = DownloadSettings {
-            buffer_bytes: config.get(keys::OTTLA_REMOTE_READ_BUFFER_BYTES).unsigned_abs(),
+            buffer_bytes: config.memory_budget(keys::OTTLA_REMOTE_READ_BUFFER_BYTES) as u32,
             max_pending: config.get(keys::REMOTE_LOG_READER_MAX_PENDING_TASKS).unsigned_abs()
                 as usize,
             limits: Box::new(move || {

@@ -10,6 +10,7 @@ pub mod descriptors;
 pub mod disk;
 pub mod file_rules;
 pub mod hash;
+pub mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_disk;
 pub mod object_store;
@@ -18,6 +19,7 @@ pub mod page_cache;
 pub mod predecessor;
 pub mod process;
 pub mod random;
+mod read_ahead;
 pub mod real_disk;
 mod recent_pages;
 pub mod removal;

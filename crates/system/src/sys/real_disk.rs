@@ -4,8 +4,8 @@ use crate::sys::hash::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -14,8 +14,10 @@ use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::os::{self, FileId, files};
 use super::predecessor::once_free;
 use super::random::Random;
+use super::read_ahead::{Advice, ReadAhead};
 use super::recent_pages::{self, FileKey};
 use super::removal::Order;
+use super::tasks;
 use super::windows_disk::WindowsDisk;
 
 /// The operating system's file system.
@@ -71,7 +73,14 @@ impl Disk for RealDisk {
             }
         }
         let file = options.open(path)?;
-        Ok(Arc::new(RealFile { file, key: AtomicU32::new(0), syncs: self.syncs.clone() }))
+        let file = Arc::new_cyclic(|this| RealFile {
+            file,
+            key: AtomicU32::new(0),
+            syncs: self.syncs.clone(),
+            read_ahead: OnceLock::new(),
+            this: Weak::clone(this),
+        });
+        Ok(file)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -194,6 +203,9 @@ struct RealFile {
     /// also where reads are supported.
     key: AtomicU32,
     syncs: Syncs,
+    /// From the first miss on, so that other files pay nothing.
+    read_ahead: OnceLock<Box<ReadAhead>>,
+    this: Weak<Self>,
 }
 
 impl RealFile {
@@ -204,6 +216,27 @@ impl RealFile {
     fn mark_used(&self, position: u64, len: usize) {
         if let Some(key) = self.key() {
             recent_pages::insert(key, position..position + len as u64);
+        }
+    }
+
+    fn load(&self, position: u64, len: usize) -> usize {
+        let loaded = os::load_into_cache(&self.file, position, len).unwrap_or(0);
+        self.mark_used(position, loaded);
+        loaded
+    }
+
+    /// While the work waits for a thread, it does not keep the file open.
+    fn load_in_background(&self, end: u64) {
+        let this = Weak::clone(&self.this);
+        let work = move || {
+            if let Some(file) = this.upgrade()
+                && let Some(read_ahead) = file.read_ahead.get()
+            {
+                read_ahead.catch_up(end, &|position, len| file.load(position, len));
+            }
+        };
+        if tokio::runtime::Handle::try_current().is_ok() {
+            drop(tasks::blocking(work));
         }
     }
 
@@ -238,6 +271,12 @@ impl DiskFile for RealFile {
     }
 
     fn try_read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        let end = position.saturating_add(into.len() as u64);
+        match self.read_ahead.get().map_or(Advice::Read, |it| it.advise(end)) {
+            Advice::Read => {}
+            Advice::ReadAndLoad(up_to) => self.load_in_background(up_to),
+            Advice::Miss => return Err(io::ErrorKind::WouldBlock.into()),
+        }
         if let Some(key) = self.key() {
             return self.read_if_recent(key, into, position);
         }
@@ -305,9 +344,8 @@ impl DiskFile for RealFile {
     }
 
     fn load_without_copy(&self, position: u64, len: usize) -> usize {
-        let loaded = os::load_into_cache(&self.file, position, len).unwrap_or(0);
-        self.mark_used(position, loaded);
-        loaded
+        let read_ahead = self.read_ahead.get_or_init(Box::default);
+        read_ahead.load_missed(position, len, &|position, len| self.load(position, len))
     }
 }
 
@@ -362,6 +400,27 @@ mod tests {
         let loaded = file.load_without_copy(100, 2 * LEN);
         assert_eq!(loaded, if os::can_send_file() { LEN - 100 } else { 0 });
         assert_eq!(file.try_read_at(&mut vec![0; loaded], 100).unwrap(), loaded);
+    }
+
+    #[tokio::test]
+    async fn a_file_that_is_loaded_ahead_gives_its_bytes_and_then_its_appends_without_a_miss() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        for number in 0..20 {
+            file.write_at(&vec![number; 1_000_000], u64::from(number) * 1_000_000).unwrap();
+        }
+        // Starts a run, also where nothing can be evicted.
+        file.load_without_copy(0, 1);
+        for position in (999_999..20_000_000).step_by(1_000_000) {
+            let mut byte = [0];
+            if let Err(error) = OnMiss::Fail.read_at(&file, &mut byte, position) {
+                CacheMiss::from_error(error).unwrap().load().unwrap();
+                file.try_read_at(&mut byte, position).unwrap();
+            }
+            assert_eq!(u64::from(byte[0]), position / 1_000_000);
+        }
+        file.write_at(b"new", 20_000_000).unwrap();
+        assert_eq!(file.try_read_at(&mut [0; 3], 20_000_000).unwrap(), 3);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::FileTypeExt as _;
-use std::sync::LazyLock;
+use std::path::Path;
+use std::sync::{LazyLock, OnceLock};
 
 use memmap2::{Advice, MmapMut};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -96,16 +97,23 @@ pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<us
 /// Sends them to `/dev/null`. Unlike `POSIX_FADV_WILLNEED` and `readahead`, that waits for the disk, and lets
 /// the kernel read ahead into large pages.
 pub fn load_into_cache(file: &File, position: u64, len: usize) -> io::Result<usize> {
-    const NULL: &str = "/dev/null";
-    // A fetch looks at the end of its range first. If that lies beyond what the kernel has read ahead,
-    // the reader seems to jump, and each fetch waits for the disk. This doubles the distance.
+    static NULL: OnceLock<File> = OnceLock::new();
+    let null = match NULL.get() {
+        Some(null) => null,
+        None => open_null().map(|null| NULL.get_or_init(|| null))?,
+    };
+    // This doubles the size of the kernel's reads, and of its pages.
     let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Sequential);
+    send_file(null, file, position, len)
+}
+
+fn open_null() -> io::Result<File> {
+    const PATH: &str = "/dev/null";
     // In a chroot it can be an ordinary file, which must not get records.
-    if !std::fs::metadata(NULL)?.file_type().is_char_device() {
+    if !std::fs::metadata(PATH)?.file_type().is_char_device() {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    let null = File::options().write(true).open(NULL)?;
-    send_file(&null, file, position, len)
+    File::options().write(true).open(PATH)
 }
 
 /// `O_DIRECT` needs a buffer, a position and a length that are multiples of the disk's blocks.
@@ -143,6 +151,11 @@ pub fn avoid_huge_pages(map: &MmapMut) {
 /// Contrary to POSIX, Linux has a niceness for each thread.
 pub fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+}
+
+pub fn memory_limit() -> Option<u64> {
+    let memberships = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    super::cgroup::memory_limit(&memberships, Path::new("/sys/fs/cgroup"))
 }
 
 /// The hard limit is the real one.

@@ -11,6 +11,8 @@
 //! rustix limits vectored writes to `IOV_MAX`, and mio sets the flags of accepted sockets.
 
 #[cfg(target_os = "linux")]
+mod cgroup;
+#[cfg(target_os = "linux")]
 mod linux;
 mod portable;
 #[cfg(unix)]
@@ -160,6 +162,9 @@ per_system! {
 
     /// Lowers the priority of the calling thread if that is possible, and never that of another.
     fn lower_thread_priority();
+
+    /// The bytes of memory that the container or service of this process may use, if it has a limit.
+    fn memory_limit() -> Option<u64>;
 
     /// The most descriptors that a process can count on, even if its hard limit is higher.
     fn max_descriptors() -> u64;

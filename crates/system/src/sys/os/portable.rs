@@ -74,6 +74,10 @@ pub fn avoid_huge_pages(_: &MmapMut) {}
 /// `setpriority` would slow down the whole process.
 pub fn lower_thread_priority() {}
 
+pub fn memory_limit() -> Option<u64> {
+    None
+}
+
 pub fn max_descriptors() -> u64 {
     OPEN_MAX
 }
