@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 from checks.damage import contents
 from checks.power import SETTINGS, TOPIC, expect_records, kill, leaders, produce, start, wait_for_replicas
 from checks.recovery.scenario import create_topic, running_cluster, set_aside_paths
+from rig import wire
 from rig.cluster import Cluster
 from rig.steps import expect, until
 from rig.volume import lose_power, write_back
@@ -85,6 +87,19 @@ def an_absent_node_is_waited_for_if_so_configured(binary: str) -> None:
         expect_records(cluster, RECORDS)
 
 
+def a_second_restart_does_not_wait_for_a_stale_replica(binary: str) -> None:
+    with running_cluster(binary, *SHORT_SESSIONS, "min.insync.replicas=1") as cluster:
+        _, last_leader, stale = cluster.nodes
+        cluster.ask(wire.create_assigned_topic(TOPIC, 1, [2, 3]))
+        wait_for_replicas(cluster, 2)
+        stale.stop()
+        produce(cluster, range(RECORDS))
+        for _ in range(2):
+            kill(last_leader)
+            start(last_leader)
+        expect_records(cluster, RECORDS, replicas=1)
+
+
 def record_numbers(paths: list[str]) -> set[int]:
     """The records in these files and folders."""
     files = [file for path in map(Path, paths) for file in (path.iterdir() if path.is_dir() else [path])]
@@ -93,7 +108,7 @@ def record_numbers(paths: list[str]) -> set[int]:
 
 def an_absent_node_sets_aside_what_only_it_has_kept(binary: str) -> None:
     newest = range(100, 110)
-    with with_partitions(binary, *SETTINGS, volumes=True) as cluster:
+    with with_partitions(binary, *SETTINGS, "ottla.unclean.recovery.timeout.ms=2000", volumes=True) as cluster:
         first, second, late = cluster.nodes
         write_back(first, second)
         produce(cluster, newest)
@@ -102,6 +117,8 @@ def an_absent_node_sets_aside_what_only_it_has_kept(binary: str) -> None:
         lost = set(newest) - record_numbers([f"{node.data}/{TOPIC}-0" for node in (first, second)])
         if not lost:
             raise RuntimeError("the power failure has taken no record")
+        # If two replicas showed no loss, the late one would just truncate its log.
+        shutil.rmtree(f"{second.data}/{TOPIC}-0")
         go_on_without_third(cluster)
         produce(cluster, range(RECORDS, RECORDS + 5))
         late.start()
@@ -113,4 +130,5 @@ def an_absent_node_sets_aside_what_only_it_has_kept(binary: str) -> None:
 
 
 STEPS = [a_stopped_node_stays_absent_with_min_isr_1, a_stopped_node_stays_absent_with_min_isr_2, a_killed_node_stays_absent_with_min_isr_1,
-         a_killed_node_stays_absent_with_min_isr_2, an_absent_node_is_waited_for_if_so_configured, an_absent_node_sets_aside_what_only_it_has_kept]
+         a_killed_node_stays_absent_with_min_isr_2, an_absent_node_is_waited_for_if_so_configured, an_absent_node_sets_aside_what_only_it_has_kept,
+         a_second_restart_does_not_wait_for_a_stale_replica]

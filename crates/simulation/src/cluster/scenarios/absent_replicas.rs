@@ -60,6 +60,44 @@ fn a_second_crash_during_the_wait_does_not_make_it_endless() {
     }
 }
 
+#[test]
+fn a_last_leader_that_restarts_twice_does_not_wait_for_a_stale_replica() {
+    for end in [World::kill, World::stop_cleanly] {
+        let mut world = World::healthy(0, 2 * NODES);
+        world.create_copied(1, &[2, 3], 1);
+        world.stop_cleanly(3);
+        world.fill_copied(0, 10, 10);
+        world.kill_and_await_fencing(2);
+        world.start(2);
+        world.run(Duration::from_secs(4));
+        assert!(world.copied(0).waits_for_lost(BrokerId(2)));
+        end(&mut world, 2);
+        world.start(2);
+        world.expect_within(SHORT_WAIT_MS, |world| world.copied(0).leader.is_some());
+        world.expect_records(&[2], 10);
+    }
+}
+
+#[test]
+fn a_late_replica_just_truncates_if_two_others_have_shown_no_loss() {
+    for rules in RULES {
+        let mut world = cluster(NODES, rules);
+        [2, 3].into_iter().for_each(|id| world.network.cut(1, id, RECOVERY));
+        world.append_copied(0, 2, 10, false);
+        (1..=3).for_each(|id| world.kill(id));
+        world.network.heal();
+        world.start_in_turn([2, 3]);
+        world.expect_records(&[2, 3], 10);
+        world.fill_copied(0, 1, 10);
+        let warnings = warnings_of(|| {
+            world.start(1);
+            world.expect_records(&[1, 2, 3], 11);
+        });
+        assert!(!warnings.iter().any(|line| line.contains("copied-0")), "{rules:?}: {warnings:?}");
+        assert!(set_aside::list(&*world.disk(1).shared(), "/data".as_ref()).unwrap().is_empty());
+    }
+}
+
 /// Broker 2 was back for a moment, so the controller no longer has it as eligible.
 #[test]
 fn a_replica_that_had_fallen_behind_does_not_stand_in_for_one_that_was_in_sync() {

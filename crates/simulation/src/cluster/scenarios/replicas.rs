@@ -37,6 +37,16 @@ impl World {
 
     /// Appends batches of one record of `size` bytes, and waits until they are committed.
     pub(super) fn fill_copied(&mut self, partition: i32, batches: usize, size: usize) {
+        self.append_copied(partition, batches, size, true);
+    }
+
+    pub(super) fn append_copied(
+        &mut self,
+        partition: i32,
+        batches: usize,
+        size: usize,
+        awaits_commit: bool,
+    ) {
         let leader = self.copied(partition).leader.unwrap().0;
         let parts = self.parts(leader);
         let replica = parts.partitions.get(TOPIC, partition).unwrap();
@@ -51,7 +61,9 @@ impl World {
                 last =
                     Some(replica.append_in(LeaderEpoch::NONE, &batch, &origin, Acks::All).unwrap());
             }
-            replica.committed(last.unwrap().required).await.unwrap();
+            if awaits_commit {
+                replica.committed(last.unwrap().required).await.unwrap();
+            }
         });
     }
 }

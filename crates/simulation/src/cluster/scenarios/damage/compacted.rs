@@ -4,6 +4,8 @@ use super::*;
 use crate::broker::other_replicas::OtherReplicas;
 use crate::log::compaction::cleaner::CleanerLimits;
 use crate::log::{CleanupPolicy, LogConfig};
+use crate::log_manager::set_aside;
+use crate::sys::disk::replace_file;
 use crate::sys::memory_disk::Capacity;
 
 /// The keys in the closed segments of a replica, each with whether it has a value.
@@ -179,8 +181,8 @@ fn a_wrong_offset_on_the_source_is_no_gap_in_a_whole_copy() {
     }
 }
 
-#[test]
-fn a_missing_segment_brings_no_key_back_whose_tombstone_the_others_have_removed() {
+/// Only node 3 still has the value of `a`, and its tombstone in the segment at offset 2.
+fn with_expired_tombstone() -> World {
     let mut world = compacted_on_demand();
     [&b"ab"[..], b"A", b"c"].into_iter().for_each(|keys| write(&mut world, keys, true));
     for id in [2, 1, 2, 1] {
@@ -191,6 +193,34 @@ fn a_missing_segment_brings_no_key_back_whose_tombstone_the_others_have_removed(
     }
     let live = b"bc".map(|key| (key, true));
     assert_eq!([1, 2].map(|id| keys(&mut world, id)), [live; 2]);
+    world
+}
+
+#[test]
+fn a_whole_copy_sets_a_damaged_log_aside_but_not_a_torn_one() {
+    for (synced_to, folders) in [(2, 0), (4, 1)] {
+        let mut world = with_expired_tombstone();
+        world.kill_and_await_fencing(3);
+        world.history.may_have_lost_records(3);
+        let disk = world.disk(3).shared();
+        let checkpoint = "/data/recovery-point-offset-checkpoint".as_ref();
+        replace_file(&*disk, checkpoint, format!("0\n1\ncopied 0 {synced_to}\n").as_bytes())
+            .unwrap();
+        world.disk(3).tamper(&file(2, ".log"), |bytes| bytes.fill(0));
+        world.start(3);
+        world.run(Duration::from_secs(70));
+        assert_eq!(key_names(&mut world, 3), "bc");
+        assert_eq!(world.copied(0).isr.len(), 3);
+        let aside = set_aside::list(&*disk, "/data".as_ref()).unwrap();
+        let paths: Vec<_> = aside.iter().map(|it| &it.path).collect();
+        assert_eq!(paths.len(), folders, "{paths:?}");
+    }
+}
+
+#[test]
+fn a_missing_segment_brings_no_key_back_whose_tombstone_the_others_have_removed() {
+    let mut world = with_expired_tombstone();
+    let live = b"bc".map(|key| (key, true));
     world.stop_and_wait(3);
     world.history.may_have_lost_records(3);
     world.disk(3).shared().remove_file(&file(2, ".log")).unwrap();
