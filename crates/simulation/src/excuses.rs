@@ -1,5 +1,4 @@
-//! The deviations that the checks tolerate. Each is a limit that Kafka has too, and there are at most ten.
-//! Behaviour that is specified, such as the timeout of a transaction, belongs into the rule that is checked.
+//! The deviations that the checks tolerate, each with its cause. Two causes never share a name.
 //!
 //! A check first finds that a rule is broken, and only then asks for an excuse. So the counts, which a
 //! run with `SEEDS` prints at its end, are those of real deviations. An excuse that never applies can go,
@@ -27,31 +26,112 @@ macro_rules! counted {
 
 counted! {
     Excuse:
-    /// A leader, coordinator or controller responds from its old state. As in Kafka, it has no lease, and
-    /// serves until it learns that it was replaced.
-    ReplacedServer,
-    /// A sequence number is refused by a leader that lacks the producer's last batch. As in Kafka, a
-    /// replica learns of producers only from batches, and that one has expired.
+    // What clients see
+    /// A batch is acknowledged while its topic is deleted or created, so it may be of either.
+    BatchOfRecreatedTopic,
+    /// A sequence number is refused by a leader that never had the producer's last batch, as in Kafka.
     ForgottenProducer,
-    /// A flipped bit is believed. Kafka's formats have no checksum for the base offset and the leader epoch
-    /// of a batch, the file of leader epochs, or the transaction index.
-    FlipWithoutChecksum,
-    /// A consumer gets a damaged batch. As in Kafka, segments are sent unchecked.
+    /// A transaction fails after its timeout.
+    TransactionTimedOut,
+    /// A transaction fails whose topic was deleted.
+    TransactionOfDeletedTopic,
+    /// A generation has another owner, after its group could have expired and begun again.
+    RepeatedGeneration,
+    /// Compaction has removed a record, perhaps for one whose offset no client knows.
+    ReplacedByUnacknowledged,
+    /// The same for one whose transaction is in doubt.
+    ReplacedByTransactionInDoubt,
+    /// A leader that was replaced refuses a batch by its old state, as in Kafka.
+    ReplacedLeader,
+    /// A replaced group coordinator asks a replaced transaction coordinator, which lacks a new producer.
+    ReplacedGroupCoordinator,
+    /// A replaced transaction coordinator fences a producer whose newer epochs it does not know.
+    ReplacedTransactionCoordinator,
+    /// A replaced controller does not know a new topic.
+    ReplacedController,
+    /// A fetch is ignored whose log has a flipped bit that no checksum covers.
+    MisleadingFlip,
+    /// A fetch has a wrong checksum, and a bit is flipped in a segment of that log.
     FlipInFetchedBatch,
-    /// A classic member's heartbeat succeeds although it may have been removed. As in Kafka, a coordinator
-    /// that still loads accepts any.
+    /// The first OffsetFetch after a rest fails, because the coordinator has moved.
+    CoordinatorMoved,
+
+    // Consumer, share and streams groups
+    /// A response is not judged, because its coordinator was replaced and answers by its old state, as in Kafka.
+    ResponseOfReplacedCoordinator,
+    /// The same for a share record whose leader was replaced.
+    DeliveryOfReplacedLeader,
+    /// A classic member's lease is not renewed by a coordinator that still loads and accepts any heartbeat.
     HeartbeatWhileLoading,
-    /// A static classic member must join again, because its predecessor had to revoke partitions. As in
-    /// Kafka, it has replaced that one without a rebalance.
-    RevocationOfPredecessor,
-    /// A streams member must join again after a lost response. As in Kafka, tasks are sent only once.
-    TasksNotRepeated,
-    /// A share record returns after a late acceptance of its last delivery. As in Kafka, that succeeds
-    /// before the record's state is stored.
+    /// Two members believe that they own a partition, and one may have been removed.
+    LeaseExpired,
+    /// Two members hold a share record, from different leaders. Locks are not stored.
+    LockOfEarlierLeader,
+    /// A record returns after a late acceptance of its last delivery, which Kafka does not store either.
     AcceptedAfterLastDelivery,
-    /// A share group is slow. As in Kafka, a last delivery has one record, and its acknowledgement waits for
-    /// followers whose fetches do not reach `replica.fetch.min.bytes`.
+    /// A streams member joins again after a lost response, whose tasks Kafka does not repeat either.
+    TasksNotRepeated,
+    /// A static classic member joins again, because its predecessor had to revoke partitions.
+    RevocationOfPredecessor,
+    /// A static member is refused: its predecessor has not left, or a replaced coordinator still knows it.
+    InstanceStillKnown,
+    /// A share group is slow, because each of its last deliveries takes a whole wait of a follower.
     SlowLastDeliveries,
+
+    // Replicas
+    /// A replica lacks committed records, and knows that it is damaged.
+    KnownDamage,
+    /// A replica lacks committed records of a log with a wrong base offset or epoch in some batch.
+    ForgedHeader,
+    /// Recovery has believed a wrong epoch in a last batch, which is that of the batches that follow.
+    AdoptedEpoch,
+    /// A replica has discarded records that have expired on another.
+    ExpiredElsewhere,
+    /// Recovery has cut a last batch after a gap, from a compacted replica that was catching up.
+    LastBatchAfterGap,
+    /// A replica that is marked as lost has discarded records.
+    LostReplica,
+    /// A replica has lost records with its node's power, a volume or a damaged file.
+    DataDestroyed,
+    /// A log lacks its first leader epochs, after they were damaged on some replica.
+    FirstEpochsMissing,
+    /// Too few replicas can be elected, because a broker has restarted.
+    CandidateRestarted,
+    /// The same after a reassignment.
+    CandidateReassigned,
+    /// The same because one is lost.
+    CandidateLost,
+    /// The same because the topic's first partition has fewer replicas, which limit the minimum, as in Kafka.
+    MinimumOfFirstPartition,
+    /// The operator deletes a compacted log that was assigned elsewhere and back while its broker was down.
+    OutdatedLogRemoved,
+
+    // Nodes
+    /// A process or a log directory fails after its disk has refused a change.
+    DiskFault,
+    /// A broker gives up its start, because it has not joined in time.
+    RegistrationTimedOut,
+    /// A node finds damage in a log after one of that replica's files was damaged.
+    AlarmAfterDamage,
+    /// The same after a checkpoint of that log's directory was damaged.
+    AlarmAfterCheckpointDamage,
+    /// The same after any replica of the log has had a wrong base offset or epoch, which followers copy.
+    AlarmAfterForgery,
+    /// A node sets a log aside that was deleted or reassigned while it was away.
+    StrayAfterAbsence,
+    /// A node sets aside one of two folders of a log that was moved between its directories.
+    StrayAfterMove,
+    /// A node sets a log aside after its topic id was damaged.
+    StrayAfterDamage,
+    /// A node sets a new log aside, of which a power failure has kept records but not the topic id.
+    StrayWithoutTopicId,
+    /// A node keeps the segments of a torn compacted log, which it has replaced by those of a replica that
+    /// was not known to be complete.
+    StrayAfterPowerFailure,
+    /// A node sets aside the end of a log, behind a hole that a power failure has left.
+    TailAfterPowerFailure,
+    /// A node sets aside records that a leader lacks, which was not known to be complete at its election.
+    TailAfterUncleanElection,
 }
 
 counted! {

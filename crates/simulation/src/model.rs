@@ -189,8 +189,7 @@ impl Model {
         self.progress.batches += 1;
         let plain = records.iter().filter(|record| record.transaction().is_none());
         self.progress.served.extend(plain.map(|record| Client::Producer(record.producer)));
-        // The batch may be in the topic that is being deleted.
-        if place.0 == Kind::Recreated && self.recreating {
+        if Excuse::BatchOfRecreatedTopic.applies_if(place.0 == Kind::Recreated && self.recreating) {
             return;
         }
         self.stored(place, (base_offset..).zip(records).collect());
@@ -348,10 +347,13 @@ impl Model {
         let later = || acknowledged.range(offset + 1..);
         later().any(|(_, it)| has(it, &[Outcome::Committed]))
             || read.records.range(offset + 1..).any(|(_, it)| has(it, &possible))
-            // A commit or a batch can have succeeded although its producer got no response.
-            || later().any(|(at, it)| has(it, &possible) && (it.is_tombstone || *at >= read.end))
-            || (unacknowledged.values())
-                .any(|it| has(it, &possible) && (it.is_tombstone || read.end < i64::MAX))
+            || Excuse::ReplacedByTransactionInDoubt.applies_if(
+                later().any(|(at, it)| has(it, &possible) && (it.is_tombstone || *at >= read.end)),
+            )
+            || Excuse::ReplacedByUnacknowledged.applies_if(
+                (unacknowledged.values())
+                    .any(|it| has(it, &possible) && (it.is_tombstone || read.end < i64::MAX)),
+            )
     }
 
     /// True for a tombstone that is older than `delete.retention.ms`.
@@ -441,6 +443,7 @@ impl Model {
         // Without offsets, that can be after any generation.
         let may_repeat = generation == 1 || !known.2;
         if may_repeat && !(known.1..known.1 + SESSION_TIMEOUT).contains(&asked) {
+            Excuse::RepeatedGeneration.applies_if(known.0 != member);
             *known = new;
         }
         let owner = known.0.clone();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::clients::{Batch, GROUP, PARTITIONS, Surroundings, fetch_offset};
 use super::connection::{Connection, Subject};
+use super::excuses::Excuse;
 use super::model::{
     Kind, Model, Outcome, Place, RECORDS_PER_TRANSACTION, TRANSACTIONAL, TransactionId,
 };
@@ -232,7 +233,10 @@ impl TransactionalProducer {
                 let is_forgotten = error == ErrorCode::OutOfOrderSequenceNumber
                     && matches!(step, Step::Produce(it) if model.may_be_forgotten(it.place, self.number));
                 let is_disturbed = self.is_disturbed && model.has_deleted_topic;
-                if !is_forgotten && !has_timed_out && !is_disturbed {
+                if !is_forgotten
+                    && !Excuse::TransactionTimedOut.applies_if(has_timed_out)
+                    && !Excuse::TransactionOfDeletedTopic.applies_if(is_disturbed)
+                {
                     let what = format!("{transaction:?} fails without reason: {error:?}, {step:?}");
                     model.violations.push(what);
                 }

@@ -67,18 +67,23 @@ impl Alarms {
         };
     }
 
-    /// True if a file in the folder of a log was damaged, or a checkpoint of its log directory.
-    pub fn was_damaged(&self, folder: &Path) -> bool {
+    /// The excuse for damage in the folder of a log, or in a log directory, without a power failure.
+    pub fn cause(&self, folder: &Path, forged: &BTreeSet<String>) -> Option<Excuse> {
         let log = log_name(folder).unwrap_or_default();
-        let has_checkpoints = log != METADATA_LOG;
-        self.damaged_logs.contains(&log)
-            || has_checkpoints && self.damaged_directories.iter().any(|it| folder.starts_with(it))
+        let causes = [
+            (Excuse::AlarmAfterDamage, self.damaged_logs.contains(&log)),
+            (Excuse::AlarmAfterForgery, forged.contains(&log)),
+            (
+                Excuse::AlarmAfterCheckpointDamage,
+                log != METADATA_LOG
+                    && self.damaged_directories.iter().any(|it| folder.starts_with(it)),
+            ),
+        ];
+        causes.into_iter().find_map(|(excuse, has_cause)| has_cause.then_some(excuse))
     }
 
     fn may_find_damage(&self, folder: &Path, forged: &BTreeSet<String>) -> bool {
-        // Followers copy a wrong base offset or epoch from another node's disk.
-        let is_forged = log_name(folder).is_some_and(|log| forged.contains(&log));
-        self.was_damaged(folder) || Excuse::FlipWithoutChecksum.applies_if(is_forged)
+        self.cause(folder, forged).inspect(|excuse| excuse.applies()).is_some()
     }
 }
 
@@ -96,7 +101,7 @@ impl Host {
         let failures: Vec<_> = directories.clone().filter_map(|it| it.first_failure()).collect();
         let before = std::mem::replace(&mut alarms.failed_directories, failures.len());
         assert!(
-            failures.len() == before || has_disk_fault,
+            failures.len() == before || Excuse::DiskFault.applies_if(has_disk_fault),
             "{id} has given up a directory: {failures:?}"
         );
         let mut counted: BTreeMap<_, _> = directories.flat_map(|it| it.damage_by_path()).collect();
@@ -168,15 +173,15 @@ impl World {
     pub(super) fn check_what_is_set_aside(&self) {
         let forged = &self.history.forged;
         for Host { id, disk, alarms, .. } in &self.hosts {
-            let may_have_hole = |folder: &Path| {
-                alarms.has_ever_lost_power || alarms.may_find_damage(folder, forged)
-            };
             let files = disk.files(Path::new("/"));
             for file in files.iter().filter(|it| file_name(it).ends_with(".damaged")) {
                 let folder = file.parent().unwrap();
                 let was_passed_over =
                     log_name(folder).is_some_and(|log| alarms.passed_over.contains(&log));
-                assert!(may_have_hole(folder) || was_passed_over, "{id} has set {file:?} aside");
+                let has_cause = alarms.may_find_damage(folder, forged)
+                    || Excuse::TailAfterUncleanElection.applies_if(was_passed_over)
+                    || Excuse::TailAfterPowerFailure.applies_if(alarms.has_ever_lost_power);
+                assert!(has_cause, "{id} has set {file:?} aside");
             }
             for path in files.iter().filter_map(|it| it.parent()).collect::<BTreeSet<_>>() {
                 let folder =
@@ -194,13 +199,15 @@ impl World {
                 });
                 // A power failure can store the records of a new log, and not its topic id.
                 let has_lost_id = alarms.has_ever_lost_power && !has_topic_id(disk, path);
-                let has_cause = alarms.missed.contains(&log)
-                    || alarms.disowned.contains(&log)
-                    || has_lost_id && has_data
-                    || alarms.moved.contains(&log)
-                    // A repair that replaces all segments keeps the old ones in such a folder.
-                    || is_compacted(&log)
-                        && may_have_hole(path);
+                // A repair that replaces all segments keeps the old ones in such a folder.
+                let may_be_copied = is_compacted(&log);
+                let may_be_torn = may_be_copied && alarms.has_ever_lost_power;
+                let has_cause = Excuse::StrayAfterAbsence.applies_if(alarms.missed.contains(&log))
+                    || Excuse::StrayAfterDamage.applies_if(alarms.disowned.contains(&log))
+                    || Excuse::StrayWithoutTopicId.applies_if(has_lost_id && has_data)
+                    || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log))
+                    || may_be_copied && alarms.may_find_damage(path, forged)
+                    || Excuse::StrayAfterPowerFailure.applies_if(may_be_torn);
                 assert!(has_cause, "{id} has set {path:?} aside");
             }
         }

@@ -192,7 +192,7 @@ impl Brokers {
             connecting.await.ok()?.exchange(frame).await.ok()
         });
         let answer = answer.await.flatten()?;
-        let is_excused = Excuse::FlipWithoutChecksum.applies_if(has_misled || misleads())
+        let is_excused = Excuse::MisleadingFlip.applies_if(has_misled || misleads())
             || leader != Some(BrokerId(node)) && is_refused_by_old_state(key, version, &answer);
         (!is_excused).then_some(answer)
     }
@@ -205,7 +205,7 @@ fn is_refused_by_old_state(key: i16, version: i16, answer: &Bytes) -> bool {
         InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, OutOfOrderSequenceNumber,
         ProducerFenced, TransactionAbortable,
     };
-    let (code, errors): (_, &[ErrorCode]) = match Api::from_key(key) {
+    let (excuse, code, errors): (_, _, &[ErrorCode]) = match Api::from_key(key) {
         Some(Api::Produce) => {
             let response: ProduceResponse = decode(1, version, answer.clone());
             let errors = &[
@@ -215,22 +215,24 @@ fn is_refused_by_old_state(key: i16, version: i16, answer: &Bytes) -> bool {
                 InvalidTxnState,
                 TransactionAbortable,
             ];
-            (response.responses[0].partition_responses[0].error_code, errors)
+            (
+                Excuse::ReplacedLeader,
+                response.responses[0].partition_responses[0].error_code,
+                errors,
+            )
         }
-        // It has asked a replaced transaction coordinator, which lacks a new producer.
         Some(Api::TxnOffsetCommit) => {
             let response: TxnOffsetCommitResponse = decode(1, version, answer.clone());
             let code = response.topics[0].partitions[0].error_code;
-            (code, &[InvalidProducerIdMapping])
+            (Excuse::ReplacedGroupCoordinator, code, &[InvalidProducerIdMapping])
         }
-        // It does not know the producer's newer epochs.
         Some(Api::EndTxn) => {
             let response: EndTxnResponse = decode(1, version, answer.clone());
-            (response.error_code, &[ProducerFenced])
+            (Excuse::ReplacedTransactionCoordinator, response.error_code, &[ProducerFenced])
         }
         _ => return false,
     };
-    Excuse::ReplacedServer.applies_if(errors.iter().any(|error| error.code() == code))
+    excuse.applies_if(errors.iter().any(|error| error.code() == code))
 }
 
 /// Creates the topics of these kinds, until all exist.
@@ -328,7 +330,7 @@ async fn delete_existing(
             // The response to an earlier attempt was lost.
             Some(ErrorCode::UnknownTopicOrPartition) if !exists() => return Ok(()),
             Some(ErrorCode::UnknownTopicOrPartition)
-                if !Excuse::ReplacedServer.applies_if(steps_with_replaced() > before) =>
+                if !Excuse::ReplacedController.applies_if(steps_with_replaced() > before) =>
             {
                 return Err(format!("the active controller does not know {name}"));
             }

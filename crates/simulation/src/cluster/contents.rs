@@ -65,8 +65,7 @@ impl World {
                 // A read would find damage, which is the job of the node.
                 let host = &self.hosts[id as usize - 1];
                 let folder = replica.in_log(|log| log.dir().to_owned());
-                let is_forged = self.history.forged.contains(&replica.name().to_string());
-                if !host.alarms.was_damaged(&folder) && !is_forged {
+                if host.alarms.cause(&folder, &self.history.forged).is_none() {
                     let _ = self.check_replica(place, (id, &replica), false);
                 }
             }

@@ -145,8 +145,7 @@ impl Flips {
 
     /// Forgets the wrong epochs that recovery has adopted for good, and returns their logs.
     pub fn take_adopted(&mut self) -> BTreeSet<String> {
-        let adopted =
-            self.0.extract_if(.., |it| Excuse::FlipWithoutChecksum.applies_if(it.is_adopted()));
+        let adopted = self.0.extract_if(.., |it| Excuse::AdoptedEpoch.applies_if(it.is_adopted()));
         adopted.map(|it| folder_name(&it.file).to_owned()).collect()
     }
 

@@ -25,6 +25,7 @@ use crate::broker::BrokerParts;
 use crate::broker::tiering::RemoteStore;
 use crate::config::Config;
 use crate::connection::{answer, info, info_of};
+use crate::excuses::Excuse;
 use crate::host::{End, START, platform, terminate};
 use crate::network::{Admissions, ConnectionInfo, ConnectionLimits};
 use crate::node::core::{Core, Membership};
@@ -324,11 +325,15 @@ impl Host {
         let process = self.process.as_ref()?;
         let reason = match &*process.standing.lock() {
             Standing::Stopped => None,
-            Standing::Failed(reason) if !self.has_disk_fault() => {
+            Standing::Failed(reason) if !Excuse::DiskFault.applies_if(self.has_disk_fault()) => {
                 self.unexplained_failures.push(reason.clone());
                 Some(reason.clone())
             }
-            Standing::Failed(reason) | Standing::TimedOut(reason) => Some(reason.clone()),
+            Standing::Failed(reason) => Some(reason.clone()),
+            Standing::TimedOut(reason) => {
+                Excuse::RegistrationTimedOut.applies();
+                Some(reason.clone())
+            }
             Standing::Starting
             | Standing::Running(_)
             | Standing::Unregistered

@@ -49,6 +49,8 @@ struct Replica {
     assigned_at: Offset,
     /// It must not discard records before this offset.
     high_watermark: Offset,
+    /// A later high watermark that does not bind it, and why.
+    excused: Option<(Offset, Excuse)>,
     log_end: Offset,
 }
 
@@ -60,7 +62,9 @@ impl History {
     /// A node has lost its power, a disk or a directory.
     pub fn may_have_lost_records(&mut self, id: i32) {
         for (_, replica) in self.replicas.iter_mut().filter(|(key, _)| key.0 == BrokerId(id)) {
-            *replica = Replica { assigned_at: replica.assigned_at, ..Replica::default() };
+            let had = replica.high_watermark.max(replica.excused.map_or(Offset::ZERO, |it| it.0));
+            let excused = Some((had, Excuse::DataDestroyed));
+            *replica = Replica { assigned_at: replica.assigned_at, excused, ..Replica::default() };
         }
     }
 
@@ -101,8 +105,7 @@ impl History {
     }
 
     /// Each replica that can be elected has all committed records, none discards any while it is
-    /// assigned, and offsets are in their order. A replica that has reported damage or a loss is bound
-    /// again when it is repaired. Tells the model which records a replica never had.
+    /// assigned, and offsets are in their order. Tells the model which records a replica never had.
     pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage, model: &mut Model) {
         let (id, applied) = (node.node_id, node.image.borrow().offset);
         for topic in newest.topics.values() {
@@ -113,17 +116,16 @@ impl History {
                 assert!(order.is_sorted(), "{name} on {id}: {it:?}");
                 // A log with a hole takes its high watermark from a checkpoint, and may yet be cut.
                 let is_forged = !self.forged.is_empty() && self.forged.contains(&name.to_string());
-                let is_in_repair = is_damaged(&replica);
-                let is_intact = !is_in_repair && !is_forged;
-                let may_lack_records =
-                    || is_in_repair || Excuse::FlipWithoutChecksum.applies_if(is_forged);
+                let excuse = (is_damaged(&replica).then_some(Excuse::KnownDamage))
+                    .or_else(|| is_forged.then_some(Excuse::ForgedHeader));
+                let is_excused = || excuse.map(Excuse::applies).is_some();
                 let committed = self.committed.entry((topic.id, number)).or_default();
-                if is_intact {
+                if excuse.is_none() {
                     *committed = it.high_watermark.max(*committed);
                 }
                 let is_candidate = candidates(partition).any(|candidate| *candidate == id);
                 assert!(
-                    !is_candidate || it.log_end >= *committed || may_lack_records(),
+                    !is_candidate || it.log_end >= *committed || is_excused(),
                     "{name} on {id} lacks records before {committed}: {it:?} {partition:?}"
                 );
                 let expired = self.expired.entry((topic.id, number)).or_default();
@@ -133,8 +135,8 @@ impl History {
                 // A follower deletes a log that has wholly expired, and can end in the middle of that.
                 assert!(
                     it.log_end >= seen.high_watermark
-                        || *expired >= seen.high_watermark
-                        || may_lack_records(),
+                        || Excuse::ExpiredElsewhere.applies_if(*expired >= seen.high_watermark)
+                        || is_excused(),
                     "{name} on {id} had {seen:?}: {it:?}"
                 );
                 if it.log_start > seen.log_end && *topic.name == *Kind::Expiring.topic() {
@@ -145,7 +147,14 @@ impl History {
                 let may_end_after_gap =
                     !is_candidate && is_catching_up && super::copies::is_compacted(&topic.name);
                 // A lost replica can have a missing segment that nobody has noticed yet.
-                if is_intact && !partition.is_lost(id) && !may_end_after_gap {
+                let excuse = excuse
+                    .or_else(|| partition.is_lost(id).then_some(Excuse::LostReplica))
+                    .or_else(|| may_end_after_gap.then_some(Excuse::LastBatchAfterGap));
+                if let Some((had, excuse)) = seen.excused {
+                    excuse.applies_if(it.log_end < had);
+                }
+                seen.excused = excuse.map(|excuse| (it.high_watermark, excuse));
+                if excuse.is_none() {
                     seen.high_watermark = seen.high_watermark.max(it.high_watermark);
                 }
                 seen.log_end = it.log_end;
@@ -223,11 +232,19 @@ fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelt
         let first =
             |image: &ClusterImage| image.partition(&change.topic, 0).unwrap().replicas.len();
         let minimum: usize = own.unwrap_or(min_isr).min(first(before)).min(first(after));
-        let needed = candidates(old).count().min(minimum);
-        // Below the minimum, a candidate goes only if it may have lost records (KIP-966), or by a reassignment.
-        let gone = candidates(old).filter(|id| new.is_lost(**id) || restarted.contains(id)).count();
+        let is_enough = candidates(new).count() >= candidates(old).count().min(minimum);
         let has_moved = old.replicas != new.replicas;
-        expect(candidates(new).count() + gone >= needed || has_moved, "enough candidates remain");
+        let has_lost = candidates(old).any(|id| new.is_lost(*id));
+        let has_restarted = candidates(old).any(|id| restarted.contains(id));
+        let gone = candidates(old).filter(|id| new.is_lost(**id) || restarted.contains(id)).count();
+        let explains = candidates(new).count() + gone >= candidates(old).count().min(minimum);
+        let holds = is_enough
+            || Excuse::CandidateRestarted.applies_if(has_restarted && explains)
+            || Excuse::CandidateReassigned.applies_if(has_moved)
+            || Excuse::CandidateLost.applies_if(has_lost && explains);
+        expect(holds, "enough candidates remain");
+        let wanted = candidates(old).count().min(own.unwrap_or(min_isr)).min(new.replicas.len());
+        Excuse::MinimumOfFirstPartition.applies_if(is_enough && candidates(new).count() < wanted);
     }
 }
 
@@ -300,7 +317,7 @@ fn log(replica: &Partition, has_wrong_epochs: bool, wait: &mut dyn FnMut(String)
             let (name, header) = (replica.name(), batch.header());
             replica.with_log(&mut |log| {
                 let known = log.epochs().epoch_for_offset(header.base_offset);
-                if !Excuse::FlipWithoutChecksum.applies_if(known.is_none() && has_wrong_epochs) {
+                if !Excuse::FirstEpochsMissing.applies_if(known.is_none() && has_wrong_epochs) {
                     assert_eq!(
                         known,
                         Some(header.leader_epoch),

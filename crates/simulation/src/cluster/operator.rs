@@ -13,7 +13,7 @@ use super::brokers::places;
 use super::copies::is_compacted;
 use super::deployment::Quorum;
 use super::host::NODES;
-use crate::excuses::Loss;
+use crate::excuses::{Excuse, Loss};
 use crate::host::End;
 use crate::raft::{QuorumView, ReplicaKey};
 use crate::sys::memory_disk::MemoryDisk;
@@ -137,6 +137,7 @@ impl World {
             for dir in self.deployment.node(id).log_dirs.clone().iter().filter(|_| is_back) {
                 let disk = self.disk(id).shared();
                 if disk.remove_dir_all(&Path::new(dir).join(log)).is_ok() {
+                    Excuse::OutdatedLogRemoved.applies();
                     self.note(format!("the outdated {log} of {id} is removed"));
                     self.disk(id).write_back(Path::new(dir));
                 }

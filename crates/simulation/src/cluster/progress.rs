@@ -11,6 +11,7 @@ use super::{RECOVERY, World};
 use crate::clients::{GROUP, PARTITIONS, fetch_offset};
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
+use crate::excuses::Excuse;
 use crate::model::{Client, Kind, Progress, TRANSACTIONAL};
 use crate::types::BrokerId;
 
@@ -205,7 +206,10 @@ impl World {
         let connection = self.connection_to(before);
         let offset = async move { fetch_offset((Kind::Kept, 0), &connection).await };
         let offset = self.finish("offsets are fetched", offset);
-        assert!(offset.is_some() || coordinator(self) != before, "the first OffsetFetch fails");
+        assert!(
+            offset.is_some() || Excuse::CoordinatorMoved.applies_if(coordinator(self) != before),
+            "the first OffsetFetch fails"
+        );
         for id in 1..=NODES {
             let connection = self.connection_to(id);
             let exists = async move { create(&connection, &named(&[Kind::Kept]), NODES).await };

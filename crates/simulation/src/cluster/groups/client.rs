@@ -134,7 +134,7 @@ impl Client {
         let (node, before) = (self.route(shard), term());
         let response = self.call(node, version, request).await?;
         let is_replaced = self.leader(shard) != Some(node) || term() != before;
-        let is_stale = Excuse::ReplacedServer.applies_if(is_replaced);
+        let is_stale = Excuse::ResponseOfReplacedCoordinator.applies_if(is_replaced);
         (!self.misbehaves(25)).then_some(Answered { response, is_stale })
     }
 }

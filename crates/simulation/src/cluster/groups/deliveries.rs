@@ -76,7 +76,7 @@ impl Deliveries {
         if now < lock.end
             && let Some(other) = record.lock.replace(lock)
             && now < other.end
-            && other.leader_epoch == lock.leader_epoch
+            && !Excuse::LockOfEarlierLeader.applies_if(other.leader_epoch != lock.leader_epoch)
         {
             self.taken
                 .insert(other.session, format!("{place:?} is held twice: {other:?}, {lock:?}"));

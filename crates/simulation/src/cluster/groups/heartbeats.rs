@@ -89,10 +89,10 @@ impl Member {
             {
                 self.is_refused = true;
             }
-            // A static member is refused while the coordinator knows its predecessor.
             ErrorCode::UnreleasedInstanceId | ErrorCode::FencedInstanceId
                 if self.instance.is_some() =>
             {
+                Excuse::InstanceStillKnown.applies();
                 self.rejoin();
             }
             _ => self.expect_retriable("a heartbeat", error),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::MEMBERS_PER_GROUP;
+use crate::excuses::Excuse;
 use ottla_metadata::cluster::ClusterImage;
 
 /// A partition of a topic. Each subtopology has the name of its source, so it is also a task.
@@ -74,7 +75,7 @@ impl Model {
         members.insert(slot, belief.clone());
         for (other, it) in members.iter().filter(|(at, _)| **at != slot && group != Group::Share) {
             if let Some(partition) = it.owned.intersection(&belief.owned).next()
-                && now < belief.lease_end.min(it.lease_end)
+                && !Excuse::LeaseExpired.applies_if(belief.lease_end.min(it.lease_end) <= now)
             {
                 return Err(format!("{partition:?} has two owners in {group:?}: {slot}, {other}"));
             }

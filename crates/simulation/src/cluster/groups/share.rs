@@ -334,7 +334,7 @@ impl Member {
                 }
                 session.held.insert(place);
                 let Some(leader_epoch) = term else {
-                    Excuse::ReplacedServer.applies();
+                    Excuse::DeliveryOfReplacedLeader.applies();
                     continue;
                 };
                 let end = asked_at + client.rules.lock_duration;
