@@ -45,12 +45,11 @@ pub struct Facts<'a> {
     pub limit: WaitLimit,
 }
 
-/// Whether a replica lacks records that it had.
+/// Whether this process has found that a replica lacks records that it had. Signs of a loss need not
+/// outlast a restart. Inside the fault model that does no harm, since row 7 asks for a second copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     NotShown,
-    /// An earlier process has marked the replica, and signs of a loss do not outlast a restart.
-    Unknown,
     Shown,
 }
 
@@ -109,7 +108,7 @@ pub fn decide(facts: &Facts<'_>, compared: &[BrokerId]) -> Action {
         WaitLimit::After(_) | WaitLimit::Never => warn,
         _ if !facts.is_kafkas_choice() || !compared.contains(&facts.node) => warn,
         _ if facts.own_loss == Loss::Shown => warn,
-        _ if !facts.are_enough(compared) => warn,
+        _ if !facts.are_enough(compared, facts.min_in_sync) => warn,
         WaitLimit::Default { is_over } if !is_over || facts.waited < grace.max(ACTIVATION_TIME) => {
             Action::Wait
         }
@@ -155,10 +154,7 @@ impl Facts<'_> {
             && self.partition.elr.iter().all(|id| *id == self.node)
     }
 
-    fn are_enough(&self, compared: &[BrokerId]) -> bool {
-        // A restart must not turn a log that has shown a loss into the only one that counts.
-        let least = if self.own_loss == Loss::Unknown { 2 } else { 1 };
-        let needed = self.min_in_sync.max(least);
+    fn are_enough(&self, compared: &[BrokerId], needed: usize) -> bool {
         // A crash alone marks only the last leader, so another replica with a mark has shown a loss.
         let may_be_complete = |id: &&BrokerId| {
             self.partition.was_last_in_sync(**id, needed)

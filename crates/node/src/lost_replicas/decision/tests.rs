@@ -72,7 +72,7 @@ fn each_case(check: impl Fn(&Facts<'_>, &[BrokerId], &[BrokerId])) {
 }
 
 fn each_moment(facts: &Facts<'_>, check: impl Fn(&Facts<'_>)) {
-    for own_loss in [Loss::NotShown, Loss::Unknown, Loss::Shown] {
+    for own_loss in [Loss::NotShown, Loss::Shown] {
         for limit in LIMITS {
             for waited in [Duration::ZERO, ACTIVATION_TIME, MINUTE, 2 * MINUTE] {
                 check(&Facts { own_loss, limit, waited, ..facts.clone() });
@@ -94,9 +94,6 @@ fn a_replica_is_left_out_only_by_the_limit_or_if_each_commit_is_on_enough_others
         let is_allowed = match (facts.limit, facts.own_loss) {
             (WaitLimit::After(limit), _) => facts.waited >= limit && !compared.is_empty(),
             (WaitLimit::Default { is_over: true }, Loss::NotShown) => has_all(facts.min_in_sync),
-            (WaitLimit::Default { is_over: true }, Loss::Unknown) => {
-                has_all(facts.min_in_sync) && has_all(2)
-            }
             _ => false,
         };
         assert!(without.is_none() || is_allowed, "{facts:?} {compared:?}");

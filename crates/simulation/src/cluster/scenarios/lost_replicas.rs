@@ -1,5 +1,6 @@
 //! Nodes that return without the log of a partition.
 
+use super::crashes::{SEGMENT, accept_losses};
 use super::replicas::TOPIC;
 use super::*;
 use crate::controller::{AssignReplicas, DirectoryAssignment};
@@ -73,21 +74,45 @@ fn a_replica_that_a_late_request_marks_again_is_restored_again() {
     expect_all_records(&mut world);
 }
 
-#[test]
-fn a_lost_replica_waits_for_all_others_even_after_a_restart() {
+/// Node 1 has led last and lost its log. Node 3 has ten records. Both are down.
+fn with_emptied_last_leader(minimum: usize) -> World {
     let mut world = World::idle();
-    world.create_copied(1, &[1, 3], 1);
+    world.create_copied(1, &[1, 3], minimum);
     world.fill_copied(0, 10, 10);
     world.end(3);
     world.expect_within(15_000, |world| world.copied(0).isr.len() == 1);
     world.end(1);
     remove_log(&mut world, 1);
+    world
+}
+
+#[test]
+fn a_lost_replica_waits_for_the_other_and_with_a_minimum_of_two_even_after_a_restart() {
+    for (minimum, starts) in [(1, 1), (2, 2)] {
+        let mut world = with_emptied_last_leader(minimum);
+        for _ in 0..starts {
+            world.end(1);
+            world.start(1);
+            world.run(Duration::from_secs(15));
+            assert!(!world.is_fenced(1) && world.copied(0).waits_for_lost(BrokerId(1)));
+        }
+        world.start(3);
+        expect_all_records(&mut world);
+    }
+}
+
+/// Kafka elects it at its first start, and the other replica deletes its records.
+#[test]
+fn records_are_set_aside_if_a_restart_has_hidden_the_loss_of_the_only_in_sync_replica() {
+    let mut world = with_emptied_last_leader(1);
+    accept_losses(&mut world);
     for _ in 0..2 {
         world.end(1);
         world.start(1);
         world.run(Duration::from_secs(15));
-        assert!(!world.is_fenced(1) && world.copied(0).waits_for_lost(BrokerId(1)));
     }
+    let records = world.disk(3).bytes(SEGMENT.as_ref());
     world.start(3);
-    expect_all_records(&mut world);
+    world.expect_records(&[1, 3], 0);
+    assert_eq!(world.disk(3).bytes(format!("{SEGMENT}.damaged").as_ref()), records);
 }
