@@ -72,6 +72,7 @@ pub fn command(request: &IsrRequest) -> AlterPartition {
         partition_epoch: request.change.partition_epoch,
         isr: request.change.isr.clone(),
         recovery: LeaderRecoveryState::Recovered,
+        elects_complete_log: false,
     }
 }
 

@@ -11,7 +11,7 @@ use crate::protocol::messages::alter_partition_response::{
     AlterPartitionResponse, PartitionData, TopicData,
 };
 use crate::types::{BrokerId, LeaderEpoch, TopicId};
-use ottla_metadata::cluster::LeaderRecoveryState;
+use ottla_metadata::cluster::{LeaderRecoveryState, elects_complete_log};
 
 /// First version with the broker epochs of replicas (KIP-903).
 const HAS_EPOCHS: i16 = 3;
@@ -61,6 +61,7 @@ fn change(topic_id: TopicId, wanted: &Wanted, version: i16) -> AlterPartition {
         // An unknown state is not a recovered one.
         recovery: LeaderRecoveryState::from_code(wanted.leader_recovery_state)
             .unwrap_or(LeaderRecoveryState::Recovering),
+        elects_complete_log: elects_complete_log(&wanted.unknown_tagged_fields),
     }
 }
 

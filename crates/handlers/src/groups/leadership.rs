@@ -189,6 +189,7 @@ async fn probe_controller(
         partition_epoch: -1,
         isr: registration.isr.iter().map(|replica| (*replica, -1)).collect(),
         recovery: registration.leader_recovery_state,
+        elects_complete_log: false,
     };
     let epoch = image.broker(broker.node_id)?.epoch;
     let results = broker.controller.alter_partitions(broker.node_id, epoch, vec![change]).await;

@@ -7,13 +7,30 @@
 //! A snapshot keeps it in a tagged field of `PartitionRecord`, which Kafka and earlier releases ignore.
 //! The field has six bytes for each replica: the broker id, the size of the ISR, and 1 after an unclean
 //! election. After a snapshot without it, nothing is known of the replicas that had left before.
+//!
+//! Kafka's records call each election after a crash of all replicas unclean. An empty tagged field, in
+//! AlterPartition and then in `PartitionChangeRecord`, says that the comparison has found the leader
+//! complete. A node that ignores it only keeps more data.
+
+use bytes::Bytes;
 
 use crate::protocol::RawTaggedField;
 use crate::types::BrokerId;
 
 const TAG: u32 = 10_000;
+const COMPLETE_TAG: u32 = 10_020;
 /// The size of the ISR for a replica of which it is not known when it left.
 const UNKNOWN_SIZE: u8 = u8::MAX;
+
+/// The tagged fields of an election whose leader is known to have all committed records, or is not.
+pub fn election_fields(is_complete: bool) -> Vec<RawTaggedField> {
+    Vec::from_iter(is_complete.then(|| RawTaggedField { tag: COMPLETE_TAG, data: Bytes::new() }))
+}
+
+/// Reads [`election_fields`].
+pub fn elects_complete_log(fields: &[RawTaggedField]) -> bool {
+    fields.iter().any(|field| field.tag == COMPLETE_TAG && field.data.is_empty())
+}
 
 /// It is empty while all replicas are in sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +49,7 @@ pub(super) struct IsrStep<'a> {
     pub(super) replicas: &'a [BrokerId],
     pub(super) isr_before: &'a [BrokerId],
     pub(super) isr: &'a [BrokerId],
-    /// The leader is not known to have all acknowledged records.
+    /// It elects a leader that is not known to have all acknowledged records.
     pub(super) is_unclean: bool,
 }
 

@@ -23,7 +23,7 @@ pub use self::broker::{
     BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange,
 };
 pub use self::delta::{ChangedPartition, ClusterDelta};
-pub use self::isr_history::IsrHistory;
+pub use self::isr_history::{IsrHistory, election_fields, elects_complete_log};
 pub use self::map::{Change, SharedMap};
 pub use self::orders::{SeenOrders, TopicOrders};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::isr_history::{IsrHistory, IsrStep};
+use super::isr_history::{IsrHistory, IsrStep, elects_complete_log};
 use super::records::MetadataRecord;
 use super::{
     BrokerRegistration, ClusterImage, ConfigResource, ControllerRegistration, Endpoint,
@@ -421,12 +421,15 @@ impl PartitionRegistration {
             self.leader_recovery_state = recovery_state(record.leader_recovery_state)?;
         }
         self.partition_epoch = self.partition_epoch.saturating_add(1);
+        // The state lasts until the leader's next request, and other changes can come before that.
+        let elects_recovering =
+            record.leader >= 0 && self.leader_recovery_state == LeaderRecoveryState::Recovering;
         self.isr_history = self.isr_history.after(&IsrStep {
             replicas: &self.replicas,
             isr_before: &isr_before,
             isr: &self.isr,
-            is_unclean: elects_lost
-                || self.leader_recovery_state == LeaderRecoveryState::Recovering,
+            is_unclean: (elects_lost || elects_recovering)
+                && !elects_complete_log(&record.unknown_tagged_fields),
         });
         Ok(())
     }

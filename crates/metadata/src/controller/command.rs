@@ -438,6 +438,8 @@ pub struct AlterPartition {
     pub isr: Vec<(BrokerId, i64)>,
     /// The state of the leader after an unclean election.
     pub recovery: LeaderRecoveryState,
+    /// It names a new leader, and a comparison has shown that this one has all committed records.
+    pub elects_complete_log: bool,
 }
 
 /// A partition after an [`AlterPartition`].

@@ -7,7 +7,7 @@ use super::command::{AlterPartition, AlteredPartition, Answer};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
-use crate::cluster::{LeaderRecoveryState, PartitionRegistration, Topic};
+use crate::cluster::{LeaderRecoveryState, PartitionRegistration, Topic, election_fields};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::{BrokerId, Sort as _};
 
@@ -84,7 +84,12 @@ impl ControllerMachine {
         if wanted.partition_epoch != partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
-        let record = self.elect_designated(topic, wanted.partition, successor);
+        let mut record = self.elect_designated(topic, wanted.partition, successor);
+        if let Some(MetadataRecord::PartitionChange(change)) = &mut record
+            && change.leader == successor.0
+        {
+            change.unknown_tagged_fields = election_fields(wanted.elects_complete_log);
+        }
         record.filter(|_| self.may_be_in_sync(successor, epoch)).ok_or(ErrorCode::IneligibleReplica)
     }
 

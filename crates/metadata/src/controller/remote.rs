@@ -15,7 +15,7 @@ use super::command::{
     ProducerIdBlock, RegisterBroker, RegisterController, Results,
 };
 use super::not_controller;
-use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange};
+use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange, election_fields};
 use crate::network::client::{CallError, NodeClients, Transport};
 use crate::protocol::messages::{
     allocate_producer_ids_request::AllocateProducerIdsRequest,
@@ -312,6 +312,7 @@ fn partition_changes(
             new_isr_with_epochs: change.isr.iter().map(member).collect(),
             leader_recovery_state: change.recovery.code(),
             partition_epoch: change.partition_epoch,
+            unknown_tagged_fields: election_fields(change.elects_complete_log),
             ..Default::default()
         });
     }
@@ -458,6 +459,7 @@ mod tests {
             partition_epoch: 2,
             isr: vec![(BrokerId(1), 10), (BrokerId(3), 30)],
             recovery: LeaderRecoveryState::Recovered,
+            elects_complete_log: false,
         };
         let new = partition_changes(BrokerId(1), 10, &[change]);
         let old = without_broker_epochs(new.clone());

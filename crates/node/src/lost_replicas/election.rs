@@ -39,6 +39,8 @@ struct Choice<'a> {
     best: Vec<BrokerId>,
     /// A replica that was not compared.
     without: Option<BrokerId>,
+    /// The best log has all committed records.
+    is_complete: bool,
 }
 
 /// Runs as long as the broker.
@@ -153,7 +155,13 @@ async fn attempt<'a>(
         let compared: Vec<_> = logs.iter().map(|(id, _)| *id).collect();
         match decide(&case.facts, &compared) {
             Action::Elect { without } => {
-                choices.push(Choice { case, best: choose(&case.facts, logs), without });
+                let is_complete = case.facts.best_is_complete(&compared);
+                choices.push(Choice {
+                    case,
+                    best: choose(&case.facts, logs),
+                    without,
+                    is_complete,
+                });
             }
             Action::WaitAndWarn(obstacle) => waiting.push((obstacle, case)),
             Action::Wait => {}
@@ -206,13 +214,14 @@ async fn elect<'a>(
 ) -> Vec<(Obstacle, &'a Case<'a>)> {
     let node = parts.node_id;
     let epoch = |id| image.broker(id).map_or(i64::MAX, |broker| broker.epoch);
-    let changes = choices.iter().map(|Choice { case, best, .. }| AlterPartition {
+    let changes = choices.iter().map(|Choice { case, best, is_complete, .. }| AlterPartition {
         topic_id: case.replica.topic_id,
         partition: case.replica.name.partition,
         leader_epoch: case.facts.partition.leader_epoch,
         partition_epoch: case.facts.partition.partition_epoch,
         isr: best.iter().take(1).map(|id| (*id, epoch(*id))).collect(),
         recovery: LeaderRecoveryState::Recovering,
+        elects_complete_log: *is_complete,
     });
     let results = parts.controller.alter_partitions(node, epoch(node), changes.collect()).await;
     let mut elected = Vec::new();
@@ -253,14 +262,18 @@ async fn elect<'a>(
 /// Logs one line for each new leader.
 fn report(elected: &[Choice<'_>]) {
     let mut groups = SortedMap::new();
-    for Choice { case, best, without } in elected {
+    for Choice { case, best, without, is_complete } in elected {
         let Some(leader) = best.first() else { continue };
-        groups.entry((*leader, *without)).or_insert((&case.replica.name, 0)).1 += 1;
+        groups.entry((*leader, *without, *is_complete)).or_insert((&case.replica.name, 0)).1 += 1;
     }
-    for ((leader, without), (first, count)) in groups {
+    for ((leader, without, is_complete), (first, count)) in groups {
         let names = and_others(first, count);
         match without {
             None => info!("Broker {leader} has the most complete log of {names}, and leads now"),
+            Some(absent) if is_complete => info!(
+                "Broker {leader} leads {names} without broker {absent}, since enough replicas were \
+                 compared and show no loss"
+            ),
             Some(absent) => warn!(
                 "Broker {leader} has the most complete available log of {names}, and leads now. \
                  If broker {absent} or another absent one has more records, it gives them up when \

@@ -89,6 +89,7 @@ fn many_changes_of_in_sync_replicas_go_in_several_requests() {
         partition_epoch: 0,
         isr: Vec::new(),
         recovery: LeaderRecoveryState::Recovered,
+        elects_complete_log: false,
     };
     let (changes, process) = ((0..4500).map(change).collect(), world.process(1).unwrap());
     let controller = process.parts.controller.clone();

@@ -30,6 +30,7 @@ impl Rig {
             partition_epoch: partition.partition_epoch,
             isr: isr.iter().map(|id| (BrokerId(*id), self.epoch(*id))).collect(),
             recovery: LeaderRecoveryState::Recovered,
+            elects_complete_log: false,
         }
     }
 

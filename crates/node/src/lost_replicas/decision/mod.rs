@@ -154,12 +154,19 @@ impl Facts<'_> {
             && self.partition.elr.iter().all(|id| *id == self.node)
     }
 
+    /// True if the best of these logs has all committed records, even if one has lost some without a sign.
+    /// What other replicas have in addition is then truncated, as after any change of leader.
+    pub fn best_is_complete(&self, compared: &[BrokerId]) -> bool {
+        self.are_enough(compared, self.min_in_sync.max(2))
+    }
+
     fn are_enough(&self, compared: &[BrokerId], needed: usize) -> bool {
         // A crash alone marks only the last leader, so another replica with a mark has shown a loss.
-        let may_be_complete = |id: &&BrokerId| {
-            self.partition.was_last_in_sync(**id, needed)
-                && (**id == self.node || !self.partition.is_lost(**id))
+        let shows_loss = |id| {
+            if id == self.node { self.own_loss == Loss::Shown } else { self.partition.is_lost(id) }
         };
+        let may_be_complete =
+            |id: &&BrokerId| self.partition.was_last_in_sync(**id, needed) && !shows_loss(**id);
         compared.iter().filter(may_be_complete).count() >= needed
     }
 }

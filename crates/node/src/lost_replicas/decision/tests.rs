@@ -143,6 +143,18 @@ fn a_wait_ends_by_itself_or_has_a_warning_that_names_a_missing_broker() {
     });
 }
 
+#[test]
+fn the_best_log_is_complete_exactly_if_enough_and_at_least_two_copies_show_no_loss() {
+    each_case(|facts, compared, order| {
+        let has_all = order[..facts.min_in_sync.max(2)].iter().all(|id| {
+            let shows_loss =
+                if *id == NODE { facts.own_loss == Loss::Shown } else { *id == order[0] };
+            compared.contains(id) && !shows_loss
+        });
+        assert_eq!(facts.best_is_complete(compared), has_all, "{facts:?} {compared:?}");
+    });
+}
+
 /// So nobody needs to be asked while the responses of all would not be enough.
 #[test]
 fn more_responses_never_prevent_an_election() {
