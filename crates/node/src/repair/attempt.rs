@@ -209,9 +209,22 @@ impl Attempt<'_, '_> {
             Sources { brokers: vec![broker], others: self.sources.others, ..self.sources };
         let found = source.fetch(&all_offsets, rewrite).await?;
         if found == Found::All {
+            rewrite.has_complete_source = self.is_complete(broker);
             self.replace(rewrite, holes)?;
         }
         Ok(found)
+    }
+
+    /// True if a replica has every committed record that this one has had.
+    fn is_complete(&self, source: BrokerId) -> bool {
+        // A copy takes time, so the metadata from before and after it must agree.
+        [self.sources.image, &*self.parts.controller.image()].into_iter().all(|image| {
+            registration(image, self.sources.partition).is_some_and(|state| {
+                state.isr.contains(&source)
+                    && !state.is_lost(source)
+                    && !state.isr_history.missed_unclean_election(self.parts.node_id)
+            })
+        })
     }
 
     /// Puts the files of `rewrite` in the place of the damaged ones.

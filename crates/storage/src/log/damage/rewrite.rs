@@ -2,7 +2,8 @@
 //!
 //! A [`Rewrite`] copies a segment without the log's lock and takes fetched batches in place of the
 //! damaged bytes. It replaces the segment as a compaction does, so the own copy stays until then.
-//! Afterwards the damaged bytes are in a `.damaged` file, and whole segments in a `-stray` folder.
+//! Afterwards the damaged bytes are in a `.damaged` file, and whole segments in a `-stray` folder. What a
+//! crash has only torn is not kept, if its replacement is known to be complete.
 
 use std::io;
 use std::ops::Range;
@@ -42,6 +43,8 @@ pub struct Rewrite {
     pub cost: u64,
     /// It replaces the first segments of the log, and copies nothing from them.
     pub is_whole: bool,
+    /// All its batches come from one replica that has every committed record of this log.
+    pub has_complete_source: bool,
     /// Of the last of the segments that it replaces.
     pub(super) check: SegmentCheck,
     pub(super) is_compacted: bool,
@@ -244,6 +247,7 @@ impl Log {
             shortened: Vec::new(),
             cost: 0,
             is_whole: false,
+            has_complete_source: false,
             offsets: bases.start..check.around.end?,
             size: originals().map(Segment::size).sum(),
             check,
@@ -300,6 +304,14 @@ impl Log {
         Ok(folder.path.clone())
     }
 
+    /// A torn log that is copied from a complete one loses no more than by its own compaction. Damage is
+    /// kept for the operator, and another source may have removed a value for one that is never committed.
+    fn keeps_originals(&self, rewrite: &Rewrite) -> bool {
+        let mut damage = self.closed.range(rewrite.offsets.clone()).flat_map(|(_, it)| it.damage());
+        let is_only_torn = damage.all(|it| it.kind == DamageKind::Torn);
+        rewrite.is_whole && !(is_only_torn && rewrite.has_complete_source)
+    }
+
     fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
         let Range { start: first, end } = rewrite.offsets;
         let last = rewrite.written.last().map_or(first, Segment::base);
@@ -312,7 +324,7 @@ impl Log {
         if rewrite.is_compacted && rewrite.damage.iter().any(|it| it.bytes.is_empty()) {
             self.mark_incomplete(first)?;
         }
-        let aside = rewrite.is_whole.then(|| self.stray_folder()).transpose()?;
+        let aside = self.keeps_originals(rewrite).then(|| self.stray_folder()).transpose()?;
         if rewrite.is_whole {
             // The source may have compacted less than this replica, or more.
             self.gaps.add(&self.folder, Offset::ZERO..end)?;
