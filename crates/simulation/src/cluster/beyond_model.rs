@@ -10,7 +10,6 @@
 //!
 //! `SEEDS=100 cargo test --profile seeds --lib beyond_the_model` runs that many seeds.
 
-use std::panic::catch_unwind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use super::World;
 use super::brokers::places;
 use super::copies::Committed;
 use super::deployment::Deployment;
-use super::planted::Planted;
+use super::planted::{Planted, expect_found};
 use crate::excuses::each_seed;
 use crate::model::Kind;
 use crate::sys::random::Random;
@@ -126,13 +125,11 @@ fn beyond_the_model_no_less_is_kept_than_in_kafka() {
 /// Inside the model, the other voters would restore the metadata.
 #[test]
 fn planted_unsynced_metadata_are_found() {
-    let found = (0..20).find(|seed| {
-        let run = || {
-            let deployment = Deployment::small(Planted::MetadataNotSynced).beyond_model();
-            World::deploy(*seed, deployment).survive_blackouts();
-        };
-        catch_unwind(run).is_err()
+    // Voters that know of their loss elect nobody.
+    let texts = ["without faults, 1 does not run"];
+    expect_found(&[(Planted::MetadataNotSynced, 20)], &texts, |seed, planted| {
+        let mut world = World::deploy(seed, Deployment::small(planted).beyond_model());
+        world.survive_blackouts();
+        world
     });
-    println!("MetadataNotSynced: seed {found:?}");
-    assert!(found.is_some());
 }

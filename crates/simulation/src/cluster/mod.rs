@@ -547,16 +547,15 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn planted_errors_are_found() {
     let all = [
-        (Planted::NoEligibleReplicas, 100),
-        (Planted::NoMinimum, 100),
-        (Planted::UncleanElections, 100),
+        (Planted::NoEligibleReplicas, "enough candidates remain"),
+        (Planted::NoMinimum, "enough candidates remain"),
+        (Planted::UncleanElections, "lacks records before"),
     ];
-    for (planted, most) in all {
-        let found = (0..most).find(|seed| {
-            let run = || World::new(*seed, planted).live();
-            std::panic::catch_unwind(run).is_err()
+    for (error, text) in all {
+        planted::expect_found(&[(error, 100)], &[text], |seed, error| {
+            let mut world = World::new(seed, error);
+            world.live();
+            world
         });
-        println!("{planted:?}: seed {found:?}");
-        assert!(found.is_some(), "{planted:?}");
     }
 }
