@@ -80,7 +80,7 @@ fn a_last_leader_that_restarts_twice_does_not_wait_for_a_stale_replica() {
 
 #[test]
 fn a_late_replica_just_truncates_if_two_others_have_shown_no_loss() {
-    for rules in RULES {
+    for rules in [(2, true), (1, false)] {
         let mut world = cluster(NODES, rules);
         [2, 3].into_iter().for_each(|id| world.network.cut(1, id, RECOVERY));
         world.append_copied(0, 2, 10, false);

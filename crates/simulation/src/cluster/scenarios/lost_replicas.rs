@@ -4,6 +4,7 @@ use super::crashes::{SEGMENT, accept_losses};
 use super::replicas::TOPIC;
 use super::*;
 use crate::controller::{AssignReplicas, DirectoryAssignment};
+use crate::log_manager::set_aside;
 use crate::types::Offset;
 use ottla_metadata::cluster::directory::LOST;
 
@@ -106,13 +107,14 @@ fn a_lost_replica_waits_for_the_other_and_with_a_minimum_of_two_even_after_a_res
 fn records_are_set_aside_if_a_restart_has_hidden_the_loss_of_the_only_in_sync_replica() {
     let mut world = with_emptied_last_leader(1);
     accept_losses(&mut world);
-    for _ in 0..2 {
+    for seconds in [3, 12] {
         world.end(1);
         world.start(1);
-        world.run(Duration::from_secs(15));
+        world.run(Duration::from_secs(seconds));
     }
     let records = world.disk(3).bytes(SEGMENT.as_ref());
     world.start(3);
     world.expect_records(&[1, 3], 0);
-    assert_eq!(world.disk(3).bytes(format!("{SEGMENT}.damaged").as_ref()), records);
+    let found = set_aside::list(&*world.disk(3).shared(), "/data".as_ref()).unwrap();
+    assert_eq!(world.disk(3).bytes(&found[0].path), records);
 }

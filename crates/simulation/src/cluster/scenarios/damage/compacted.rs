@@ -208,7 +208,10 @@ fn a_whole_copy_sets_a_damaged_log_aside_but_not_a_torn_one() {
             .unwrap();
         world.disk(3).tamper(&file(2, ".log"), |bytes| bytes.fill(0));
         world.start(3);
-        world.run(Duration::from_secs(70));
+        world.run(Duration::from_secs(1));
+        // A start does not read what was synced.
+        world.parts(3).partitions.get(TOPIC, 0).unwrap().check_around(Offset(2)).unwrap();
+        world.run(Duration::from_secs(3));
         assert_eq!(key_names(&mut world, 3), "bc");
         assert_eq!(world.copied(0).isr.len(), 3);
         let aside = set_aside::list(&*disk, "/data".as_ref()).unwrap();
