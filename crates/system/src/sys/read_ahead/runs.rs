@@ -99,6 +99,10 @@ impl Runs {
 
     /// Records that these bytes were loaded.
     pub fn loaded(&mut self, bytes: Range<u64>, traffic: Traffic) {
+        // Runs can overlap. Whichever has asked for this step must get on, or it would ask for ever.
+        for run in self.0.iter_mut().filter(|run| bytes.contains(&run.loaded)) {
+            run.loaded = bytes.end;
+        }
         // Far behind the loaded end it is another reader, whose bytes have been evicted.
         let continues = |run: &Run| {
             (run.start..=run.loaded).contains(&bytes.start)
@@ -153,7 +157,10 @@ mod tests {
         }
 
         fn catch_up(&mut self, end: u64, total: &mut u64) {
+            let mut done = 0;
             while let Some(step) = self.runs.next_step(end) {
+                assert!(step.start >= done, "{step:?} is loaded again");
+                done = step.end;
                 self.load(step, total);
             }
         }
@@ -233,13 +240,27 @@ mod tests {
     }
 
     #[test]
+    fn a_run_passes_through_another_one() {
+        let mut file = File::default();
+        let mut total = 0;
+        for block in [19].into_iter().chain(0..=10).chain([20]).chain(11..30) {
+            file.read(block * STEP + 300_000, &mut total);
+        }
+        assert!(file.loads.contains(&32));
+    }
+
+    #[test]
     fn any_read_succeeds_after_one_load() {
-        fuzz::each_seed(20, |seed| {
+        fuzz::each_seed(100, |seed| {
             let random = Random::from_seed(seed);
             let mut file = File::default();
             let mut total = 0;
+            let mut readers = [0; 6].map(|_| random.below(60 * STEP));
             for _ in 0..300 {
-                file.read(random.below(60 * STEP), &mut total);
+                // The first ones are faster, and so overtake the others.
+                let reader = &mut readers[random.below(6).min(random.below(6)) as usize];
+                *reader = (*reader + random.below(2 * STEP)) % (60 * STEP);
+                file.read(*reader, &mut total);
                 assert!(file.runs.0.len() <= MAX_RUNS);
             }
         });
