@@ -136,7 +136,7 @@ fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<LostRe
             let (loss, reason) = match sign_of_loss(store, &name, assigned) {
                 Some(sign) => (Loss::Shown, Some(sign)),
                 None if assigned == directory::LOST => {
-                    (Loss::NotShown, Some("was not restored before the last stop"))
+                    (Loss::Unknown, Some("was not restored before the last stop"))
                 }
                 None => (Loss::NotShown, None),
             };

@@ -45,11 +45,13 @@ pub struct Facts<'a> {
     pub limit: WaitLimit,
 }
 
-/// Whether this process has found that a replica lacks records that it had. Signs of a loss need not
-/// outlast a restart. Inside the fault model that does no harm, since row 7 asks for a second copy.
+/// Whether a replica lacks records that it had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     NotShown,
+    /// An earlier process has marked the replica, and signs of a loss need not outlast a restart. It can
+    /// lead, as in Kafka, but nothing is deleted on its word.
+    Unknown,
     Shown,
 }
 
@@ -157,7 +159,9 @@ impl Facts<'_> {
     /// True if the best of these logs has all committed records, even if one has lost some without a sign.
     /// What other replicas have in addition is then truncated, as after any change of leader.
     pub fn best_is_complete(&self, compared: &[BrokerId]) -> bool {
-        self.are_enough(compared, self.min_in_sync.max(2))
+        let is_witness = |id: &BrokerId| *id != self.node || self.own_loss != Loss::Unknown;
+        let witnesses = Vec::from_iter(compared.iter().copied().filter(is_witness));
+        self.are_enough(&witnesses, self.min_in_sync.max(2))
     }
 
     fn are_enough(&self, compared: &[BrokerId], needed: usize) -> bool {

@@ -72,7 +72,7 @@ fn each_case(check: impl Fn(&Facts<'_>, &[BrokerId], &[BrokerId])) {
 }
 
 fn each_moment(facts: &Facts<'_>, check: impl Fn(&Facts<'_>)) {
-    for own_loss in [Loss::NotShown, Loss::Shown] {
+    for own_loss in [Loss::NotShown, Loss::Unknown, Loss::Shown] {
         for limit in LIMITS {
             for waited in [Duration::ZERO, ACTIVATION_TIME, MINUTE, 2 * MINUTE] {
                 check(&Facts { own_loss, limit, waited, ..facts.clone() });
@@ -93,7 +93,9 @@ fn a_replica_is_left_out_only_by_the_limit_or_if_each_commit_is_on_enough_others
         let has_all = |count| order[..count].iter().all(|id| compared.contains(id));
         let is_allowed = match (facts.limit, facts.own_loss) {
             (WaitLimit::After(limit), _) => facts.waited >= limit && !compared.is_empty(),
-            (WaitLimit::Default { is_over: true }, Loss::NotShown) => has_all(facts.min_in_sync),
+            (WaitLimit::Default { is_over: true }, Loss::NotShown | Loss::Unknown) => {
+                has_all(facts.min_in_sync)
+            }
             _ => false,
         };
         assert!(without.is_none() || is_allowed, "{facts:?} {compared:?}");
@@ -148,7 +150,7 @@ fn the_best_log_is_complete_exactly_if_enough_and_at_least_two_copies_show_no_lo
     each_case(|facts, compared, order| {
         let has_all = order[..facts.min_in_sync.max(2)].iter().all(|id| {
             let shows_loss =
-                if *id == NODE { facts.own_loss == Loss::Shown } else { *id == order[0] };
+                if *id == NODE { facts.own_loss != Loss::NotShown } else { *id == order[0] };
             compared.contains(id) && !shows_loss
         });
         assert_eq!(facts.best_is_complete(compared), has_all, "{facts:?} {compared:?}");
