@@ -304,7 +304,8 @@ fn warn_about(waiting: Vec<(Obstacle, &Case<'_>)>) {
         };
         warn!(
             "No leader for {names}: broker {id} {problem}, and may be the only one with some \
-             acknowledged records. Start or repair it. To go on without those records, run \
+             acknowledged records. Start or repair it. Leave this broker running meanwhile. \
+             To go on without those records, run \
              `ottla configs --alter --entity-type brokers --entity-default --add-config \
              ottla.unclean.recovery.timeout.ms=10000`, and later remove that setting. If the broker \
              never returns, run `ottla cluster unregister --id {id}`"
