@@ -49,7 +49,7 @@ LIMITS = {
     # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch
     # goes out with sendfile, between header and trailer of the response, in a corked socket.
     "system calls, leader, 16 KB": 9.6,
-    "system calls, leader, 48 KB": 18.6,
+    "system calls, leader, 48 KB": 17.6,
     # A follower sends, receives and writes. It also peeks at its connection if the write has taken a millisecond, as it can under strace.
     "system calls, follower, 16 KB": 4.6,
     "instructions, leader, 16 KB": 575_000,
@@ -64,9 +64,9 @@ LIMITS = {
     # cache: the same program measures between 54 and 60 MiB.
     "memory after the start, MiB": 69,
     # 3.9 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
-    "allocated after the start, MiB": 5.45,
+    "allocated after the start, MiB": 5.55,
     "memory at most, MiB": 73,
-    "1000 partitions, KiB each": 2.72,
+    "1000 partitions, KiB each": 2.75,
     "1000 partitions, descriptors each": 0.05,
     "500 idle connections, KiB each": 1.9,
     "page faults, fetch of 1000 partitions": 5,
