@@ -1,10 +1,35 @@
 """Clients of Python with their default timers. rig/default_clients.py describes the input and the output."""
 
 import asyncio
+import contextlib
+import itertools
+import os
+import signal
 import sys
 import threading
+from collections.abc import Iterator
 
 CLOSING = threading.Event()
+
+
+def handle(partition: int, value: bytes) -> bool:
+    """True if the record is to be committed."""
+    print(f"{partition}\n", end="", flush=True)
+    if value != b"record":
+        print(value.decode(), flush=True)
+    if value == b"breakpoint" and "SKIP_BREAKPOINT" not in os.environ:
+        os.environ["SKIP_BREAKPOINT"] = "1"
+        signal.raise_signal(signal.SIGSTOP)
+    return value == b"breakpoint"
+
+
+@contextlib.contextmanager
+def reported_commit() -> Iterator[None]:
+    try:
+        yield
+        print("committed", flush=True)
+    except Exception as error:
+        print(repr(error), flush=True)
 
 
 def feed(address: str, name: str) -> None:
@@ -23,8 +48,9 @@ def confluent(address: str, name: str, protocol: str = "classic") -> None:
     consumer.subscribe([name])
     while not CLOSING.is_set():
         message = consumer.poll(0.1)
-        if message is not None and not message.error():
-            print(f"{message.partition()}\n", end="", flush=True)
+        if message is not None and not message.error() and handle(message.partition(), message.value()):
+            with reported_commit():
+                consumer.commit(message, asynchronous=False)
     consumer.close()
 
 
@@ -32,8 +58,10 @@ def kafka_python(address: str, name: str) -> None:
     from kafka import KafkaConsumer
     consumer = KafkaConsumer(name, bootstrap_servers=address, group_id=name)
     while not CLOSING.is_set():
-        for partition in consumer.poll(100):
-            print(partition.partition, flush=True)
+        for record in itertools.chain(*consumer.poll(100).values()):
+            if handle(record.partition, record.value):
+                with reported_commit():
+                    consumer.commit()
     consumer.close()
 
 
@@ -41,8 +69,10 @@ async def aiokafka(address: str, name: str) -> None:
     from aiokafka import AIOKafkaConsumer
     async with AIOKafkaConsumer(name, bootstrap_servers=address, group_id=name) as consumer:
         while not CLOSING.is_set():
-            for partition in await consumer.getmany(timeout_ms=100):
-                print(partition.partition, flush=True)
+            for record in itertools.chain(*(await consumer.getmany(timeout_ms=100)).values()):
+                if handle(record.partition, record.value):
+                    with reported_commit():
+                        await consumer.commit()
 
 
 def main() -> None:

@@ -1,7 +1,10 @@
 """Applications whose clients have their default timers, on a broker with or without `--dev`.
 
 A program gets the broker's address, and one name for its topic and group. It prints `ready`, and starts when it reads a line with a number: that of its
-consumers, which only Python's can have several of. It prints the partition of each record. At the end of its input, it closes and prints `closed`."""
+consumers, which only Python's can have several of. It prints the partition of each record. At the end of its input, it closes and prints `closed`.
+
+It also prints each value other than `record`. At the first value `breakpoint` it stops, unless SKIP_BREAKPOINT is set; Java needs a debugger for that.
+Then it commits, and prints `committed` or the error."""
 
 import contextlib
 import itertools
@@ -32,7 +35,8 @@ CONSUMERS = {
     **{name: software.go("go-defaults", name) for name in ("franz-go", "kafka-go", "sarama")},
     **{f"java-{kind}": with_arguments(JAVA, kind) for kind in ("classic", "consumer", "share", "streams-classic", "streams")},
 }
-PROGRAMS = {**CONSUMERS, "feed": with_arguments(LIBRDKAFKA, "feed")}
+JAVA_3 = software.java("Defaults.java", "org.apache.kafka:kafka-streams:3.9.2", built_with=STREAMS)
+PROGRAMS = {**CONSUMERS, "java-3": with_arguments(JAVA_3, "classic"), "feed": with_arguments(LIBRDKAFKA, "feed")}
 PARTITIONS = {"0", "1", "2"}
 NUMBERS = itertools.count()
 
@@ -41,11 +45,13 @@ class Application:
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self.process = process
         self.lines: set[str] = set()
+        self.breakpoints = 0
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self) -> None:
         with contextlib.suppress(ValueError):
             for line in self.process.stdout or ():
+                self.breakpoints += line == "breakpoint\n"
                 self.lines.add(line.strip())
 
     def start(self, consumers: int = 1) -> "Application":
@@ -102,10 +108,10 @@ class Desk:
         self.create_topic()
         return self.launch("feed").start()
 
-    def launch(self, client: str) -> Application:
+    def launch(self, client: str, **variables: str) -> Application:
         process = self.stack.enter_context(subprocess.Popen(
             [*PROGRAMS[client](), self.address, self.name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
-            cwd=self.broker.directory, env={**os.environ, "REPLICAS": self.replicas}, start_new_session=True))
+            cwd=self.broker.directory, env={**os.environ, "REPLICAS": self.replicas, **variables}, start_new_session=True))
         application = Application(process)
         self.stack.callback(application.signal, signal.SIGKILL)
         return application.wait_for({"ready"})

@@ -59,6 +59,9 @@ struct Settings {
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
+    /// Let consumers keep their partitions in a debugger.
+    #[arg(long)]
+    breakpoints: bool,
     /// Start with the topics, schemas and records of this folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
@@ -132,6 +135,7 @@ impl Settings {
             port: self.port,
             data_dir: self.data_dir.as_deref(),
             dev: self.dev,
+            breakpoints: self.breakpoints,
             seed: self.seed.as_deref(),
             sasl_ssl: self.listeners.sasl_ssl.as_deref(),
             docker_port: self.listeners.docker_port,

@@ -13,9 +13,11 @@ use crate::log_manager::meta_properties::MetaProperties;
 use crate::node::Broker;
 use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use crate::protocol::messages::fetch_response::PartitionData as Fetched;
+use crate::protocol::messages::join_group_response::JoinGroupResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::protocol::messages::requests;
 use crate::protocol::messages::streams_group_heartbeat_request::Topology;
+use crate::protocol::messages::sync_group_response::SyncGroupResponse;
 use crate::protocol::{ErrorCode, Records, Request};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::clock::wall_now;
@@ -25,11 +27,11 @@ use crate::testing::client::Client;
 use crate::types::BrokerId;
 use crate::types::{DirectoryId, ProducerEpoch, ProducerId};
 
-const UNKNOWN_MEMBER: i16 = 25;
+pub const UNKNOWN_MEMBER: i16 = 25;
 const GROUP_NOT_FOUND: i16 = 69;
 
 /// A node that can be stopped and started.
-struct Rig {
+pub struct Rig {
     broker: Option<Broker>,
     runtime: Runtime,
     config: Config,
@@ -41,7 +43,7 @@ impl Rig {
         Self::start_in(tempfile::tempdir().unwrap(), &[("ottla.create.topics", topics)])
     }
 
-    fn start_in(directory: TempDir, settings: &[(&str, &str)]) -> Self {
+    pub fn start_in(directory: TempDir, settings: &[(&str, &str)]) -> Self {
         let mut all = vec![
             ("log.dirs", directory.path().to_str().unwrap()),
             ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
@@ -88,20 +90,24 @@ impl Rig {
         }
     }
 
-    fn parts(&self) -> &Arc<BrokerParts> {
+    pub fn parts(&self) -> &Arc<BrokerParts> {
         self.broker.as_ref().unwrap().parts()
     }
 
-    fn run<T>(&self, future: impl Future<Output = T>) -> T {
+    pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }
 
-    fn call<Q: Request>(&self, version: i16, request: &Q) -> Q::Response {
-        Client::connect(self.broker.as_ref().unwrap().addresses()[0]).call(version, request)
+    pub fn call<Q: Request>(&self, version: i16, request: &Q) -> Q::Response {
+        self.connect().call(version, request)
+    }
+
+    pub fn connect(&self) -> Client {
+        Client::connect(self.broker.as_ref().unwrap().addresses()[0])
     }
 
     /// Waits until the coordinators of groups and of transactions are loaded.
-    fn await_coordinators(&self) {
+    pub fn await_coordinators(&self) {
         for key_type in [0, 1] {
             let find =
                 requests::FindCoordinator { key: "g".into(), key_type, ..Default::default() };
@@ -158,16 +164,24 @@ impl Rig {
 
     /// Joins group `g` as its only member, and returns the member's heartbeat.
     fn join_classic(&self, instance: Option<&str>) -> requests::Heartbeat {
+        Self::join_classic_on(&mut self.connect(), instance, 600_000)
+    }
+
+    pub fn join_classic_on(
+        client: &mut Client,
+        instance: Option<&str>,
+        session_timeout_ms: i32,
+    ) -> requests::Heartbeat {
         let mut join = requests::JoinGroup {
             group_id: "g".into(),
             group_instance_id: instance.map(Into::into),
-            session_timeout_ms: 600_000,
+            session_timeout_ms,
             rebalance_timeout_ms: 600_000,
             protocol_type: "test".into(),
             ..Default::default()
         };
         add(&mut join.protocols).name = "only".into();
-        let joined = self.call(if instance.is_some() { 5 } else { 3 }, &join);
+        let joined: JoinGroupResponse = client.call(if instance.is_some() { 5 } else { 3 }, &join);
         let (group_id, generation_id, member_id) =
             (join.group_id, joined.generation_id, joined.member_id);
         let sync = requests::SyncGroup {
@@ -176,7 +190,7 @@ impl Rig {
             member_id: member_id.clone(),
             ..Default::default()
         };
-        assert_eq!(self.call(2, &sync).error_code, 0);
+        assert_eq!(client.call::<_, SyncGroupResponse>(2, &sync).error_code, 0);
         requests::Heartbeat { group_id, generation_id, member_id, ..Default::default() }
     }
 
@@ -212,7 +226,7 @@ impl Drop for Rig {
     }
 }
 
-fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
+pub fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
     list.push(T::default());
     list.last_mut().unwrap()
 }
@@ -222,7 +236,7 @@ fn error<T: std::fmt::Debug>(result: Result<T, FaultError>) -> String {
     format!("{:?}", result.unwrap_err()).replace('\\', "")
 }
 
-fn consumer_heartbeat(member_epoch: i32) -> requests::ConsumerGroupHeartbeat {
+pub fn consumer_heartbeat(member_epoch: i32) -> requests::ConsumerGroupHeartbeat {
     requests::ConsumerGroupHeartbeat {
         group_id: "g".into(),
         member_id: "m".into(),
@@ -238,7 +252,7 @@ async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
     ResetKind::Whole.run(parts, parts.config.current().topics_at_start()).await
 }
 
-async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
+pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
     ResetKind::KeepingTopics.run(parts, parts.config.current().topics_at_start()).await
 }
 

@@ -4,6 +4,7 @@ mod actions;
 mod consumer;
 mod fault_rules;
 mod http;
+mod members;
 mod reports;
 mod scram;
 mod streams_groups;

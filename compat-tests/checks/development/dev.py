@@ -12,7 +12,7 @@ import urllib.request
 from pathlib import Path
 
 from checks.protocol.applications import CONNECT
-from rig import add_option, software
+from rig import add_option, software, wire
 from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.default_clients import CONSUMERS, PARTITIONS, Desk, desk, run_tool
@@ -22,7 +22,8 @@ from rig.steps import expect, require, run_steps, select_steps, total, until
 PATIENCE = 20
 # More than a removal takes, and less than any session timeout.
 STOPPED_SECONDS = 5
-REMOVAL = "its session (has )?expired"
+CLOSED = "its connection has closed"
+REMOVAL = f"its session (has )?expired|{CLOSED}"
 
 
 def expect_no_removal(site: Desk) -> None:
@@ -35,7 +36,7 @@ def a_restarted_application_does_not_wait_for_its_predecessor(binary: Path, clie
         site.feed()
         site.launch(client).start().wait_for(PARTITIONS).signal(signal.SIGKILL)
         site.launch(client).start().wait_for(PARTITIONS, PATIENCE)
-        expect(REMOVAL, site.broker.log.read_text())
+        expect(CLOSED, site.broker.log.read_text())
         require("waits for up to" not in site.broker.log.read_text(), "a hint announces a wait that does not come")
 
 
@@ -83,6 +84,33 @@ def a_member_that_a_rule_sends_away_stays(binary: Path) -> None:
         second.start()
         time.sleep(2 * STOPPED_SECONDS)
         expect_no_removal(site)
+
+
+def a_connected_member_stays_beside_many_readers(binary: Path) -> None:
+    """They fill the budget of what hints remember."""
+    with desk(binary) as site:
+        site.feed()
+        wire.create_topic(site.address, "wide", 500)
+        second = site.launch("librdkafka")
+        site.launch("librdkafka").start().wait_for(PARTITIONS).signal(signal.SIGSTOP)
+        readers = [wire.Connection(site.address) for _ in range(200)]
+        for reader in readers:
+            reader.call(wire.fetch("wide", dict.fromkeys(range(500), 0)))
+        second.start()
+        time.sleep(PATIENCE)
+        expect_no_removal(site)
+
+
+def a_reset_and_a_restart_need_no_hints(binary: Path) -> None:
+    url = f"127.0.0.1:{free_ports(1)[0]}"
+    for is_dev in (False, True):
+        with desk(binary, is_dev, settings=["ottla.hints.enable=false", "ottla.faults.enable=true", f"ottla.http.listener={url}"]) as site:
+            site.feed()
+            site.launch("librdkafka").start().wait_for(PARTITIONS).signal(signal.SIGKILL)
+            second = site.launch("librdkafka")
+            if not is_dev:
+                software.sh([binary, "faults", "reset", "--keep-topics", "--url", url])
+            second.start().wait_for(PARTITIONS, PATIENCE)
 
 
 def streams_waits_for_a_late_source_topic_as_long_as_on_kafka(binary: Path) -> None:
@@ -156,7 +184,8 @@ def connect_starts_with_its_default_of_three_replicas(binary: Path) -> None:
 CLIENT_STEPS = [a_restarted_application_does_not_wait_for_its_predecessor, the_old_process_can_end_after_the_new_one_has_joined,
                 a_process_in_a_debugger_stays_until_it_is_killed, a_client_that_only_reconnects_stays]
 STEPS = [a_topic_for_three_brokers_works_on_one, a_node_that_is_down_lowers_nothing, the_first_write_of_kafka_go_creates_its_topic,
-         connect_starts_with_its_default_of_three_replicas, a_member_that_a_rule_sends_away_stays, streams_waits_for_a_late_source_topic_as_long_as_on_kafka]
+         connect_starts_with_its_default_of_three_replicas, a_member_that_a_rule_sends_away_stays, streams_waits_for_a_late_source_topic_as_long_as_on_kafka,
+         a_connected_member_stays_beside_many_readers, a_reset_and_a_restart_need_no_hints]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

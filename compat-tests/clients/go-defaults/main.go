@@ -7,7 +7,9 @@ import (
 	"io"
 	"log"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/IBM/sarama"
 	"github.com/segmentio/kafka-go"
@@ -40,11 +42,36 @@ func main() {
 	fmt.Println("closed")
 }
 
+func handle(partition int, value []byte, commit func() error) {
+	fmt.Println(partition)
+	if string(value) != "record" {
+		fmt.Println(string(value))
+	}
+	if string(value) != "breakpoint" {
+		return
+	}
+	if os.Getenv("SKIP_BREAKPOINT") == "" {
+		must(os.Setenv("SKIP_BREAKPOINT", "1"))
+		// Another thread can get the signal, and this one would run on for a moment.
+		resumed := make(chan os.Signal, 1)
+		signal.Notify(resumed, syscall.SIGCONT)
+		must(syscall.Kill(os.Getpid(), syscall.SIGSTOP))
+		<-resumed
+	}
+	if err := commit(); err != nil {
+		fmt.Println(err)
+	} else {
+		fmt.Println("committed")
+	}
+}
+
 func consumeWithFranz(ctx context.Context, brokers []string, name string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name))
 	must(err)
 	for ctx.Err() == nil {
-		client.PollFetches(ctx).EachRecord(func(record *kgo.Record) { fmt.Println(record.Partition) })
+		client.PollFetches(ctx).EachRecord(func(record *kgo.Record) {
+			handle(int(record.Partition), record.Value, func() error { return client.CommitRecords(ctx, record) })
+		})
 	}
 	client.Close()
 }
@@ -53,7 +80,7 @@ func consumeWithKafkaGo(ctx context.Context, brokers []string, name string) {
 	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: brokers, GroupID: name, Topic: name})
 	for ctx.Err() == nil {
 		if message, err := reader.FetchMessage(ctx); err == nil {
-			fmt.Println(message.Partition)
+			handle(message.Partition, message.Value, func() error { return reader.CommitMessages(ctx, message) })
 		}
 	}
 	must(reader.Close())
@@ -75,9 +102,13 @@ type printer struct{}
 func (printer) Setup(sarama.ConsumerGroupSession) error   { return nil }
 func (printer) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
-func (printer) ConsumeClaim(_ sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+func (printer) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for message := range claim.Messages() {
-		fmt.Println(message.Partition)
+		handle(int(message.Partition), message.Value, func() error {
+			session.MarkMessage(message, "")
+			session.Commit()
+			return session.Context().Err()
+		})
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.streams.KafkaStreams;
@@ -36,12 +37,32 @@ public class Defaults {
         System.out.println("closed");
     }
 
+    static void handle(int partition, String value, Runnable commit) {
+        System.out.println(partition);
+        if (!value.equals("record")) {
+            System.out.println(value);
+        }
+        if (value.equals("breakpoint")) {
+            breakpoint(commit);
+        }
+    }
+
+    /** A debugger stops here. */
+    static void breakpoint(Runnable commit) {
+        try {
+            commit.run();
+            System.out.println("committed");
+        } catch (KafkaException error) {
+            System.out.println(error);
+        }
+    }
+
     static void consume(String address, String name, String protocol, CompletableFuture<Void> closing) {
         Map<String, Object> settings = Map.of("bootstrap.servers", address, "group.id", name, "group.protocol", protocol);
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(name));
             while (!closing.isDone()) {
-                consumer.poll(POLL).forEach(record -> System.out.println(record.partition()));
+                consumer.poll(POLL).forEach(record -> handle(record.partition(), record.value(), consumer::commitSync));
             }
         }
     }
@@ -73,7 +94,7 @@ public class Defaults {
     static class Printer extends ContextualProcessor<String, String, Void, Void> {
         @Override
         public void process(Record<String, String> record) {
-            System.out.println(context().taskId().partition());
+            handle(context().taskId().partition(), record.value(), context()::commit);
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::faults::apis::is_client_id_of_nodes;
 use crate::faults::recent::Summary;
 use crate::fetch_sessions::FetchContext;
 use crate::log::OffsetSpec;
+use crate::members::MemberRequest;
 use crate::network::{ConnectionInfo, MismatchObserver};
 use crate::partition::waiters::Isolation;
 use crate::partition::{PartitionError, Readable};
@@ -31,9 +32,6 @@ pub trait Observer: MismatchObserver + Any {
     fn request(&self, origin: &Origin<'_>, event: Event<'_>);
 
     fn group(&self, group: &Arc<str>, event: GroupEvent);
-
-    /// True if the connection of a member's last request is known to have closed, and not by a rule.
-    fn has_disconnected(&self, group: &str, member: &str) -> bool;
 
     /// Responds to the observer of another node, which asks in a tagged field of DescribeCluster.
     fn respond<'a>(
@@ -121,16 +119,11 @@ pub enum Event<'a> {
 
     /// This node was named as a coordinator.
     CoordinatorFound(&'a ClusterImage),
-    /// A request for a group has found its coordinator elsewhere, loading or unable to commit.
-    CoordinatorFailed(ErrorCode),
-    /// A client asks to become a member.
-    Joining {
-        group: &'a str,
-    },
     MemberSeen {
         group: &'a str,
-        member: &'a str,
         request: MemberRequest,
+        /// It is the member's first request to this node.
+        is_first: bool,
     },
     /// A client commits offsets, also in a transaction.
     Committing {
@@ -159,29 +152,6 @@ pub enum Event<'a> {
     /// A change of topics has a timeout of 0 or less, so it expires before it begins.
     ExpiredAtOnce,
     SettingsRefused(RefusedSettings<'a>),
-}
-
-/// What a request of a member was about.
-#[derive(Clone, Copy, Debug)]
-pub enum MemberRequest {
-    Join {
-        /// Only a classic member names its own.
-        session_timeout: Option<Duration>,
-        /// Java and librdkafka send their `max.poll.interval.ms`.
-        rebalance_timeout: Duration,
-        /// It has done its part in a rebalance that has not ended.
-        is_waiting: bool,
-    },
-    Assignment,
-    /// Comes before the coordinator's event.
-    Leave,
-    Other,
-}
-
-impl MemberRequest {
-    pub fn heartbeat(has_assignment: bool) -> Self {
-        if has_assignment { Self::Assignment } else { Self::Other }
-    }
 }
 
 #[derive(Debug)]

@@ -18,6 +18,7 @@ mod first_batches;
 mod large_requests;
 pub mod log_limit;
 pub mod markers;
+pub mod members;
 pub mod metadata_answers;
 pub mod metrics;
 mod other_brokers;
@@ -123,6 +124,8 @@ pub struct BrokerParts {
     pub down_conversions: DownConversions,
     /// Coordinates the groups whose shards this broker leads.
     pub groups: GroupCoordinator,
+    /// The connections of their members.
+    pub members: Arc<members::Members>,
     /// Transactions of the shards that this broker leads.
     pub transactions: TransactionCoordinator,
     /// The share coordinator of this broker, and calls to all share coordinators.

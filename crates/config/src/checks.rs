@@ -249,11 +249,6 @@ fn warnings(config: &Config) -> Vec<String> {
              broker.session.timeout.ms ({session} ms)"
         ));
     }
-    let timeout = keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS;
-    if config.get(timeout) >= 0 && !config.get(keys::OTTLA_HINTS_ENABLE) {
-        let origin = config.origin(timeout.name).unwrap_or_default();
-        odd.push(format!("{} ({origin}) has no effect without ottla.hints.enable", timeout.name));
-    }
     odd
 }
 

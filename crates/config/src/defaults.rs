@@ -75,12 +75,7 @@ const DEV_ORIGIN: &str = "--dev";
 
 /// Adds the rows of [`DEV`] that are not set, if the settings ask for them.
 pub(crate) fn add_dev(settings: &mut GivenSettings) {
-    // An invalid value is reported later, like that of any key.
-    let switch = settings.get(keys::OTTLA_DEV_ENABLE.name);
-    if !matches!(
-        switch.map(|it| Value::parse(Type::Boolean, &it.text)),
-        Some(Ok(Value::Boolean(true)))
-    ) {
+    if !is_on(settings, keys::OTTLA_DEV_ENABLE.name) {
         return;
     }
     for (key, value) in DEV {
@@ -95,6 +90,24 @@ pub(crate) fn add_dev(settings: &mut GivenSettings) {
             .entry(key.to_owned())
             .or_insert_with(|| Given { text, origin: DEV_ORIGIN.to_owned() });
     }
+}
+
+/// With `--breakpoints`, a member can be silent so long.
+pub const MAX_BREAKPOINT_MS: i64 = 3_600_000;
+
+/// By default the broker would close the connection of a stopped member after ten minutes.
+pub(crate) fn add_breakpoints(settings: &mut GivenSettings) {
+    if is_on(settings, keys::OTTLA_BREAKPOINTS_ENABLE.name) {
+        let idle =
+            Given { text: MAX_BREAKPOINT_MS.to_string(), origin: "--breakpoints".to_owned() };
+        settings.entry(keys::CONNECTIONS_MAX_IDLE_MS.name.to_owned()).or_insert(idle);
+    }
+}
+
+/// An invalid value is reported later, like that of any key.
+fn is_on(settings: &GivenSettings, switch: &str) -> bool {
+    let value = settings.get(switch).map(|it| Value::parse(Type::Boolean, &it.text));
+    matches!(value, Some(Ok(Value::Boolean(true))))
 }
 
 impl Config {
@@ -167,8 +180,10 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_needs_hints_says_so() {
-        let config = dev_with(&[("ottla.hints.enable", "false")]);
-        assert!(config.warnings()[0].starts_with("ottla.group.disconnect.timeout.ms"));
+    fn only_breakpoints_keep_idle_connections_longer() {
+        let on = ("ottla.breakpoints.enable", "true");
+        let idle = |settings| dev_with(settings).get(keys::CONNECTIONS_MAX_IDLE_MS);
+        let own = [on, ("connections.max.idle.ms", "5000")];
+        assert_eq!([idle(&[]), idle(&own[..1]), idle(&own)], [600_000, 3_600_000, 5000]);
     }
 }

@@ -300,7 +300,7 @@ mod tests {
     fn keys_are_unique_in_each_scope() {
         let count = |scope| table().of(scope).count();
         // 379 of Kafka's static keys, three that are only dynamic, and 40 of Ottla.
-        assert_eq!(count(Scope::Broker), 422);
+        assert_eq!(count(Scope::Broker), 423);
         assert_eq!(count(Scope::Topic), 39);
         assert_eq!(count(Scope::Group), 27);
         assert_eq!(count(Scope::ClientMetrics), 3);

@@ -33,6 +33,8 @@ pub struct Flags<'a> {
     pub schema_registry: bool,
     /// Use the defaults for development.
     pub dev: bool,
+    /// Keep the members of groups that a debugger has stopped.
+    pub breakpoints: bool,
     /// The folder that a new cluster loads.
     pub seed: Option<&'a str>,
     /// USER:PASSWORD of an added listener with SASL_SSL.
@@ -76,7 +78,10 @@ impl Flags<'_> {
             set_port(settings, port, self.fixed_address)?;
         }
         if self.dev {
-            enable_dev(settings);
+            enable(settings, keys::OTTLA_DEV_ENABLE.name, "--dev");
+        }
+        if self.breakpoints {
+            enable(settings, keys::OTTLA_BREAKPOINTS_ENABLE.name, "--breakpoints");
         }
         self.set_values(settings)?;
         self.add_registry(settings);
@@ -205,10 +210,9 @@ pub fn as_log_dir<'p>(flag: &str, directory: &'p Path) -> Result<&'p str, Config
 
 /// As any flag, it takes precedence over file and variables. An override can turn it off, which is how
 /// `ottla run` gets Kafka's timers.
-fn enable_dev(settings: &mut GivenSettings) {
-    let key = keys::OTTLA_DEV_ENABLE.name;
+fn enable(settings: &mut GivenSettings, key: &str, flag: &str) {
     if settings.get(key).is_none_or(|it| it.origin != OVERRIDE) {
-        settings.insert(key.into(), Given { text: "true".into(), origin: "--dev".into() });
+        settings.insert(key.into(), Given { text: "true".into(), origin: flag.into() });
     }
 }
 

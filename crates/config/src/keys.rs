@@ -258,6 +258,7 @@ keys! {
     OFFSETS_TOPIC_REPLICATION_FACTOR: i16 = "offsets.topic.replication.factor",
     OFFSETS_TOPIC_SEGMENT_BYTES: i32 = "offsets.topic.segment.bytes",
     OTTLA_AUTO_CREATE_TOPICS_WAIT_ENABLE: bool = "ottla.auto.create.topics.wait.enable",
+    OTTLA_BREAKPOINTS_ENABLE: bool = "ottla.breakpoints.enable",
     OTTLA_COMPRESSED_RECORDS_CHECK_ENABLE: bool = "ottla.compressed.records.check.enable",
     OTTLA_CREATE_TOPICS: Option<String> = "ottla.create.topics",
     OTTLA_CREATE_TOPICS_FILE: Option<String> = "ottla.create.topics.file",

@@ -189,6 +189,7 @@ impl Config {
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         kafka3::translate_defaults(&mut gathered.settings);
         defaults::add_dev(&mut gathered.settings);
+        defaults::add_breakpoints(&mut gathered.settings);
         let mut container = None;
         if variables.is_in_image() {
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);

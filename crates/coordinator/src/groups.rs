@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::group::command::GroupEvent;
-use ottla_groups::Kind;
+use ottla_groups::{Kind, SilentMember};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -45,10 +45,14 @@ pub struct GroupEnvironment {
     metadata: Mutex<Option<Arc<Metadata>>>,
     rebalances: [AtomicU64; 4],
     observer: Box<Observer>,
+    keeps: Box<Keeps>,
 }
 
 /// Is told what happens in a group. It must not block.
 type Observer = dyn Fn(Arc<str>, GroupEvent) + Send + Sync;
+
+/// See [`Environment::keeps`].
+type Keeps = dyn Fn(&str, SilentMember<'_>) -> bool + Send + Sync;
 
 impl GroupEnvironment {
     /// `image` returns the newest metadata of the node.
@@ -56,9 +60,10 @@ impl GroupEnvironment {
         image: impl Fn() -> Arc<ClusterImage> + Send + Sync + 'static,
         config: RuntimeConfig,
         observer: Box<Observer>,
+        keeps: Box<Keeps>,
     ) -> Arc<Self> {
         let (metadata, rebalances) = Default::default();
-        Arc::new(Self { image: Box::new(image), config, metadata, rebalances, observer })
+        Arc::new(Self { image: Box::new(image), config, metadata, rebalances, observer, keeps })
     }
 }
 
@@ -78,6 +83,10 @@ impl Environment for GroupEnvironment {
             Arc::make_mut(metadata).update(image, config);
         }
         metadata.clone()
+    }
+
+    fn keeps(&self, group: &str, member: SilentMember<'_>) -> bool {
+        (self.keeps)(group, member)
     }
 
     fn count_rebalance(&self, kind: Kind) {

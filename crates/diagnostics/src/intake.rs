@@ -4,14 +4,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::broker::BrokerParts;
-use crate::broker::events::{Event, MemberRequest, Observer, Origin};
+use crate::broker::events::{Event, Observer, Origin};
 use crate::broker::faults::recent::cut;
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::GroupEvent;
 use crate::hints::{Hints, evidence};
 use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
 use crate::partition::waiters::Isolation;
+use crate::protocol::RawTaggedField;
 use crate::protocol::apis::Api;
-use crate::protocol::{ErrorCode, RawTaggedField};
 use crate::recorder::{Finding, Session};
 use crate::types::TopicPartition;
 use crate::{Diagnostics, charts, report};
@@ -33,21 +34,14 @@ impl Observer for Diagnostics {
                     if matches!(origin.api, Api::OffsetFetch) {
                         session.end_offset_fetch();
                     }
-                    if summary.rule.is_some()
-                        && (!summary.responded
-                            || summary.error.is_some_and(|it| self.sends_away(it)))
-                    {
-                        session.cut_off();
-                    }
                     session.end_request(origin, summary, took);
                 }
             }
-            Event::MemberSeen { group, member, request } => {
-                self.member_seen(origin, group, member, request);
+            Event::MemberSeen { group, request, is_first } => {
+                self.use_group(origin, group, request, is_first);
             }
-            // Not for its member: some clients commit on a connection that they close afterwards.
             Event::Committing { group } => {
-                self.member_seen(origin, group, "", MemberRequest::Other)
+                self.use_group(origin, group, MemberRequest::Other, false)
             }
             _ => match &self.hints {
                 Some(hints) => self.with_hints(hints, origin, &event),
@@ -60,7 +54,11 @@ impl Observer for Diagnostics {
     fn group(&self, group: &Arc<str>, event: GroupEvent) {
         match (event, &self.hints) {
             (GroupEvent::Member(change), Some(hints)) => {
-                self.recorder.member_changed(group, &change);
+                let contact = self.members.contact(group, &change.member);
+                self.recorder.member_changed(group, &change, contact);
+                if let Some(contact) = contact.filter(|_| !self.members.allows_breakpoints) {
+                    hints.suggest_breakpoints(group, &change, &contact);
+                }
                 hints.member_changed(group, change);
             }
             (GroupEvent::Notice(text), _) if self.has_charts => {
@@ -69,12 +67,6 @@ impl Observer for Diagnostics {
             _ => return,
         }
         self.recorder.make_room();
-    }
-
-    fn has_disconnected(&self, group: &str, member: &str) -> bool {
-        self.recorder
-            .member(group, member)
-            .is_some_and(|it| it.closed.get().is_some() && !it.was_cut_off)
     }
 
     fn respond<'a>(
@@ -120,12 +112,6 @@ fn is_librdkafka(connection: &ConnectionInfo) -> bool {
     })
 }
 
-/// After a lost connection, Sarama sends nothing for 2 s. So the end of its fetches says nothing.
-fn fetches_again_at_once(origin: &Origin<'_>) -> bool {
-    let software = origin.connection.software.get();
-    origin.client_id != "sarama" && software.is_none_or(|it| it.name != "sarama")
-}
-
 impl Diagnostics {
     /// `None` if another broker has the connection.
     #[inline]
@@ -141,22 +127,18 @@ impl Diagnostics {
         origin.connection.history.get_or_init(open).downcast_ref()
     }
 
-    /// After these errors a living member closes its connection. Only the removal of dead members is
-    /// misled by that.
-    fn sends_away(&self, error: ErrorCode) -> bool {
-        self.joins.is_some()
-            && matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable)
-    }
-
-    fn member_seen(&self, origin: &Origin<'_>, group: &str, member: &str, request: MemberRequest) {
+    fn use_group(&self, origin: &Origin<'_>, group: &str, request: MemberRequest, is_first: bool) {
         if self.has_charts || self.hints.is_some() {
             self.recorder.use_group(group);
         }
         if let Some(hints) = &self.hints
             && let Some(session) = self.session(origin)
         {
-            let is_new = session.member(group, member, request);
-            if (is_new && !member.is_empty()) || !matches!(request, MemberRequest::Other) {
+            // A tool can remove a member, and is no client of its group.
+            if !matches!(request, MemberRequest::Leave) {
+                session.use_group(group);
+            }
+            if is_first || !matches!(request, MemberRequest::Other) {
                 hints.watch_group(group);
             }
         }
@@ -185,20 +167,8 @@ impl Diagnostics {
             Event::Fetched { fetch, isolation } => {
                 let Some(session) = self.session(origin) else { return };
                 session.keep_reading(fetch);
-                if self.joins.is_some() && fetches_again_at_once(origin) {
-                    session.end_fetch();
-                }
                 if isolation == Isolation::LastStable {
                     evidence::of_committed_fetch(hints, origin, session, &fetch.lock());
-                }
-            }
-            Event::CoordinatorFailed(error) if self.sends_away(error) => {
-                self.session(origin).inspect(|session| session.cut_off());
-            }
-            Event::Joining { group } => {
-                if let Some(joins) = &self.joins {
-                    self.recorder.mark_joined(group);
-                    joins.notify_one();
                 }
             }
             Event::OffsetListed { partition, .. } => {

@@ -33,11 +33,11 @@ use ottla_system::sys;
 #[cfg(test)]
 use ottla_system::testing;
 use ottla_types as types;
-use tokio::sync::Notify;
 
 use self::hints::Hints;
 use self::recorder::Recorder;
 use crate::broker::BrokerParts;
+use crate::broker::members::Members;
 use crate::config::{RuntimeConfig, keys};
 use crate::sys::clock::Clock;
 
@@ -47,21 +47,24 @@ pub struct Diagnostics {
     pub recorder: Arc<Recorder>,
     /// `None` if they are off. Then reports do not know what clients do, either.
     pub hints: Option<Hints>,
-    /// Wakes the node when a member joins a group. `None` unless the node then removes dead members.
-    pub joins: Option<Notify>,
+    members: Arc<Members>,
     has_charts: bool,
     lists_requests: bool,
 }
 
 impl Diagnostics {
-    pub fn new(settings: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Arc<Self> {
+    pub fn new(
+        settings: &RuntimeConfig,
+        members: &Arc<Members>,
+        clock: &Arc<dyn Clock>,
+    ) -> Arc<Self> {
         let config = settings.current();
         let listens = config.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|it| !it.is_empty());
         let recorder = Recorder::new(recorder::BUDGET, Arc::clone(clock));
         let hints = || Hints::new(Arc::clone(&recorder), settings.clone());
         Arc::new(Self {
             hints: config.get(keys::OTTLA_HINTS_ENABLE).then(hints),
-            joins: (config.get(keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS) >= 0).then(Notify::new),
+            members: Arc::clone(members),
             has_charts: listens && config.get(keys::OTTLA_HTTP_VIEW_ENABLE),
             lists_requests: config.get(keys::OTTLA_FAULTS_ENABLE),
             recorder,

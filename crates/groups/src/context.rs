@@ -52,6 +52,8 @@ pub struct Outcome {
 /// What a member has done, or failed to do, that makes its group rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberChange {
+    /// Its member id.
+    pub member: Arc<str>,
     /// For a static member of a classic group, its instance id.
     pub client_id: Arc<str>,
     /// What it is.

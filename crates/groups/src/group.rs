@@ -61,6 +61,38 @@ pub struct MemberIdentity {
     pub client: Arc<str>,
 }
 
+/// A member whose session has ended.
+#[derive(Clone, Copy, Debug)]
+pub struct SilentMember<'a> {
+    /// Its member id.
+    pub id: &'a str,
+    /// How long it may be silent.
+    pub session_timeout: Duration,
+    /// Another member waits for partitions, which this one may have.
+    pub is_rebalancing: bool,
+}
+
+/// True if the member stays all the same. It is asked again after [`RETRY_DELAY`](crate::RETRY_DELAY).
+pub type Keeps<'a> = &'a dyn Fn(SilentMember<'_>) -> bool;
+
+/// Why a session ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// Its time is over, or a test says so.
+    Session,
+    /// The member's connection has closed.
+    Connection,
+}
+
+impl Expiry {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::Session => "its session has expired",
+            Self::Connection => "its connection has closed",
+        }
+    }
+}
+
 /// A partition whose offset is committed: topic, topic id and index.
 pub type CommittedPartition<'a> = (&'a str, TopicId, i32);
 
@@ -80,13 +112,19 @@ pub trait ModernGroup: Any + fmt::Debug + Send {
     fn deadline(&self) -> Option<Duration>;
 
     /// Handles the timeouts that are due.
-    fn expire(&mut self, context: &Context<'_>, out: &mut Outcome);
+    fn expire(&mut self, context: &Context<'_>, keeps: Keeps<'_>, out: &mut Outcome);
 
     /// Its members, in no particular order.
     fn members(&self) -> Vec<MemberIdentity>;
 
     /// Lets the sessions of these members expire now.
-    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome);
+    fn expire_members(
+        &mut self,
+        context: &Context<'_>,
+        ids: &[Arc<str>],
+        cause: Expiry,
+        out: &mut Outcome,
+    );
 
     /// Begins a new epoch although nothing has changed.
     fn rebalance(&mut self, out: &mut Outcome);

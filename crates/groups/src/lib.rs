@@ -85,7 +85,9 @@ mod timers;
 mod topics;
 
 pub use self::context::{ChangeCause, Client, Context, Job, JobResult, MemberChange, Outcome};
-pub use self::group::{CommittedPartition, Committer, Kind, MemberIdentity, ModernGroup};
+pub use self::group::{
+    CommittedPartition, Committer, Expiry, Keeps, Kind, MemberIdentity, ModernGroup, SilentMember,
+};
 pub use self::migration::{ClassicMember, ClassicState, Downgrade};
 pub use self::quoted::Quoted;
 pub use self::records::{Entry, Key, Part};
@@ -93,5 +95,5 @@ pub use self::settings::{
     ConsumerSettings, DeliverySettings, MembershipSettings, OffsetReset, Settings, ShareSettings,
     StreamsSettings,
 };
-pub use self::timers::Timers;
+pub use self::timers::{RETRY_DELAY, Timers};
 pub use self::topics::{Topic, Topics};

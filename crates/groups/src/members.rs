@@ -1,5 +1,6 @@
 //! The members of a group: who may join, who is fenced, who is late, and who may commit. `[P]`
 
+use std::cell::OnceCell;
 use std::mem;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,7 +11,10 @@ use ottla_protocol::{ApiError, ErrorCode};
 
 use crate::counts::Counts;
 use crate::member::{CurrentAssignment, Member, MemberMetadata, State};
-use crate::{CommittedPartition, Committer, Context, MemberIdentity, Timers};
+use crate::{
+    ChangeCause, CommittedPartition, Committer, Context, Keeps, MemberChange, MemberIdentity,
+    SilentMember, Timers,
+};
 
 /// Approximate maximum memory of the members of a consumer or streams group. Kafka has no such limit.
 pub const MAX_GROUP_BYTES: usize = 128 << 20;
@@ -38,6 +42,14 @@ pub struct Expired {
     pub late: IndexMap<Arc<str>, Timeout>,
     /// The ids that had a session, but whose records were never appended.
     pub never_stored: Vec<Arc<str>>,
+}
+
+impl Expired {
+    /// The sessions of these members have ended, whatever their timers say.
+    pub fn sessions(ids: &[Arc<str>]) -> Self {
+        let late = ids.iter().map(|id| (id.clone(), Timeout::Session)).collect();
+        Self { late, never_stored: Vec::new() }
+    }
 }
 
 /// The members by their ids. It reads as a map; changes keep the indexes up to date.
@@ -237,6 +249,18 @@ impl<M: MemberMetadata> Members<M> {
         members.collect()
     }
 
+    /// Call it while the member is still there.
+    pub fn departure(&self, id: &str, cause: ChangeCause) -> Option<MemberChange> {
+        let Member { id, metadata, .. } = self.members.get(id)?;
+        let client_id = metadata.client().id.clone();
+        Some(MemberChange {
+            member: id.clone(),
+            client_id,
+            cause,
+            has_others: self.members.len() > 1,
+        })
+    }
+
     /// Kafka's name for the state of a group with these members.
     pub fn state_name(&self, group_epoch: i32, target_epoch: i32) -> &'static str {
         if self.members.is_empty() {
@@ -258,6 +282,11 @@ fn wrong_epoch(metadata: &impl MemberMetadata) -> ErrorCode {
     }
 }
 
+fn session_timeout<M: MemberMetadata>(context: &Context<'_>, metadata: &M) -> Duration {
+    let of_group = context.settings.membership(M::KIND).session_timeout;
+    metadata.classic_session_timeout().unwrap_or(of_group)
+}
+
 /// Timers. A decision starts them for a member as it will be when the records are replayed.
 impl<M: MemberMetadata> Members<M> {
     pub fn timers(&mut self, timeout: Timeout) -> &mut Timers {
@@ -274,13 +303,7 @@ impl<M: MemberMetadata> Members<M> {
     }
 
     pub fn extend_session(&mut self, context: &Context<'_>, id: &Arc<str>, metadata: &M) {
-        let of_group = context.settings.membership(M::KIND).session_timeout;
-        let timeout = metadata.classic_session_timeout().unwrap_or(of_group);
-        self.timers(Timeout::Session).set(id, context.now + timeout);
-    }
-
-    pub fn end_sessions(&mut self, context: &Context<'_>, ids: &[Arc<str>]) {
-        ids.iter().for_each(|id| self.timers(Timeout::Session).set(id, context.now));
+        self.timers(Timeout::Session).set(id, context.now + session_timeout(context, metadata));
     }
 
     /// Classic members revoke between a sync and a join, which have their own timeouts.
@@ -301,10 +324,22 @@ impl<M: MemberMetadata> Members<M> {
         self.timers.iter().filter_map(Timers::deadline).min()
     }
 
-    pub fn expired(&mut self, now: Duration) -> Expired {
+    pub fn expired(&mut self, context: &Context<'_>, keeps: Keeps<'_>) -> Expired {
+        let waiting = OnceCell::new();
         let mut expired = Expired::default();
         for timeout in [Timeout::Session, Timeout::Revocation, Timeout::Join, Timeout::Sync] {
-            for id in self.timers(timeout).due(now) {
+            for id in self.timers(timeout).due(context.now) {
+                if let Some(member) = self.members.get(&id).filter(|_| timeout == Timeout::Session)
+                {
+                    let waits = |it: &&Member<M>| it.current.state == State::Unreleased;
+                    let waiting =
+                        *waiting.get_or_init(|| self.members.values().filter(waits).count());
+                    let is_rebalancing = waiting > usize::from(waits(&member));
+                    let session_timeout = session_timeout(context, &member.metadata);
+                    if keeps(SilentMember { id: &id, session_timeout, is_rebalancing }) {
+                        continue;
+                    }
+                }
                 // The records of the decision that started the timer may have been refused.
                 let applies =
                     |it: &Member<M>| timeout != Timeout::Revocation || it.current.is_revoking();

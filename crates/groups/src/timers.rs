@@ -10,7 +10,7 @@ use ottla_types::SortedSet;
 
 /// A timer that has fired and was not cancelled fires again after this time, because the records
 /// about it may not have been appended.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A deadline for each key. Postponing one, as each heartbeat does, takes one lookup.
 #[derive(Clone, Debug)]

@@ -50,7 +50,7 @@ impl Call {
 /// Emits the events of a request without its context.
 pub(super) struct Emitter {
     pub broker: Arc<BrokerParts>,
-    connection: Arc<ConnectionInfo>,
+    pub connection: Arc<ConnectionInfo>,
     client_id: String,
     api: Api,
     api_version: i16,

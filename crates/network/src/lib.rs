@@ -120,13 +120,15 @@ pub struct ConnectionInfo {
     pub on_close: OnceLock<Arc<CloseHook>>,
     /// What the dispatcher remembers of earlier requests, if anything.
     pub history: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// What tells the members of groups that use the connection of its end.
+    pub members: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 impl ConnectionInfo {
     /// A session without requests so far.
     pub fn new(listener: Arc<ListenerInfo>, principal: Principal, peer: SocketAddr) -> Self {
-        let (software, on_close, history) = Default::default();
-        Self { listener, principal, peer, software, on_close, history }
+        let (software, on_close, history, members) = Default::default();
+        Self { listener, principal, peer, software, on_close, history, members }
     }
 }
 

@@ -26,6 +26,7 @@ use super::{
     StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
     unsupported,
 };
+use crate::broker::members;
 use crate::broker::seed::is_loading;
 use crate::broker::{BrokerParts, advertised, failure_detection};
 use crate::cluster::{ClusterImage, features};
@@ -210,8 +211,9 @@ impl Core {
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
         if parts.is_observed {
             control.spawn(hints::run(parts.clone()));
-            control.spawn(crate::dead_members::run(parts.clone()));
         }
+        control.spawn(members::remove_dead_members(parts.clone()));
+        control.spawn(members::forget_former_members(parts.clone()));
         let (heartbeats, lifecycle) =
             registered.lifecycle(parts, applied.clone(), failure.directories());
         control.spawn(heartbeats.run());

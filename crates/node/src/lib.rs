@@ -10,7 +10,6 @@ pub mod authorizer;
 mod background;
 mod cleaner;
 pub mod core;
-mod dead_members;
 mod directories;
 mod failure;
 mod follower;

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::broker::events::Observer;
 use crate::broker::faults::FaultState;
+use crate::broker::members::Members;
 use crate::broker::share::persister::Persister;
 use crate::broker::tiering::Tiering;
 use crate::broker::{
@@ -45,8 +46,16 @@ pub fn parts(
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = partitions(node_id, settings, store, platform);
-    let diagnostics = Diagnostics::new(settings, &platform.clock);
-    let groups = groups(node_id, settings, controller.watch(), diagnostics.clone(), platform);
+    let members = Members::new(&config, platform.clock.clone());
+    let diagnostics = Diagnostics::new(settings, &members, &platform.clock);
+    let groups = groups(
+        node_id,
+        settings,
+        controller.watch(),
+        diagnostics.clone(),
+        members.clone(),
+        platform,
+    );
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let listener = config.node().inter_broker_listener.clone();
@@ -88,6 +97,7 @@ pub fn parts(
             .map(|it| Tiering::new(it, settings, &platform.clock)),
         fetch_sessions: FetchSessions::new(sessions.max(0) as usize, platform.random.clone()),
         groups,
+        members,
         transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
         share_state,
         markers,
@@ -135,12 +145,17 @@ fn groups(
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
     observer: Arc<dyn Observer>,
+    members: Arc<Members>,
     platform: &Platform,
 ) -> GroupCoordinator {
     let observer = Box::new(move |group, event| observer.group(&group, event));
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
-    let environment =
-        GroupEnvironment::new(move || newest.borrow().clone(), settings.clone(), observer);
+    let environment = GroupEnvironment::new(
+        move || newest.borrow().clone(),
+        settings.clone(),
+        observer,
+        Box::new(move |group, member| members.keeps(group, member)),
+    );
     let topic_id = move |name: &str| images.borrow().topic(name).map(|topic| topic.id);
     GroupCoordinator::of_groups(node_id, config, environment, topic_id, platform.clock.clone())
 }

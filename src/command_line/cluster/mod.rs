@@ -68,6 +68,9 @@ pub struct Arguments {
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
+    /// Let consumers keep their partitions in a debugger.
+    #[arg(long)]
+    breakpoints: bool,
     /// Start with the topics, schemas and records of this folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,

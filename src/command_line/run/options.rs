@@ -42,6 +42,9 @@ pub struct Options {
     /// The default. --override ottla.dev.enable=false gives Kafka's timers.
     #[arg(long)]
     dev: bool,
+    /// Let consumers keep their partitions in a debugger.
+    #[arg(long)]
+    breakpoints: bool,
     /// The default: remove the data at the end.
     #[arg(long, conflicts_with = "data_dir")]
     temporary: bool,
@@ -110,6 +113,7 @@ impl Options {
             }
             None => all.extend(["--temporary".into(), "--port=0".into()]),
         }
+        all.extend(self.breakpoints.then(|| "--breakpoints".into()));
         all.extend(self.seed.iter().map(|folder| format!("--seed={folder}").into()));
         let AddedListeners { sasl_ssl, docker_port } = &self.listeners;
         all.extend(sasl_ssl.iter().map(|login| format!("--sasl-ssl={login}").into()));

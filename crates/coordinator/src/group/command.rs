@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Job, JobResult, Kind, MemberChange, MemberIdentity};
+use ottla_groups::{Expiry, Job, JobResult, Kind, MemberChange, MemberIdentity};
 
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
@@ -18,6 +18,7 @@ commands! {
     ListOne => Listed(Vec<Listing>),
     KindOf => Kind(Option<Kind>),
     Delete => Done(ErrorCode),
+    ListAllMembers => AllMembers(Vec<GroupMember>),
 
     // Failures on demand
     ListMembers => Members(Option<Vec<MemberIdentity>>),
@@ -150,6 +151,7 @@ impl Command {
             Self::Share(command) => Some(command.group()),
             Self::Streams(command) => Some(command.group()),
             Self::List(_)
+            | Self::ListAllMembers(_)
             | Self::TopicsDeleted(_)
             | Self::TopicsMissing(_)
             | Self::EndTransaction(_) => None,
@@ -173,6 +175,17 @@ pub struct KindOf(pub Arc<str>);
 #[derive(Clone, Debug)]
 pub struct ListMembers(pub Arc<str>);
 
+/// The members of all groups, also those whose records are not committed.
+#[derive(Clone, Debug)]
+pub struct ListAllMembers;
+
+/// The ids of a member and of its group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupMember {
+    pub group: Arc<str>,
+    pub member: Arc<str>,
+}
+
 /// Starts a rebalance that no member has caused. `UNKNOWN_MEMBER_ID` if there are no members.
 #[derive(Clone, Debug)]
 pub struct Rebalance(pub Arc<str>);
@@ -189,6 +202,7 @@ pub struct RaiseOffsets {
 pub struct ExpireMembers {
     pub group: Arc<str>,
     pub members: Vec<Arc<str>>,
+    pub cause: Expiry,
 }
 
 /// Waits briefly until a group has no running job, so that its next response has their results.
@@ -270,6 +284,8 @@ pub enum Answer {
     Kind(Option<Kind>),
     /// To ListMembers; none when there is no such group.
     Members(Option<Vec<MemberIdentity>>),
+    /// To ListAllMembers.
+    AllMembers(Vec<GroupMember>),
     /// To a command of a consumer group.
     Consumer(consumer::Answer),
     /// To a command of a share group.

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_groups::{Context, Kind, Settings, Topic, Topics};
+use ottla_groups::{Context, Kind, Settings, SilentMember, Topic, Topics};
 
 use super::settings::group_settings;
 use crate::cluster::{self, Change, ClusterImage, ResourceType};
@@ -18,6 +18,8 @@ use crate::sys::hash::HashMap;
 pub trait Environment: fmt::Debug + Send + Sync {
     /// The newest metadata.
     fn metadata(&self) -> Arc<Metadata>;
+    /// True if a member of this group stays although its session has ended.
+    fn keeps(&self, group: &str, member: SilentMember<'_>) -> bool;
     /// Counts a rebalance, for monitoring.
     fn count_rebalance(&self, kind: Kind);
 }

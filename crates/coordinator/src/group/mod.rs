@@ -25,7 +25,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_groups::Kind;
+use ottla_groups::{Keeps, Kind};
 
 pub use self::classic::ClassicConfig;
 use self::classic::{LoadingGroups, refuse_join, refuse_sync};
@@ -339,6 +339,9 @@ impl GroupMachine {
             Command::ListMembers(it) => {
                 Decision::answer(ticket, Answer::Members(self.members(&it.0)))
             }
+            Command::ListAllMembers(_) => {
+                Decision::read(ticket, Answer::AllMembers(self.all_members()))
+            }
             Command::Rebalance(it) => self.rebalance(now, ticket, &it.0),
             Command::RaiseOffsets(it) => self.raise_offsets(ticket, &it),
             Command::ExpireMembers(it) => self.expire_members(now, ticket, &it),
@@ -495,7 +498,10 @@ impl Machine for GroupMachine {
             let Some(slot) = self.groups.get_mut(&id) else { continue };
             slot.armed = None;
             match &mut slot.group {
-                Group::Classic(group) => group.expire(now, &self.config.classic, &mut out),
+                Group::Classic(group) => {
+                    let keeps: Keeps<'_> = &|member| self.environment.keeps(&id, member);
+                    group.expire(now, keeps, &self.config.classic, &mut out);
+                }
                 Group::Modern(_) => return self.expire_modern(now, &id),
             }
             expired.push(id);
@@ -542,6 +548,7 @@ fn failed(answer: Answer, error: ErrorCode) -> Answer {
         | Answer::Listed(_)
         | Answer::Kind(_)
         | Answer::Members(_)
+        | Answer::AllMembers(_)
         | Answer::Failed(_) => answer,
     }
 }

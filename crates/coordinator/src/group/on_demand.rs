@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_groups::{Context, MemberIdentity, ModernGroup, Outcome};
 
 use super::classic::{ClassicConfig, ClassicGroup};
-use super::command::{Answer, ExpireMembers, RaiseOffsets};
+use super::command::{Answer, ExpireMembers, GroupMember, RaiseOffsets};
 use super::kind::Group;
 use super::records::{CommittedOffset, GroupRecord};
 use super::{Access, GroupMachine, Out};
@@ -23,6 +23,16 @@ impl GroupMachine {
             Group::Classic(group) => group.identities(),
             Group::Modern(group) => group.rules.members(),
         })
+    }
+
+    pub(super) fn all_members(&self) -> Vec<GroupMember> {
+        let mut all = Vec::new();
+        for group in self.groups.keys() {
+            for member in self.members(group).unwrap_or_default() {
+                all.push(GroupMember { group: group.clone(), member: member.id });
+            }
+        }
+        all
     }
 
     pub(super) fn rebalance(&mut self, now: Now, ticket: Ticket, id: &Arc<str>) -> Out {
@@ -44,8 +54,8 @@ impl GroupMachine {
         }
         self.change(
             (now, ticket, &it.group),
-            &|group, config, out| group.expire_members(now, &it.members, config, out),
-            &|group, context, out| group.expire_members(context, &it.members, out),
+            &|group, config, out| group.expire_members(now, &it.members, it.cause, config, out),
+            &|group, context, out| group.expire_members(context, &it.members, it.cause, out),
         )
     }
 

@@ -59,7 +59,12 @@ pub fn environment() -> Arc<GroupEnvironment> {
     static CONFIG: LazyLock<RuntimeConfig> =
         LazyLock::new(|| RuntimeConfig::new(Config::from_overrides(&[]).unwrap()));
     let image = Arc::new(ClusterImage::empty("cluster"));
-    GroupEnvironment::new(move || image.clone(), CONFIG.clone(), Box::new(|_, _| ()))
+    GroupEnvironment::new(
+        move || image.clone(),
+        CONFIG.clone(),
+        Box::new(|_, _| ()),
+        Box::new(|_, _| false),
+    )
 }
 
 /// Opens the logs that are on the disk. Nothing is led yet.

@@ -14,12 +14,11 @@ use ottla_groups::Quoted;
 use super::{DEV_ADVICE, Finding};
 use crate::broker::authorizer::ResourceType;
 use crate::broker::faults::recent::cut;
+use crate::broker::members::OVERLAP_MS;
 use crate::report::state::{Group, HEARTBEAT_MS, Member};
 
 /// A client that has lost its connection is usually back after this time.
 const RECONNECT_MS: i64 = 400;
-/// A new process can join so long before the old one ends.
-pub const OVERLAP_MS: i64 = 10_000;
 
 /// `session_timeout_ms` is that of members that do not name their own. `removes_dead` is true with
 /// `--dev`.

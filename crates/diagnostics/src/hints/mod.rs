@@ -11,6 +11,7 @@
 //! is none: a test may have injected it. A node knows only its own events.
 
 mod addresses;
+mod breakpoint;
 mod dead_member;
 pub(crate) mod evidence;
 mod kafka3;
@@ -28,10 +29,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
 
-pub use self::dead_member::OVERLAP_MS;
 pub use self::watch::run;
 use crate::broker::faults::recent::cut;
 use crate::broker::log_limit::LogLimit;
+use crate::broker::members::Contact;
 use crate::config::RuntimeConfig;
 use crate::recorder::observations::Observation;
 use crate::recorder::{Finding, Recorder};
@@ -76,8 +77,24 @@ impl Hints {
     /// Reports that a member has come or gone.
     pub(crate) fn member_changed(&self, group: &str, change: MemberChange) {
         self.watch_group(group);
-        let change = MemberChange { client_id: cut(&change.client_id).into(), ..change };
+        // No rule needs the member id, so it is not kept.
+        let change = MemberChange {
+            member: Arc::default(),
+            client_id: cut(&change.client_id).into(),
+            ..change
+        };
         self.report(Observation::MemberChanged { group: cut(group).into(), change });
+    }
+
+    pub(crate) fn suggest_breakpoints(
+        &self,
+        group: &str,
+        change: &MemberChange,
+        contact: &Contact,
+    ) {
+        if let Some(hint) = breakpoint::hint(group, change, contact, self.recorder.clock.wall()) {
+            self.add(hint);
+        }
     }
 
     /// Call it when the group's assignment may have changed.

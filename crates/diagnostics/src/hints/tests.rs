@@ -27,7 +27,7 @@ fn kinds(events: impl IntoIterator<Item = Observation>) -> Vec<&'static str> {
 }
 
 fn changed(cause: ChangeCause, has_others: bool) -> Observation {
-    let change = MemberChange { client_id: "a".into(), cause, has_others };
+    let change = MemberChange { member: "a-1".into(), client_id: "a".into(), cause, has_others };
     Observation::MemberChanged { group: "g".into(), change }
 }
 

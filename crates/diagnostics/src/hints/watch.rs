@@ -52,11 +52,11 @@ async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
     let described = within(INTERVAL, describe(parts, &image, name, MAX_GROUP_BYTES)).await;
     let group = described.and_then(Result::ok).flatten();
     let Some(group) = group.filter(|it| it.members.len() <= MAX_MEMBERS) else { return false };
-    let removes_dead = Diagnostics::of(parts).joins.is_some();
+    let removes_dead = parts.members.removes_dead();
     let timeout = session_timeout_ms(parts, &image, &group);
     if let Some(hint) = dead_member::hint(&group, timeout, removes_dead) {
-        // With that mark, the node is about to remove the member.
-        if !hints.recorder.has_join_mark(name) {
+        // Otherwise the node is about to remove the member.
+        if !parts.members.is_watching(name) {
             hints.add(hint);
         }
         return true;

@@ -1,6 +1,5 @@
 //! What each connection has written and read.
 
-use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ pub(super) struct Connections {
 pub struct Connection {
     /// That of its first request.
     pub client_id: Arc<str>,
-    pub closed: Arc<OnceLock<Timestamp>>,
+    pub closed: OnceLock<Timestamp>,
     /// False if only the charts read it.
     is_for_reports: bool,
     pub traffic: Mutex<Traffic>,
@@ -48,8 +47,6 @@ pub struct Traffic {
     pub last_request: Timestamp,
     /// The same by the monotonic clock.
     now: Duration,
-    /// The arrival of its last fetch that has ended.
-    last_fetch: Timestamp,
     /// By topic and client id, since a proxy can have several on one connection.
     pub writes: Table<(Arc<str>, Arc<str>), Writes>,
     pub reads: Table<TopicPartition, Reads>,
@@ -182,7 +179,6 @@ impl Recorder {
         let traffic = Traffic {
             last_request: self.clock.wall(),
             now: self.clock.monotonic(),
-            last_fetch: Timestamp::NONE,
             writes: Table::default(),
             reads: Table::default(),
             offset_fetches: Table::default(),
@@ -197,7 +193,7 @@ impl Recorder {
         };
         let connection = Arc::new(Connection {
             client_id: cut(client_id).into(),
-            closed: Arc::default(),
+            closed: OnceLock::new(),
             is_for_reports,
             traffic: Mutex::new(traffic),
         });
@@ -223,18 +219,6 @@ impl Recorder {
             .filter(|it| it.is_for_reports)
             .cloned()
             .collect()
-    }
-
-    /// True if connections with this client id have fetched since the start of the period, and all of them
-    /// have closed before its end.
-    pub fn has_stopped_fetching(&self, client_id: &str, period: Range<Timestamp>) -> bool {
-        let mut fetchers = self.connections(period.start);
-        fetchers.retain(|it| {
-            *it.client_id == *client_id && it.traffic.lock().last_fetch >= period.start
-        });
-        let has_closed =
-            |it: &Arc<Connection>| it.closed.get().is_some_and(|it| period.contains(it));
-        !fetchers.is_empty() && fetchers.iter().all(has_closed)
     }
 
     /// True if reads or writes since that time are forgotten.
@@ -331,12 +315,6 @@ impl Session {
                 traffic.reads.touch(partition.name(), traffic.now);
             }
         }
-    }
-
-    /// For [`Recorder::has_stopped_fetching`].
-    pub fn end_fetch(&self) {
-        let traffic = &mut *self.connection.traffic.lock();
-        traffic.last_fetch = traffic.last_request;
     }
 
     pub fn number_lookup(&self, number: i32) {

@@ -3,7 +3,7 @@
 //! It has one rule: when the budget is used up, what was idle longest goes. So each entry has a size and
 //! the time of its last use, whatever it is about. A list whose readers get only its end keeps no more.
 //!
-//! Some facts are told once and needed later: where an open connection began to read, who a member is, and
+//! Some facts are told once and needed later: where an open connection began to read, and
 //! the hints and requests of the running test. Their use lasts beyond their event.
 //!
 //! Each connection has its own record and lock, so that Produce and Fetch of different clients do not
@@ -31,7 +31,6 @@ pub use self::connections::{Blocked, Reads, Session};
 pub use self::findings::Finding;
 use self::findings::Findings;
 use self::groups::Groups;
-pub use self::groups::Membership;
 use self::observations::Observations;
 use self::requests::Requests;
 use self::samples::Samples;

@@ -91,13 +91,6 @@ impl<K: Eq + Hash + Weigh, V: Weigh> Table<K, V> {
     }
 
     pub fn retain(&mut self, keep: Keep<'_>) {
-        self.retain_lasting(keep, |_, _| Duration::ZERO);
-    }
-
-    /// `lasts` tells for how long an entry is in use after its last update.
-    pub fn retain_lasting(&mut self, keep: Keep<'_>, lasts: fn(&K, &V) -> Duration) {
-        self.remove_where(|key, used, value| {
-            !keep(used + lasts(key, value), Self::SLOT + key.weigh() + value.weigh())
-        });
+        self.remove_where(|key, used, value| !keep(used, Self::SLOT + key.weigh() + value.weigh()));
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::observations::{Client, Observation};
 use super::samples::{Measure, STEP, STEPS, Sample};
 use super::*;
-use crate::broker::events::MemberRequest;
 use crate::broker::faults::recent::{EndedRequest, RequestList as _, Summary};
 use crate::protocol::apis::Api;
 use crate::sys::clock::ManualClock;
@@ -52,7 +51,7 @@ const KINDS: [fn(&Session, &Arc<str>); 12] = [
     |it, name| it.write(name, "app", 1, it.recorder.clock.monotonic()),
     |it, name| _ = it.read(&TopicPartition::new(&**name, 0), None),
     |it, name| it.offset_fetch(name, &TopicPartition::new(&**name, 0)),
-    |it, name| _ = it.member("group", name, MemberRequest::Other),
+    |it, name| it.use_group(name),
     |it, name| drop(it.recorder.open(name, true)),
     |it, name| it.recorder.use_group(name),
     |it, name| it.recorder.add_notice(name, name.repeat(50)),
@@ -81,7 +80,7 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
         for number in 0..1000 {
             clock.advance(budget::IN_USE / 4);
             steady.write(&busy, "app", 1, clock.monotonic());
-            steady.member(&busy, "member", MemberRequest::Other);
+            steady.use_group(&busy);
             flood.request(clock.monotonic(), false);
             add(&flood, &number.to_string().into());
             recorder.make_room();
@@ -102,7 +101,6 @@ fn short_connections_do_not_displace_what_a_running_test_needs() {
     paused.offset_fetch(&"group".into(), &partition);
     paused.read(&partition, None);
     paused.read(&partition, Some((Offset(3), Offset(5))));
-    recorder.open("killed", true).member("group", "dead", MemberRequest::Other);
     recorder.add_refusal(Finding::new("kind", None, String::new()));
     list_request(&recorder, 0);
     let known_after = |pause| {
@@ -113,14 +111,13 @@ fn short_connections_do_not_displace_what_a_running_test_needs() {
         [
             traffic.reads.get(&partition).unwrap().began_with_lookup,
             traffic.offset_fetches.get(&partition).is_some(),
-            recorder.member("group", "dead").is_some(),
             !recorder.refusals(Timestamp(0)).is_empty(),
             !recorder.after(0).is_empty(),
         ]
     };
-    assert_eq!(known_after(Duration::from_secs(30)), [true; 5]);
+    assert_eq!(known_after(Duration::from_secs(30)), [true; 4]);
     // A later lookup must not pass for the forgotten start, or a wait would skip records.
-    assert_eq!(known_after(budget::IN_USE), [false; 5]);
+    assert_eq!(known_after(budget::IN_USE), [false; 4]);
 }
 
 #[test]
@@ -213,13 +210,4 @@ fn a_group_stays_active_for_as_long_as_it_was_in_use() {
     assert_eq!([10, 1, 590].map(active_after), ["service test", "service", ""]);
     recorder.look_at_group("test");
     assert_eq!(active_after(5), "test");
-}
-
-#[test]
-fn a_member_that_begins_with_a_heartbeat_was_assigned_before() {
-    let recorder = recorder(BUDGET).0;
-    let session = recorder.open("app", true);
-    session.member("group", "restored", MemberRequest::Other);
-    session.member("group", "restored", MemberRequest::Assignment);
-    assert_eq!(recorder.member("group", "restored").unwrap().first_assigned, Some(Timestamp::NONE));
 }

@@ -32,8 +32,8 @@ fn silent(group: &Group) -> Option<String> {
         let silence = Some(group.now - contact.last_request).filter(|it| *it >= HEARTBEAT_MS)?;
         let interval = interval_before(contact, contact.last_request + HEARTBEAT_MS)?;
         Some(format!(
-            "For {}, {} has sent no heartbeat and stayed connected, as some consumers do that \
-             exceed their max.poll.interval.ms ({interval}).",
+            "For {}, {} has sent no heartbeat and stayed connected, as at a breakpoint. So do some \
+             consumers that exceed their max.poll.interval.ms ({interval}).",
             seconds(silence),
             named(member)
         ))
@@ -83,10 +83,7 @@ fn departed(group: &Group, departure: &Departure) -> String {
             "Client {client} dropped out {age} ago, because it did not poll within max.poll.interval.ms."
         ),
         (Exit::SessionExpired, _) => {
-            format!(
-                "Client {client} was removed {age} ago, because its heartbeats had stopped. If it still \
-             runs, it may have exceeded max.poll.interval.ms."
-            )
+            format!("Client {client} was removed {age} ago, because {}", expired(departure))
         }
         (Exit::Left, Some(interval)) => format!(
             "Client {client} left {age} ago and stayed connected, as a consumer does that exceeds \
@@ -94,6 +91,25 @@ fn departed(group: &Group, departure: &Departure) -> String {
         ),
         (Exit::Left, None) => format!("Client {client} left {age} ago."),
     }
+}
+
+/// Why the session of a member has ended.
+fn expired(departure: &Departure) -> String {
+    let Some(contact) = departure.contact else { return "its heartbeats had stopped.".to_owned() };
+    if contact.closed.is_some_and(|closed| closed <= departure.time) {
+        return "its connection had closed.".to_owned();
+    }
+    // Such a consumer sends heartbeats until the interval is over.
+    let overrun = match interval_before(contact, contact.last_request + HEARTBEAT_MS) {
+        Some(interval) => {
+            format!(" Otherwise it may have exceeded its max.poll.interval.ms ({interval}).")
+        }
+        None => String::new(),
+    };
+    format!(
+        "its session expired while it stayed connected. If a debugger had stopped it, the broker's \
+         --breakpoints keeps it while no other member waits.{overrun}"
+    )
 }
 
 /// Its `max.poll.interval.ms`, if it was a member for about that long, and was not closed.

@@ -9,6 +9,7 @@ use super::state::{Commit, Contact, Departure, Exit, Group, Member, PartitionNam
 use crate::Diagnostics;
 use crate::broker::BrokerParts;
 use crate::broker::faults::recent::cut;
+use crate::broker::members;
 use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::client::consumer::{Subscription, decode_assignment};
 use crate::cluster::ClusterImage;
@@ -21,7 +22,6 @@ use crate::protocol::messages::{
     streams_group_describe_response as streams,
 };
 use crate::protocol::{ErrorCode, Str};
-use crate::recorder::Membership;
 use crate::types::{Offset, Sort as _};
 
 /// The group without its commits; `None` if it does not exist. The members of a classic group have no
@@ -52,10 +52,10 @@ pub async fn describe(
     group.last_request = recorder.last_request_of(name).map_or(0, |it| it.0);
     for member in &mut group.members {
         member.assigned.retain(|it| image.partition(&it.0, it.1).is_some());
-        let membership = recorder.member(name, &member.id);
-        member.contact = membership.as_ref().map(contact);
-        member.is_awaited |=
-            group.state == "PreparingRebalance" && membership.is_some_and(|it| !it.is_joining);
+        let known = parts.members.contact(name, &member.id);
+        member.contact = known.map(contact);
+        member.is_awaited |= group.state == "PreparingRebalance"
+            && known.is_some_and(|it| !it.membership.is_joining);
     }
     group.departure = recorder.departure(name).map(|it| Departure {
         client_id: it.client_id.to_string(),
@@ -65,13 +65,18 @@ pub async fn describe(
             ChangeCause::Joined | ChangeCause::Left => Exit::Left,
         },
         time: it.time.0,
-        contact: it.membership.as_ref().map(contact),
+        contact: match it.cause {
+            // What matters is whether it has disconnected since.
+            ChangeCause::Left => parts.members.contact(name, &it.member).map(contact),
+            _ => it.contact.map(contact),
+        },
     });
     group.now = parts.clock.wall().0;
     Ok(Some(group))
 }
 
-fn contact(member: &Membership) -> Contact {
+fn contact(known: members::Contact) -> Contact {
+    let member = known.membership;
     let millis = |time: Duration| time.as_millis().try_into().ok();
     Contact {
         first_request: member.first_request.0,
@@ -80,7 +85,7 @@ fn contact(member: &Membership) -> Contact {
         assigned: member.assigned.0,
         rebalance_timeout_ms: member.rebalance_timeout.and_then(millis),
         session_timeout_ms: member.session_timeout.and_then(millis),
-        closed: member.closed.get().map(|it| it.0),
+        closed: known.closed.map(|it| it.0),
     }
 }
 

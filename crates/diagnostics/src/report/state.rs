@@ -185,7 +185,7 @@ pub struct Member {
     pub contact: Option<Contact>,
 }
 
-/// See [`Membership`](crate::recorder::Membership).
+/// See [`Contact`](crate::broker::members::Contact).
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Contact {

@@ -239,6 +239,7 @@ fn the_poll_interval_is_blamed_only_with_evidence() {
     assert!(is_blamed(Exit::Left, 7000, Some(15_000)));
     assert!(!is_blamed(Exit::Left, 7000, Some(7001)));
     assert!(!is_blamed(Exit::Left, 2000, None));
+    assert!(!is_blamed(Exit::SessionExpired, 7000, Some(100)));
 
     let is_silent = |last_request, interval, closed| {
         let mut group = Group { now: 20_000, ..group() };

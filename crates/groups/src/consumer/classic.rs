@@ -250,7 +250,7 @@ impl ConsumerGroup {
         for member in &leaving {
             let (group, member) = (Quoted(&self.id), Quoted(member));
             out.notices.push(format!("Group {group}: member {member} has left"));
-            self.note_departure(member.0, crate::ChangeCause::Left, out);
+            out.changes.extend(self.members.departure(member.0, crate::ChangeCause::Left));
         }
         self.remove(context, &leaving, out);
         errors

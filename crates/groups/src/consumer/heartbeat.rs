@@ -250,7 +250,7 @@ impl ConsumerGroup {
         let (group, name) = (Quoted(&self.id), Quoted(id));
         if request.epoch == LEFT {
             out.notices.push(format!("Group {group}: member {name} has left"));
-            self.note_departure(id, crate::ChangeCause::Left, out);
+            out.changes.extend(self.members.departure(id, crate::ChangeCause::Left));
             self.remove(context, &IndexSet::from([id.clone()]), out);
             return Ok(());
         }

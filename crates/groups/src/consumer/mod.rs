@@ -42,11 +42,11 @@ use self::target::{NewTarget, read_target, target_record};
 use crate::assignor::Assignment;
 use crate::counts::Counts;
 use crate::member::LEFT;
-use crate::members::{Members, Timeout};
+use crate::members::{Expired, Members, Timeout};
 use crate::target::{INITIAL_EPOCH, TargetAssignment};
 use crate::{
-    CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity, ModernGroup,
-    Outcome,
+    CommittedPartition, Committer, Context, Entry, Expiry, JobResult, Keeps, Kind, MemberIdentity,
+    ModernGroup, Outcome,
 };
 
 /// A consumer group.
@@ -212,17 +212,23 @@ impl ModernGroup for ConsumerGroup {
         self.members.deadline()
     }
 
-    fn expire(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        self.remove_late_members(context, out);
+    fn expire(&mut self, context: &Context<'_>, keeps: Keeps<'_>, out: &mut Outcome) {
+        let expired = self.members.expired(context, keeps);
+        self.remove_late_members(context, expired, Expiry::Session, out);
     }
 
     fn members(&self) -> Vec<MemberIdentity> {
         self.members.identities()
     }
 
-    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
-        self.members.end_sessions(context, ids);
-        self.remove_late_members(context, out);
+    fn expire_members(
+        &mut self,
+        context: &Context<'_>,
+        ids: &[Arc<str>],
+        cause: Expiry,
+        out: &mut Outcome,
+    ) {
+        self.remove_late_members(context, Expired::sessions(ids), cause, out);
     }
 
     /// The assignors are sticky, so members would notice nothing unless they had to revoke.

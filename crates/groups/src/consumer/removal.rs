@@ -8,15 +8,21 @@ use super::ConsumerGroup;
 use super::member::Metadata;
 use super::update::epoch_record;
 use crate::counts::Counts;
-use crate::members::Timeout;
-use crate::{ChangeCause, Context, Entry, Kind, MemberChange, Outcome, Quoted};
+use crate::members::{Expired, Timeout};
+use crate::{ChangeCause, Context, Entry, Expiry, Kind, Outcome, Quoted};
 
 impl ConsumerGroup {
-    pub(super) fn remove_late_members(&mut self, context: &Context<'_>, out: &mut Outcome) {
+    pub(super) fn remove_late_members(
+        &self,
+        context: &Context<'_>,
+        expired: Expired,
+        expiry: Expiry,
+        out: &mut Outcome,
+    ) {
         let mut late = IndexSet::new();
-        for (id, timeout) in self.members.expired(context.now).late {
+        for (id, timeout) in expired.late {
             let reason = match timeout {
-                Timeout::Session => "its session has expired",
+                Timeout::Session => expiry.text(),
                 Timeout::Revocation => "it has not revoked its partitions in time",
                 Timeout::Join => "it has not joined again in time",
                 Timeout::Sync => "it has not synced in time",
@@ -27,18 +33,10 @@ impl ConsumerGroup {
                 Timeout::Session => ChangeCause::SessionExpired,
                 Timeout::Revocation | Timeout::Join | Timeout::Sync => ChangeCause::TooSlow,
             };
-            self.note_departure(&id, cause, out);
+            out.changes.extend(self.members.departure(&id, cause));
             late.insert(id);
         }
         self.remove(context, &late, out);
-    }
-
-    /// Call it while the member is still there.
-    pub(super) fn note_departure(&self, id: &str, cause: ChangeCause, out: &mut Outcome) {
-        if let Ok(member) = self.members.find(id, None) {
-            let client_id = member.metadata.client.id.clone();
-            out.changes.push(MemberChange { client_id, cause, has_others: self.members.len() > 1 });
-        }
     }
 
     /// Removes these members. If only classic ones remain, the group becomes a classic group.

@@ -200,6 +200,7 @@ impl ConsumerGroup {
             ));
         } else if change.stored_id.is_none() {
             out.changes.push(crate::MemberChange {
+                member: change.id.clone(),
                 client_id: change.metadata.client.id.clone(),
                 cause: crate::ChangeCause::Joined,
                 has_others: !self.members.is_empty(),

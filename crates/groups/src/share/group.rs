@@ -15,8 +15,8 @@ use crate::member::{CurrentAssignment, LEFT, MemberMetadata};
 use crate::members::Members;
 use crate::target::{INITIAL_EPOCH, TargetAssignment};
 use crate::{
-    Client, CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity,
-    ModernGroup, Outcome,
+    Client, CommittedPartition, Committer, Context, Entry, Expiry, JobResult, Keeps, Kind,
+    MemberIdentity, ModernGroup, Outcome,
 };
 
 pub(super) type Member = crate::member::Member<Metadata>;
@@ -209,11 +209,10 @@ impl ModernGroup for ShareGroup {
         self.members.deadline()
     }
 
-    fn expire(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        let late = Vec::from_iter(self.members.expired(context.now).late.into_keys());
-        if !late.is_empty() {
-            self.remove_members(context, &late, "its session has expired", out);
-        }
+    fn expire(&mut self, context: &Context<'_>, _: Keeps<'_>, out: &mut Outcome) {
+        // A silent member has no partitions of its own to keep.
+        let late = Vec::from_iter(self.members.expired(context, &|_| false).late.into_keys());
+        self.expire_members(context, &late, Expiry::Session, out);
     }
 
     fn members(&self) -> Vec<MemberIdentity> {
@@ -222,9 +221,16 @@ impl ModernGroup for ShareGroup {
         members
     }
 
-    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
-        self.members.end_sessions(context, ids);
-        self.expire(context, out);
+    fn expire_members(
+        &mut self,
+        context: &Context<'_>,
+        ids: &[Arc<str>],
+        cause: Expiry,
+        out: &mut Outcome,
+    ) {
+        if !ids.is_empty() {
+            self.remove_members(context, ids, cause.text(), out);
+        }
     }
 
     fn rebalance(&mut self, out: &mut Outcome) {

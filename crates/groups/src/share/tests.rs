@@ -133,7 +133,7 @@ impl World {
 
     fn pass(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
-        self.run(|group, context, out| group.expire(context, out));
+        self.run(|group, context, out| group.expire(context, &|_| false, out));
     }
 
     /// Loads the last value of each key, in the order of the keys.

@@ -10,7 +10,7 @@ use super::member::{Current, Member};
 use super::tasks::{Reported, Tasks};
 use crate::member::{AWAY, JOINING, State, fenced, invalid_request};
 use crate::members::{Expired, MAX_GROUP_BYTES, Timeout};
-use crate::{Context, Entry, Kind, Outcome, Quoted};
+use crate::{ChangeCause, Context, Entry, Expiry, Kind, Outcome, Quoted};
 
 impl StreamsGroup {
     /// The sender of a heartbeat that does not leave, and the id under which the group knows it.
@@ -109,12 +109,20 @@ impl StreamsGroup {
         Ok(())
     }
 
-    pub(super) fn remove_expired_members(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        let Expired { late, never_stored } = self.members.expired(context.now);
+    pub(super) fn remove_expired_members(
+        &mut self,
+        expired: Expired,
+        expiry: Expiry,
+        out: &mut Outcome,
+    ) {
+        let Expired { late, never_stored } = expired;
         never_stored.iter().for_each(|id| self.remove_member(id));
+        for (id, _) in late.iter().filter(|(_, timeout)| **timeout == Timeout::Session) {
+            out.changes.extend(self.members.departure(id, ChangeCause::SessionExpired));
+        }
         let late = late.iter().map(|(id, timeout)| match timeout {
             Timeout::Revocation => (id, "it did not revoke tasks within its rebalance timeout"),
-            _ => (id, "its session has expired"),
+            _ => (id, expiry.text()),
         });
         self.remove(&Vec::from_iter(late), out);
     }

@@ -37,11 +37,11 @@ use self::tasks::{Holders, Role, TaskId, Tasks};
 use self::topology::Topology;
 pub use self::validation::validate;
 use crate::member::LEFT;
-use crate::members::Members;
+use crate::members::{Expired, Members};
 use crate::target::TargetAssignment;
 use crate::{
-    CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity, ModernGroup,
-    Outcome,
+    CommittedPartition, Committer, Context, Entry, Expiry, JobResult, Keeps, Kind, MemberIdentity,
+    ModernGroup, Outcome,
 };
 
 /// The members of one Kafka Streams application, its topology and the owners of its tasks.
@@ -146,8 +146,9 @@ impl ModernGroup for StreamsGroup {
         self.members.deadline().into_iter().chain(self.initial_delay_ends).min()
     }
 
-    fn expire(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        self.remove_expired_members(context, out);
+    fn expire(&mut self, context: &Context<'_>, keeps: Keeps<'_>, out: &mut Outcome) {
+        let expired = self.members.expired(context, keeps);
+        self.remove_expired_members(expired, Expiry::Session, out);
         // If members have just been removed, the next heartbeat assigns.
         if self.initial_delay_ends.take_if(|end| *end <= context.now).is_some()
             && out.records.is_empty()
@@ -160,9 +161,14 @@ impl ModernGroup for StreamsGroup {
         self.members.identities()
     }
 
-    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
-        self.members.end_sessions(context, ids);
-        self.remove_expired_members(context, out);
+    fn expire_members(
+        &mut self,
+        _: &Context<'_>,
+        ids: &[Arc<str>],
+        cause: Expiry,
+        out: &mut Outcome,
+    ) {
+        self.remove_expired_members(Expired::sessions(ids), cause, out);
     }
 
     fn rebalance(&mut self, out: &mut Outcome) {

@@ -217,6 +217,14 @@ struct Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         let Self { emitter, summary } = self;
+        if summary.rule.is_some() {
+            let members = &emitter.broker.members;
+            if !summary.responded {
+                members.note_cut_off(&emitter.connection);
+            } else if let Some(error) = summary.error {
+                members.note_error(&emitter.connection, error);
+            }
+        }
         let took = emitter.broker.clock.monotonic().saturating_sub(emitter.received);
         emitter.emit(|| Event::Ended { summary: std::mem::take(summary), took });
     }

@@ -155,6 +155,9 @@ fn finish(
     kind: Kind,
     result: ReadResult,
 ) -> FetchResponse {
+    if context.broker.members.removes_dead() {
+        context.broker.members.note_fetch(context.connection, context.client_id);
+    }
     context.emit(|| Event::Fetched { fetch: &fetch, isolation: params.reader.isolation });
     let answers = match settle(&mut fetch.lock(), kind, result, params.reader.isolation) {
         Ok(answers) => answers,

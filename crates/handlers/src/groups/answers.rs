@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::RequestContext;
 use crate::broker::events::Event;
+use crate::broker::members::{self, MemberRequest};
 use crate::coordinator::group::GroupMachine;
 use crate::coordinator::group::command::Identity;
 use crate::protocol::{ErrorCode, Str};
@@ -22,14 +23,21 @@ impl RequestContext<'_> {
     ) -> Result<C::Answer, ErrorCode> {
         let answer = self.broker.groups.submit(&self.image(), group, command).await;
         if let Err(error) = &answer {
-            self.emit_coordinator_error(*error);
+            self.broker.members.note_error(self.connection, *error);
         }
         answer
     }
 
-    #[cold]
-    fn emit_coordinator_error(&self, error: ErrorCode) {
-        self.emit(|| Event::CoordinatorFailed(error));
+    /// Call it before a new member's first request is submitted.
+    pub async fn prepare_join(&self, group: &Arc<str>, member: &str) {
+        members::prepare_join(self.broker, self.connection, group, member).await;
+    }
+
+    /// Ties a member to this connection.
+    pub fn note_member(&self, group: &str, member: &str, request: MemberRequest) {
+        let is_first =
+            self.broker.members.note(self.connection, self.client_id, group, member, request);
+        self.emit(|| Event::MemberSeen { group, request, is_first });
     }
 }
 

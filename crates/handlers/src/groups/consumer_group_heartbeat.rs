@@ -12,7 +12,7 @@ use super::modern::{client, may_describe_topic};
 use super::require_protocol;
 use crate::RequestContext;
 use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::AwaitJobs;
 use crate::coordinator::group::consumer::ConsumerHeartbeat;
 use crate::protocol::apis::Api;
@@ -52,10 +52,10 @@ async fn beat(
     let group = command.group.clone();
     let member = command.heartbeat.member.clone();
     if command.heartbeat.is_join() {
-        context.emit(|| Event::Joining { group: &group });
+        context.prepare_join(&group, &member).await;
     }
     if let Some(request) = change {
-        context.emit(|| Event::MemberSeen { group: &group, member: &member, request });
+        context.note_member(&group, &member, request);
     }
     let repetition = command.heartbeat.is_join().then(|| command.clone());
     let answer = context.submit_to_group(&group, command).await??;
@@ -67,11 +67,13 @@ async fn beat(
             context.submit_to_group(&group, command).await??.response
         }
     };
-    context.emit(|| Event::MemberSeen {
-        group: &group,
-        member: &member,
-        request: MemberRequest::heartbeat(response.assignment.is_some()),
-    });
+    if !matches!(change, Some(MemberRequest::Leave)) {
+        context.note_member(
+            &group,
+            &member,
+            MemberRequest::heartbeat(response.assignment.is_some()),
+        );
+    }
     Ok(response)
 }
 

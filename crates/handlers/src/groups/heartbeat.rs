@@ -2,7 +2,7 @@
 
 use super::answers::identity;
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::Heartbeat;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::heartbeat_request::HeartbeatRequest;
@@ -20,11 +20,7 @@ async fn beat(context: &RequestContext<'_>, request: &HeartbeatRequest) -> Error
     let instance = request.group_instance_id.as_ref();
     let identity = identity(&request.group_id, &request.member_id, instance, request.generation_id);
     let group = identity.group.clone();
-    context.emit(|| Event::MemberSeen {
-        group: &group,
-        member: &identity.member,
-        request: MemberRequest::Other,
-    });
+    context.note_member(&group, &identity.member, MemberRequest::Other);
     match context.submit_to_group(&group, Heartbeat(identity)).await {
         // While the coordinator loads, the member still exists and can continue.
         Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::answers::{NO_GROUP, client_host};
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::{Join, Joined};
 use crate::protocol::messages::join_group_request::JoinGroupRequest;
 use crate::protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
@@ -31,20 +31,20 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let noted = |is_waiting| MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting };
     let mut id = Arc::clone(&join.member);
     if id.is_empty() {
-        context.emit(|| Event::Joining { group: &group });
+        context.prepare_join(&group, &id).await;
         // Old clients wait in the group under this id, and learn it only after the rebalance.
         id = join.new_member_id();
     }
-    context.emit(|| Event::MemberSeen { group: &group, member: &id, request: noted(true) });
+    context.note_member(&group, &id, noted(true));
     match context.submit_to_group(&group, join).await {
         Ok(joined) => {
             // The member may have got its id only now, and its session begins again.
-            context.emit(|| Event::MemberSeen {
-                group: &group,
-                member: &joined.member,
+            context.note_member(
+                &group,
+                &joined.member,
                 // A join also fails when a retry takes its place.
-                request: noted(!joined.error.is_ok()),
-            });
+                noted(!joined.error.is_ok()),
+            );
             answer(context.api_version, joined)
         }
         Err(error) => refuse(context.api_version, error, member),

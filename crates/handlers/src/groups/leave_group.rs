@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::{Leave, Leaver};
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
@@ -28,7 +28,7 @@ pub async fn handle(
     };
     // Only a tool removes several.
     if let [MemberIdentity { member_id: member, .. }] = &members[..] {
-        context.emit(|| Event::MemberSeen { group: &group, member, request: MemberRequest::Leave });
+        context.note_member(&group, member, MemberRequest::Leave);
     }
     let leavers = members.iter().map(|member| Leaver {
         member: Arc::from(&member.member_id),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::answers::identity;
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::command::{Sync, Synced};
 use crate::protocol::messages::sync_group_request::SyncGroupRequest;
 use crate::protocol::messages::sync_group_response::SyncGroupResponse;
@@ -44,11 +44,7 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     match context.submit_to_group(&group, sync).await {
         Ok(synced) => {
             if synced.error.is_ok() {
-                context.emit(|| Event::MemberSeen {
-                    group: &group,
-                    member: &member,
-                    request: MemberRequest::Assignment,
-                });
+                context.note_member(&group, &member, MemberRequest::Assignment);
             }
             answer(synced)
         }

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::require_share_groups;
 use super::state_change::{self, Changed};
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::coordinator::group::share::ShareHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
 use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -44,13 +44,9 @@ async fn heartbeat(
     }
     let (group, heartbeat) = (Arc::from(&request.group_id), Heartbeat::new(&request)?);
     if request.member_epoch == 0 {
-        context.emit(|| Event::Joining { group: &group });
+        context.prepare_join(&group, &request.member_id).await;
     }
-    context.emit(|| Event::MemberSeen {
-        group: &group,
-        member: &request.member_id,
-        request: MemberRequest::Other,
-    });
+    context.note_member(&group, &request.member_id, MemberRequest::Other);
     drop(request);
     let (first, initializing) = submit(context, &group, heartbeat.clone()).await?;
 

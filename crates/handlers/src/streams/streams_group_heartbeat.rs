@@ -8,7 +8,7 @@ use ottla_groups::{Kind, streams};
 
 use super::{code_and_text, internal_topics};
 use crate::RequestContext;
-use crate::broker::events::{Event, MemberRequest};
+use crate::broker::members::MemberRequest;
 use crate::config::keys;
 use crate::controller::invalid_name;
 use crate::coordinator::group::streams::StreamsHeartbeat;
@@ -44,18 +44,16 @@ async fn beat(
     let group: Arc<str> = Arc::from(&request.group_id);
     let member = request.member_id.clone();
     if request.member_epoch == 0 {
-        context.emit(|| Event::Joining { group: &group });
+        context.prepare_join(&group, &member).await;
     }
+    let is_leave = request.member_epoch < 0;
     let version = context.api_version;
     let command =
         StreamsHeartbeat { group: group.clone(), client: client(context), version, request };
     let mut heartbeat = context.submit_to_group(&group, command).await??;
     let has_tasks = heartbeat.response.active_tasks.is_some();
-    context.emit(|| Event::MemberSeen {
-        group: &group,
-        member: &member,
-        request: MemberRequest::heartbeat(has_tasks),
-    });
+    let noted = if is_leave { MemberRequest::Leave } else { MemberRequest::heartbeat(has_tasks) };
+    context.note_member(&group, &member, noted);
     if let Some(missing) = heartbeat.missing_topics.take() {
         match internal_topics::unauthorized(context, &missing).as_slice() {
             [] => Box::pin(internal_topics::create(context, group, &missing)).await,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_groups::share::sessions::{FINAL_EPOCH, SessionKey};
-use ottla_groups::{MemberIdentity, Quoted};
+use ottla_groups::{Expiry, MemberIdentity, Quoted};
 use tracing::info;
 
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
@@ -49,7 +49,7 @@ pub async fn expire_member(
         loop {
             let members = select(group, &members(parts, group).await?, member)?;
             let ids: Vec<_> = members.iter().map(ToString::to_string).collect();
-            let command = ExpireMembers { group: group.into(), members };
+            let command = ExpireMembers { group: group.into(), members, cause: Expiry::Session };
             if succeeded(submit(parts, &parts.groups, group, command).await?).await? {
                 end_share_sessions(parts, group, &ids).await;
                 info!("Expired {} members of group {} on demand", ids.len(), Quoted(group));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Kind;
+use ottla_groups::{Expiry, Kind};
 
 use super::RETRY_DELAY;
 use super::coordinators::end_share_sessions;
@@ -72,10 +72,13 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
         let group = listed.group;
         let members = groups.submit(&image, &group, ListMembers(group.clone())).await?;
         let (gone, live): (Vec<_>, Vec<_>) = (members.into_iter().flatten().map(|it| it.id))
-            .partition(|id| parts.observer.has_disconnected(&group, id));
+            .partition(|id| {
+                parts.members.contact(&group, id).is_some_and(|it| it.disconnected().is_some())
+            });
         if !gone.is_empty() {
             let ids = Vec::from_iter(gone.iter().map(ToString::to_string));
-            let expire = ExpireMembers { group: group.clone(), members: gone };
+            let expire =
+                ExpireMembers { group: group.clone(), members: gone, cause: Expiry::Connection };
             check(groups.submit(&image, &group, expire).await?)?;
             end_share_sessions(parts, &group, &ids).await;
         }

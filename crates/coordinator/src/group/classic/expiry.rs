@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_groups::MemberIdentity;
+use ottla_groups::{Expiry, Keeps, MemberIdentity, RETRY_DELAY, SilentMember};
 
 use super::answers::refuse_join;
+use super::member::Member;
 use super::notices::{Cause, Reason};
 use super::{ClassicConfig, ClassicGroup, ClassicGroupState, JoinTimer, Out};
 use crate::protocol::ErrorCode;
@@ -14,9 +15,18 @@ use crate::replicated::Now;
 
 impl ClassicGroup {
     /// Removes members whose session has expired, and ends phases whose time is over.
-    pub fn expire(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
+    pub fn expire(&mut self, now: Now, keeps: Keeps<'_>, config: &ClassicConfig, out: &mut Out) {
         let due = |deadline: Duration| deadline <= now.monotonic;
         self.pending_join.retain(|_, deadline| !due(*deadline));
+        // A rebalance needs all members, and one that waits for its end sends no sign of life.
+        if !self.members.values().any(Member::is_waiting) {
+            for member in self.members.values_mut().filter(|member| due(member.deadline)) {
+                let session_timeout = member.session_timeout;
+                if keeps(SilentMember { id: &member.id, session_timeout, is_rebalancing: false }) {
+                    member.deadline = now.monotonic + RETRY_DELAY;
+                }
+            }
+        }
         let silent: Vec<Arc<str>> = self
             .members
             .values()
@@ -60,14 +70,19 @@ impl ClassicGroup {
         &mut self,
         now: Now,
         ids: &[Arc<str>],
+        expiry: Expiry,
         config: &ClassicConfig,
         out: &mut Out,
     ) {
+        let cause = match expiry {
+            Expiry::Session => Cause::SessionExpired,
+            Expiry::Connection => Cause::Disconnected,
+        };
         for id in ids {
-            self.dismiss(id, Cause::SessionExpired.of(id), out);
+            self.dismiss(id, cause.of(id), out);
         }
         if let Some(id) = ids.first() {
-            self.rebalance_or_complete(now, Cause::SessionExpired.of(id), config, out);
+            self.rebalance_or_complete(now, cause.of(id), config, out);
         }
     }
 

@@ -23,6 +23,7 @@ pub enum Cause {
     ReplacedStatic,
     Left,
     SessionExpired,
+    Disconnected,
     DidNotJoin,
     DidNotSync,
     GroupFull,
@@ -47,6 +48,7 @@ impl Cause {
             Self::ReplacedStatic => "replaced a static member",
             Self::Left => "left",
             Self::SessionExpired => "sent no heartbeat before its session expired",
+            Self::Disconnected => "is gone: its connection has closed",
             Self::DidNotJoin => "did not join within the rebalance timeout",
             Self::DidNotSync => "did not sync within the rebalance timeout",
             Self::GroupFull => "exceeded the maximum size of the group",
@@ -106,12 +108,13 @@ impl ClassicGroup {
             }
             Cause::Left => ChangeCause::Left,
             Cause::DidNotJoin | Cause::DidNotSync => ChangeCause::TooSlow,
-            Cause::SessionExpired => ChangeCause::SessionExpired,
+            Cause::SessionExpired | Cause::Disconnected => ChangeCause::SessionExpired,
             _ => return,
         };
         let client_id = member.get(..member.len().saturating_sub(ID_SUFFIX_LEN)).unwrap_or(member);
         let has_others = self.members.len() > usize::from(cause == ChangeCause::Joined);
-        let change = MemberChange { client_id: client_id.into(), cause, has_others };
+        let change =
+            MemberChange { member: member.into(), client_id: client_id.into(), cause, has_others };
         out.effects.push(Effect::Report(self.id.clone(), GroupEvent::Member(change)));
     }
 

@@ -186,7 +186,10 @@ impl GroupMachine {
 
     pub fn expire_modern(&mut self, now: Now, id: &Arc<str>) -> Out {
         let mut out = Decision::nothing();
-        self.act(now, id, &mut out, &|group, context, outcome| group.expire(context, outcome));
+        let environment = Arc::clone(&self.environment);
+        self.act(now, id, &mut out, &|group, context, outcome| {
+            group.expire(context, &|member| environment.keeps(id, member), outcome);
+        });
         if out.records.is_empty() {
             // A timeout that stays due must not keep the shard busy.
             self.postpone(id, now.monotonic + Duration::from_millis(1));

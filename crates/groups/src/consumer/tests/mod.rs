@@ -148,7 +148,7 @@ impl Shard {
     fn pass(&mut self, time: Duration) {
         self.now += time;
         if self.group.deadline().is_some_and(|deadline| deadline <= self.now) {
-            self.run(|group, context, out| group.expire(context, out));
+            self.run(|group, context, out| group.expire(context, &|_| false, out));
         }
     }
 

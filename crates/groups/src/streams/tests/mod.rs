@@ -102,7 +102,7 @@ impl Shard {
     pub fn wait(&mut self, millis: u64) {
         self.now += Duration::from_millis(millis);
         if self.group.deadline().is_some_and(|deadline| deadline <= self.now) {
-            self.run(StreamsGroup::expire);
+            self.run(|group, context, out| group.expire(context, &|_| false, out));
         }
     }
 

@@ -1,0 +1,120 @@
+"""Real consumers with their default timers stop for 90 s in their handlers, Java under jdb. With `--breakpoints` they go on, and delay nobody.
+
+All clients of a step stop at the same time, each with its own topic and group. To add `--dev`, set KAFKA_OTTLA_DEV_ENABLE=true."""
+
+import argparse
+import copy
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from checks.development.dev import PATIENCE
+from rig import add_option, software
+from rig.broker import free_ports
+from rig.default_clients import CONSUMERS, Application, Desk, desk
+from rig.steps import PASSED, Counts, expect, isolated, refute, require, select_steps, total, until
+from rig.values import same
+
+CLIENTS = [*(name for name in CONSUMERS if name != "java-share"), "java-3"]
+# It ends its own session, so its commit can fail.
+JOINS_ANEW = "librdkafka"
+
+
+class Debugged:
+    """A consumer that has reached its breakpoint."""
+
+    def __init__(self, site: Desk, client: str) -> None:
+        self.client = client
+        self.site = copy.copy(site)
+        self.site.name = client
+        self.site.create_topic(1)
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        agent = f"-agentlib:jdwp=transport=dt_socket,server=y,suspend=n,quiet=y,address={address}"
+        self.application = self.site.launch(client, JAVA_TOOL_OPTIONS=agent)
+        self.jdb = self.attach(address) if client.startswith("java") else None
+        self.deliver(self.application.start(), "before", 90)
+        self.site.tool(f"produce {client}", "breakpoint\n")
+        self.application.wait_for({"breakpoint"})
+
+    def attach(self, address: str) -> "subprocess.Popen[str]":
+        log = self.site.broker.directory / f"jdb-{self.client}.log"
+        with log.open("w") as output:
+            jdb = self.site.stack.enter_context(subprocess.Popen(["jdb", "-J-Duser.language=en", "-attach", address], stdin=subprocess.PIPE, stdout=output, text=True))
+        self.site.stack.callback(jdb.kill)
+        print("stop in Defaults.breakpoint", file=jdb.stdin, flush=True)
+        until("jdb has set the breakpoint", lambda: "Set breakpoint" in log.read_text())
+        return jdb
+
+    def resume(self) -> None:
+        if self.jdb:
+            print("clear Defaults.breakpoint\ncont", file=self.jdb.stdin, flush=True)
+        else:
+            self.application.signal(signal.SIGCONT)
+
+    def deliver(self, application: Application, value: str, seconds: float = PATIENCE) -> None:
+        """Writes it again and again, since a consumer without a commit begins at the end."""
+        def has_arrived() -> bool:
+            self.site.tool(f"produce {self.client}", f"{value}\n")
+            return value in application.lines
+        until(f"the consumer gets {value!r}", has_arrived, seconds, pause=0.5)
+
+    def log(self) -> str:
+        return "\n".join(line for line in self.site.broker.log.read_text().splitlines() if f'roup "{self.client}"' in line)
+
+
+def it_goes_on_without_an_error_or_a_duplicate(stopped: Debugged) -> None:
+    expect("keeps member", stopped.log())
+    stopped.deliver(stopped.application, "after")
+    if stopped.client != JOINS_ANEW:
+        require("committed" in stopped.application.lines, f"it has printed {stopped.application.lines}")
+        same(stopped.application.breakpoints, 1, "deliveries of the record")
+        refute("(?i)removed|rebalance|has left", stopped.log().partition("keeps member")[2])
+
+
+def a_new_member_takes_over(stopped: Debugged) -> None:
+    expect("keeps member", stopped.log())
+    successor = stopped.site.launch(stopped.client, SKIP_BREAKPOINT="1").start()
+    stopped.deliver(successor, "after")
+    successor.signal(signal.SIGKILL)
+
+
+def without_the_flag_a_hint_names_it(stopped: Debugged) -> None:
+    expect("Hint: .* --breakpoints", stopped.log())
+
+
+def run_step(step: Callable[[Debugged], None], binary: Path, arguments: argparse.Namespace) -> list[Counts]:
+    counts: list[Counts] = []
+    name = partial("{}: {}".format, step.__name__.replace("_", " "))
+    settings = [] if step is without_the_flag_a_hint_names_it else ["ottla.breakpoints.enable=true"]
+    with desk(binary, is_dev=False, settings=settings) as site:
+        consumers = []
+        for client in arguments.client or CLIENTS:
+            with isolated(name(client), counts):
+                consumers.append(Debugged(site, client))
+        time.sleep(arguments.seconds)
+        if step is it_goes_on_without_an_error_or_a_duplicate:
+            for consumer in consumers:
+                consumer.resume()
+            # A client learns of its removal only with a heartbeat.
+            time.sleep(10)
+        for consumer in consumers:
+            with isolated(name(consumer.client), counts):
+                step(consumer)
+                counts.append(PASSED)
+                print(f"ok    {name(consumer.client)}", flush=True)
+    return counts
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--client", action="append", choices=CLIENTS, help="only this client; can be repeated")
+    parser.add_argument("--seconds", type=int, default=90, help="how long the last client stops; more than 45")
+    add_option.step(parser)
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    binary = software.ottla()
+    steps = select_steps([it_goes_on_without_an_error_or_a_duplicate, a_new_member_takes_over, without_the_flag_a_hint_names_it], arguments.step)
+    return tuple(total(count for step in steps for count in run_step(step, binary, arguments)))

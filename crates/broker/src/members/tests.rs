@@ -1,0 +1,113 @@
+//! The table, with connections that open and close.
+
+use super::*;
+use crate::network::{ListenerInfo, Principal};
+use crate::protocol::apis::ListenerKind;
+use crate::sys::clock::ManualClock;
+
+const SESSION: Duration = Duration::from_secs(40);
+
+fn members(switch: &str) -> (Arc<Members>, Arc<ManualClock>) {
+    let clock = ManualClock::starting_at(Timestamp(1000));
+    (Members::new(&Config::from_overrides(&[(switch, "true")]).unwrap(), clock.clone()), clock)
+}
+
+fn connect() -> ConnectionInfo {
+    let listener = Arc::new(ListenerInfo { name: "PLAINTEXT".into(), kind: ListenerKind::Broker });
+    ConnectionInfo::new(listener, Principal::ANONYMOUS, ([127, 0, 0, 1], 1).into())
+}
+
+fn beat(members: &Members, connection: &ConnectionInfo, id: &str) {
+    members.note(connection, "app", "g", id, MemberRequest::Other);
+}
+
+fn keeps(members: &Members, id: &str, is_rebalancing: bool) -> bool {
+    members.keeps("g", SilentMember { id, session_timeout: SESSION, is_rebalancing })
+}
+
+#[test]
+fn a_silent_member_stays_for_an_hour_and_only_with_the_setting() {
+    for (switch, stays) in [("ottla.breakpoints.enable", true), ("ottla.dev.enable", false)] {
+        let (members, clock) = members(switch);
+        let connection = connect();
+        beat(&members, &connection, "a");
+        clock.advance(Duration::from_secs(3599));
+        assert_eq!(keeps(&members, "a", false), stays);
+        assert!(!keeps(&members, "never heard", false));
+        clock.advance(Duration::from_secs(1));
+        assert!(!keeps(&members, "a", false));
+    }
+}
+
+#[test]
+fn a_member_can_reconnect_after_a_breakpoint_and_one_that_was_killed_or_has_left_gains_no_time() {
+    let (members, clock) = members("ottla.breakpoints.enable");
+    let [stopped, killed] = [connect(), connect()];
+    beat(&members, &stopped, "stopped");
+    beat(&members, &stopped, "left");
+    members.note(&stopped, "app", "g", "left", MemberRequest::Leave);
+    beat(&members, &killed, "killed");
+    clock.advance(SESSION / 3);
+    drop(killed);
+    clock.advance(SESSION - SESSION / 3);
+    assert!(!keeps(&members, "killed", false) && !keeps(&members, "left", false));
+    drop(stopped);
+    clock.advance(SESSION / 4);
+    assert!(keeps(&members, "stopped", false));
+    clock.advance(SESSION / 4);
+    assert!(!keeps(&members, "stopped", false));
+}
+
+#[test]
+fn only_a_member_that_runs_and_waits_ends_the_stay_of_another() {
+    let (members, clock) = members("ottla.breakpoints.enable");
+    let connection = connect();
+    for id in ["older", "stopped", "newer"] {
+        beat(&members, &connection, id);
+        clock.advance(Duration::from_secs(1));
+    }
+    clock.advance(SESSION);
+    assert!(keeps(&members, "stopped", true), "all are in one process");
+    beat(&members, &connection, "older");
+    assert!(keeps(&members, "stopped", false) && !keeps(&members, "stopped", true));
+    beat(&members, &connection, "newer");
+    assert!(!keeps(&members, "stopped", false));
+}
+
+#[test]
+fn fetches_count_as_stopped_when_all_of_a_client_id_end_with_the_member() {
+    for (other, has_stopped) in [("app", false), ("another", true)] {
+        let (members, _) = members("ottla.dev.enable");
+        let running = connect();
+        members.note_fetch(&running, other);
+        beat(&members, &connect(), "a");
+        assert!(!members.contact("g", "a").unwrap().has_stopped_fetching);
+        members.note_fetch(&connect(), "app");
+        assert_eq!(members.contact("g", "a").unwrap().has_stopped_fetching, has_stopped);
+    }
+}
+
+#[test]
+fn a_sweep_keeps_members_however_idle_and_forgets_other_ids() {
+    let (members, clock) = members("ottla.faults.enable");
+    beat(&members, &connect(), "member");
+    for id in (0..SPARE_ENTRIES).map(|it| it.to_string()) {
+        members.note(&connect(), &id, &id, &id, MemberRequest::Other);
+    }
+    assert!(members.table.lock().needs_sweep());
+    clock.advance(SESSION);
+    beat(&members, &connect(), "joining");
+    members.sweep(&SortedSet::from_iter([members.key("g", "member")]), clock.wall());
+    assert!(members.contact("g", "member").is_some() && members.contact("g", "joining").is_some());
+    let table = members.table.lock();
+    assert_eq!((table.members.len(), table.fetchers.len()), (2, 1));
+}
+
+#[test]
+fn a_member_that_begins_with_a_heartbeat_was_assigned_before() {
+    let (members, _) = members("ottla.hints.enable");
+    beat(&members, &connect(), "restored");
+    members.note(&connect(), "app", "g", "restored", MemberRequest::Assignment);
+    let restored = members.contact("g", "restored").unwrap().membership;
+    assert_eq!(restored.first_assigned, Some(Timestamp::NONE));
+}

@@ -1,0 +1,37 @@
+//! The hint for a member that `--breakpoints` would have kept. `[P]`
+
+use std::sync::Arc;
+
+use ottla_groups::{ChangeCause, MemberChange, Quoted};
+
+use super::Finding;
+use crate::broker::authorizer::ResourceType;
+use crate::broker::faults::recent::cut;
+use crate::broker::members::Contact;
+use crate::types::Timestamp;
+
+/// A lost network looks the same, as does a handler that blocks its client's heartbeats. So the text
+/// does not claim a debugger.
+pub fn hint(
+    group: &str,
+    change: &MemberChange,
+    contact: &Contact,
+    now: Timestamp,
+) -> Option<Finding> {
+    let is_stopped = contact.membership.is_stopped && contact.closed.is_none();
+    if change.cause != ChangeCause::SessionExpired || !is_stopped {
+        return None;
+    }
+    let client_id = Arc::from(cut(&change.client_id));
+    let text = format!(
+        "Client {} was removed from group {}, because it sent no heartbeat for {} s while its \
+         connection stayed open. Its uncommitted records will be delivered again. If a debugger has \
+         stopped it, start the broker with --breakpoints (ottla.breakpoints.enable=true).",
+        Quoted(&client_id),
+        Quoted(group),
+        (now.0 - contact.membership.last_request.0 + 500) / 1000,
+    );
+    let mut hint = Finding::new("breakpoint", Some(&client_id), text);
+    hint.member = Some(cut(&change.member).into());
+    Some(hint.about(ResourceType::Group, &cut(group).into()))
+}

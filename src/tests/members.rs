@@ -1,0 +1,115 @@
+//! What a whole node does with members whose connections stay open, or close.
+
+use super::actions::{Rig, UNKNOWN_MEMBER, add, consumer_heartbeat, reset_keeping_topics};
+use crate::diagnostics::Diagnostics;
+use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
+use crate::protocol::messages::requests;
+use crate::testing::attempts;
+use crate::testing::client::Client;
+use crate::types::Timestamp;
+
+const BREAKPOINTS: &str = "ottla.breakpoints.enable";
+const SHORT_MS: i32 = 100;
+const LONG_MS: i32 = 600_000;
+
+fn start(switch: &str) -> Rig {
+    let settings = [
+        ("ottla.create.topics", "t"),
+        ("ottla.hints.enable", "false"),
+        ("group.min.session.timeout.ms", "1"),
+        ("group.consumer.min.session.timeout.ms", "100"),
+        ("group.consumer.session.timeout.ms", "100"),
+        ("group.consumer.min.heartbeat.interval.ms", "10"),
+        ("group.consumer.heartbeat.interval.ms", "10"),
+        ("group.consumer.assignment.interval.ms", "0"),
+        (switch, "true"),
+    ];
+    let rig = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
+    rig.await_coordinators();
+    rig
+}
+
+fn is_stopped(rig: &Rig, member: &str) -> bool {
+    rig.parts().members.contact("g", member).unwrap().membership.is_stopped
+}
+
+fn member_count(rig: &Rig) -> usize {
+    rig.run(rig.parts().groups.list()).unwrap().iter().map(|it| it.members).sum()
+}
+
+#[test]
+fn a_stopped_classic_member_commits_and_does_not_delay_its_new_self() {
+    let rig = start(BREAKPOINTS);
+    let mut client = rig.connect();
+    let old = Rig::join_classic_on(&mut client, None, SHORT_MS);
+    assert!(attempts().any(|()| is_stopped(&rig, &old.member_id)));
+    let mut commit = requests::OffsetCommit {
+        group_id: "g".into(),
+        member_id: old.member_id.clone(),
+        generation_id_or_member_epoch: old.generation_id,
+        ..Default::default()
+    };
+    let topic = add(&mut commit.topics);
+    topic.name = "t".into();
+    add(&mut topic.partitions);
+    assert_eq!(rig.call(8, &commit).topics[0].partitions[0].error_code, 0);
+
+    let new = Rig::join_classic_on(&mut client, None, SHORT_MS);
+    assert_eq!(new.generation_id, old.generation_id + 2, "the group was empty before the join");
+    assert!(attempts().any(|()| is_stopped(&rig, &new.member_id)));
+    drop(client);
+    assert!(attempts().any(|()| member_count(&rig) == 0));
+}
+
+/// Joins the consumer group as `m`, and returns its open connection.
+fn join_and_fall_silent(rig: &Rig) -> Client {
+    let mut client = rig.connect();
+    let joined: ConsumerGroupHeartbeatResponse = client.call(1, &consumer_heartbeat(0));
+    assert_eq!(joined.error_code, 0);
+    client
+}
+
+#[test]
+fn a_new_member_gets_the_partitions_of_a_stopped_one_with_its_first_response() {
+    let rig = start(BREAKPOINTS);
+    let _open = join_and_fall_silent(&rig);
+    assert!(attempts().any(|()| is_stopped(&rig, "m")));
+    assert_eq!(member_count(&rig), 1);
+    let join =
+        requests::ConsumerGroupHeartbeat { member_id: "new".into(), ..consumer_heartbeat(0) };
+    assert_eq!(rig.call(1, &join).assignment.unwrap().topic_partitions.len(), 1);
+}
+
+#[test]
+fn without_the_setting_a_stopped_member_goes_and_a_hint_names_it() {
+    let rig = start("ottla.hints.enable");
+    let _open = join_and_fall_silent(&rig);
+    let hints = || Diagnostics::of(rig.parts()).recorder.hints(Timestamp(0));
+    assert!(attempts().any(|()| hints().iter().any(|it| it.text.contains("--breakpoints"))));
+    assert_eq!(member_count(&rig), 0);
+}
+
+#[test]
+fn a_reset_knows_who_is_connected_without_hints_and_after_many_unknown_ids() {
+    let rig = start("ottla.faults.enable");
+    let members = &rig.parts().members;
+    let mut client = rig.connect();
+    let heartbeat = Rig::join_classic_on(&mut client, None, LONG_MS);
+    let mut stranger = rig.connect();
+    assert!(attempts().enumerate().any(|(id, ())| {
+        let unknown = requests::Heartbeat { member_id: id.to_string().into(), ..heartbeat.clone() };
+        let response: HeartbeatResponse = stranger.call(2, &unknown);
+        assert_eq!(response.error_code, UNKNOWN_MEMBER);
+        members.contact("g", "0").is_none()
+    }));
+    rig.run(reset_keeping_topics(rig.parts())).unwrap();
+    assert_eq!(member_count(&rig), 1);
+
+    drop(client);
+    assert!(
+        attempts().any(|()| members.contact("g", &heartbeat.member_id).unwrap().closed.is_some())
+    );
+    rig.run(reset_keeping_topics(rig.parts())).unwrap();
+    assert_eq!(member_count(&rig), 0);
+}
