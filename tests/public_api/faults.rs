@@ -40,6 +40,7 @@ async fn _actions(faults: &Faults) -> Result<(), FaultError> {
     has_type::<Vec<PartitionOffsets>>(faults.run_retention(Some("t")).await?);
     has_type::<Vec<PartitionOffsets>>(faults.run_compaction(Some("t")).await?);
     has_type::<i32>(faults.move_leader("t", 0, Some(1)).await?);
+    faults.reset_keeping_topics().await?;
     faults.reset().await
 }
 

@@ -317,3 +317,15 @@ const _: Key<bool> = keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
 
 // Since a28bb9f.
 const _: Key<bool> = keys::OTTLA_KAFKA3_ENABLE;
+
+// Since 53a0d1d.
+const _: Key<bool> = keys::OTTLA_AUTO_CREATE_TOPICS_WAIT_ENABLE;
+const _: Key<bool> = keys::OTTLA_DEV_ENABLE;
+const _: Key<Option<i32>> = keys::OTTLA_DOCKER_PORT;
+const _: Key<i32> = keys::OTTLA_FETCH_MAX_WAIT_MS;
+const _: Key<bool> = keys::OTTLA_FEWER_REPLICAS_ENABLE;
+const _: Key<i32> = keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS;
+const _: Key<Vec<String>> = keys::OTTLA_SASL_SSL_HOSTS;
+const _: Key<Option<String>> = keys::OTTLA_SASL_SSL_LOGIN;
+const _: Key<Option<i32>> = keys::OTTLA_SASL_SSL_PORT;
+const _: Key<Option<String>> = keys::OTTLA_SEED_DIR;

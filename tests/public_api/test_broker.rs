@@ -1,13 +1,14 @@
-//! Brokers for tests, as commit a28bb9f has them.
+//! Brokers for tests, as commit 53a0d1d has them.
 
 use std::fmt::Debug;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ottla::config::ConfigError;
 use ottla::faults::{FaultError, Faults};
+use ottla::{SaslSsl, Wait, WaitError};
 use ottla::{StartError, TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster};
-use ottla::{Wait, WaitError};
 
 use crate::{AutoTraits, has_type};
 
@@ -26,6 +27,16 @@ fn _builder(builder: TestBrokerBuilder, name: &str, value: impl ToString) {
     has_type::<Result<TestBroker, TestBrokerError>>(builder.clone().start());
     has_type::<Result<TestCluster, TestBrokerError>>(builder.start_cluster(3_u8));
     implements!(TestBrokerBuilder: Clone + Debug + Default + AutoTraits);
+}
+
+fn _development(builder: TestBrokerBuilder, login: &str, folder: impl AsRef<Path>) {
+    has_type::<TestBrokerBuilder>(builder.dev().port(1_u16).sasl_ssl(login).seed(folder));
+}
+
+fn _sasl_ssl(SaslSsl { bootstrap_servers, ca_file, java_file, librdkafka_file, .. }: SaslSsl) {
+    let _: fn(&TestBroker) -> &SaslSsl = TestBroker::sasl_ssl;
+    has_type::<(String, [PathBuf; 3])>((bootstrap_servers, [ca_file, java_file, librdkafka_file]));
+    implements!(SaslSsl: Clone + Debug + serde::Serialize + serde::de::DeserializeOwned + AutoTraits);
 }
 
 fn _cluster() {
@@ -59,6 +70,9 @@ fn _wait() {
     let _: fn(&str, u64) -> Wait = Wait::for_records;
     let _: fn(Wait, &str) -> Wait = Wait::topic;
     let _: fn(Wait, Duration) -> Wait = Wait::timeout;
+    let _: fn(Wait, &str) -> Wait = Wait::after;
+    let _: fn(&TestBroker, &str) -> Result<String, WaitError> = TestBroker::mark;
+    let _: fn(&TestCluster, &str) -> Result<String, WaitError> = TestCluster::mark;
     implements!(Wait: Clone + Debug + AutoTraits);
     implements!(WaitError: Clone + std::error::Error + AutoTraits);
 }

@@ -1,4 +1,4 @@
-"""The commands, flags, settings and HTTP routes of earlier releases still exist, and data directories that they wrote open.
+"""The commands, flags, settings, HTTP routes and test libraries of earlier releases still exist, and their data directories and seeds open.
 
 The files in baseline/ have one fact a line. New facts pass; one that is gone or changed fails. tests/public_api does the same for the Rust API.
 The command lines in baseline/commands keep their exit codes, standard output and stored records."""
@@ -13,14 +13,13 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from baseline import features, transcripts
+from baseline import features, libraries, seeds, transcripts
 from checks.clusters.operations import LAST_RELEASE, earlier_ottla
 from rig import add_option, software, wine, wire
 from rig.broker import Broker, free_ports
 from rig.steps import run_steps, select_steps, until
 
 BASELINE = software.HERE / "baseline"
-DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
 # Their values come from /proc.
 LINUX_METRICS = ("GET /metrics kafka_server_kafkaserver_linux_", "GET /metrics process_open_fds")
 # Nothing expires, and the files stay small.
@@ -73,6 +72,10 @@ POST /api/sample?schema={"files":[{"name":"a.avsc","text":"[\\"int\\"]"}]}
 GET /api/count?topic=orders&partition=0&start=0&end=5&text=1
 GET /report?since=99999999999999
 GET /wait/records?topic=orders&count=5
+GET /wait/mark
+GET /wait/mark?topic=orders&timeout_ms=20000
+GET /wait/records?topic=orders&count=1&after=wrong
+POST /api/schema-types?schema={"folder":true,"files":[{"name":"a.avsc","base64":"eyJ0eXBlIjoiZml4ZWQiLCJuYW1lIjoiQSIsInNpemUiOjF9"}]}
 GET /api/acls
 GET /api/users
 GET /api/quotas
@@ -83,6 +86,8 @@ GET /wait/committed?group=idle&topic=orders&timeout_ms=20000&since=0
 GET /wait/assigned?members=1
 POST /api/check-schema?name=JSON&schema={"schemaType":"JSON","schema":"{}"}
 POST /api/register-schema?name=new&schema={"schemaType":"JSON","schema":"{}"}
+POST /api/check-schema?name=AVRO&files={"files":[{"name":"a.avsc","text":"[\\"int\\"]"}]}
+POST /api/register-schema?name=files&files={"files":[{"name":"a.avsc","text":"[\\"int\\"]"}]}
 POST /api/delete-schema?name=new&version=1
 POST /api/create-acl?principal=User:eve&host=*&permission=ALLOW&operation=READ&resource=TOPIC&pattern=LITERAL&name=gap
 POST /api/delete-acl?principal=User:bob&host=*&permission=ALLOW&operation=READ&resource=TOPIC&pattern=LITERAL&name=orders
@@ -98,6 +103,10 @@ POST /api/produce?name=gap&record={"value":"a"}
 POST /api/produce?name=gap&records={"value":"a"}%0A{"value":"b","partition":7}&first-line=3&repartition=true
 POST /api/produce?name=gap&records={"value":"a"}&check=true
 POST /api/produce?name=gap&records={"vaule":"a"}
+POST /api/produce?name=gap&value="a"&subject=AVRO&avro-json=true&key={"item":"a"}&key-subject=PROTOBUF&key-message=Order
+POST /api/upload?name=gap&data=eyJ2YWx1ZSI6MX0K&file=a.jsonl
+POST /api/upload?name=gap&data=eyJ2YWx1ZSI6MX0K&format=records&repartition=true
+POST /api/upload?name=gap&data=YQpi&format=lines&more=true&check=true
 POST /api/empty-topic?name=gap&before=0:1
 POST /api/add-partitions?name=gap&partitions=2
 POST /faults/rules?{"api":"Produce","effect":"error","error":"NOT_ENOUGH_REPLICAS","topic":"gap","times":1}
@@ -109,6 +118,7 @@ GET /api/faults
 DELETE /faults/rules/1
 DELETE /faults/rules
 POST /faults/actions/run-retention?{"topic":"orders"}
+POST /faults/actions/reset?{"keep_topics":true}
 """
 
 
@@ -211,22 +221,29 @@ def client(action, broker):
     software.sh([software.venv("confluent-kafka==2.16.1"), "-m", "baseline.data", action, broker.address], cwd=software.HERE, timeout=120)
 
 
-def record_data(binary):
-    with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary, settings=SETTINGS + WRITER_SETTINGS) as broker:
+def write_data(binary, directory):
+    with Broker(directory, binary=binary, settings=SETTINGS + WRITER_SETTINGS) as broker:
         client("write", broker.format().start())
         broker.stop()
         client("write-more", broker.start())
         broker.kill()
-        with tarfile.open(DATA, "w:xz") as archive:
-            archive.add(broker.data, "data")
 
 
-def record_features(binary):
-    with tempfile.TemporaryDirectory() as directory, features.FeatureBroker(directory, binary, SETTINGS + WRITER_SETTINGS) as broker:
+def write_features(binary, directory):
+    with features.FeatureBroker(directory, binary, SETTINGS + WRITER_SETTINGS) as broker:
         features.write(broker)
-        with tarfile.open(BASELINE / f"features-{LAST_RELEASE}.tar.xz", "w:xz") as archive:
-            for folder in ("data", "objects"):
-                archive.add(broker.directory / folder, folder)
+
+
+def record_archives(binary: Path) -> None:
+    """An archive that exists is a promise, and is never replaced."""
+    for kind, write, folders in ("data", write_data, ["data"]), ("features", write_features, ["data", "objects"]), ("seeds", seeds.write, seeds.FOLDERS):
+        file = BASELINE / f"{kind}-{LAST_RELEASE}.tar.xz"
+        if not file.exists():
+            with tempfile.TemporaryDirectory() as directory:
+                write(binary, Path(directory))
+                with tarfile.open(file, "w:xz") as archive:
+                    for folder in folders:
+                        archive.add(Path(directory, folder), folder)
 
 
 def unpack(data, directory):
@@ -271,6 +288,24 @@ def groups_users_schemas_and_remote_segments_are_kept(arguments):
                 raise RuntimeError(broker.tail())
 
 
+def seeds_and_seeded_data_are_kept(arguments: argparse.Namespace) -> None:
+    facts = []
+    for archive in sorted(BASELINE.glob("seeds-*.tar.xz")):
+        with tempfile.TemporaryDirectory() as directory:
+            unpack(archive, directory)
+            release = archive.name.removeprefix("seeds-").removesuffix(".tar.xz")
+            facts += [f"{release} {fact}" for fact in seeds.facts(arguments.binary, Path(directory))]
+    compare("seeds.txt", facts, arguments)
+
+
+def names_in_test_libraries_are_kept(arguments: argparse.Namespace) -> None:
+    with tempfile.TemporaryDirectory() as release:
+        if arguments.record:
+            software.sh(["git", "archive", "--output", f"{release}/all.tar", LAST_RELEASE, "packages"], cwd=software.REPOSITORY)
+            software.sh(["tar", "xf", "all.tar"], cwd=release)
+        compare("libraries.txt", libraries.facts(Path(release if arguments.record else software.REPOSITORY, "packages")), arguments)
+
+
 def command_lines_keep_their_results(arguments: argparse.Namespace) -> None:
     files = sorted(transcripts.DIRECTORY.glob("*.txt"))
     if changed := [line for file in files for line in transcripts.differences(file, arguments.binary, arguments.record)]:
@@ -286,8 +321,7 @@ def options(parser):
 def run(arguments):
     arguments.binary = (arguments.binary or (earlier_ottla(LAST_RELEASE) if arguments.record else software.ottla())).resolve()
     if arguments.record and not arguments.step:
-        record_data(arguments.binary)
-        record_features(arguments.binary)
+        record_archives(arguments.binary)
     steps = [flags_are_kept, settings_are_kept, data_and_http_routes_are_kept, groups_users_schemas_and_remote_segments_are_kept,
-             command_lines_keep_their_results]
+             seeds_and_seeded_data_are_kept, names_in_test_libraries_are_kept, command_lines_keep_their_results]
     return run_steps(select_steps(steps, arguments.step), arguments)
