@@ -11,13 +11,14 @@ import re
 import subprocess
 import tarfile
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from baseline import features, libraries, seeds, transcripts
 from checks.clusters.operations import LAST_RELEASE, earlier_ottla
 from rig import add_option, software, wine, wire
 from rig.broker import Broker, free_ports
-from rig.steps import run_steps, select_steps, until
+from rig.steps import run_steps, select_steps, total, until
 
 BASELINE = software.HERE / "baseline"
 # Their values come from /proc.
@@ -324,4 +325,7 @@ def run(arguments):
         record_archives(arguments.binary)
     steps = [flags_are_kept, settings_are_kept, data_and_http_routes_are_kept, groups_users_schemas_and_remote_segments_are_kept,
              seeds_and_seeded_data_are_kept, names_in_test_libraries_are_kept, command_lines_keep_their_results]
-    return run_steps(select_steps(steps, arguments.step), arguments)
+    selected = select_steps(steps, arguments.step)
+    # The command lines take as long as the rest, so they run beside it.
+    with ThreadPoolExecutor() as pool:
+        return total(pool.map(lambda lane: run_steps([step for step in lane if step in selected], arguments), [steps[:-1], steps[-1:]]))
