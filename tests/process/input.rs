@@ -62,7 +62,6 @@ fn a_copy_does_not_go_back_into_its_source() {
 #[test]
 fn no_topic_is_created_for_input_that_fails() {
     let tools = Tools::start(&[]);
-    assert!(tools.run("produce t --json", "\n").err.contains("was not created"));
     for (flags, input, reason) in [
         ("--json", "\nError: no such topic\n{\"value\":1,\"partition\":1}", "Line 2"),
         ("--json", r#"[{"vlaue":1,"partition":1}]"#, "Record 1 (line 1): unknown field"),
@@ -77,6 +76,41 @@ fn no_topic_is_created_for_input_that_fails() {
     assert_eq!(tools.out("topics list").trim(), "");
     tools.run("produce t --json", r#"[{"value":"a"}, {"value":"b","partition":2}]"#).ok();
     assert_eq!(tools.json("topics describe t")[0]["partition_count"], 3);
+}
+
+#[test]
+fn an_empty_copy_creates_its_target_which_stays_new_until_it_is_used() {
+    let tools = Tools::start(&[]);
+    let notes = tempfile::tempdir().unwrap();
+    let produce = |words: &str, input: &str| {
+        let mut command = tools.command(&format!("produce {words}"));
+        finish(command.env("TMPDIR", notes.path()).env("TMP", notes.path()), input)
+    };
+    let record = r#"{"value":"a","partition":2,"timestamp":1700000000000}"#;
+    for input in ["", "", record] {
+        produce("retried --json", input).ok();
+    }
+    let topic = &tools.json("topics describe retried")[0];
+    assert_eq!(topic["partition_count"], 3);
+    assert_eq!(topic["configs"]["retention.ms"], "-1");
+    assert_eq!(notes.path().read_dir().unwrap().count(), 0);
+
+    for (words, input) in [
+        ("a --json", ""),
+        ("b --json", "\n"),
+        ("c --json", "[]"),
+        ("d --documents", ""),
+        ("e --array", "[]"),
+    ] {
+        produce(words, input).ok();
+    }
+    assert_eq!(tools.out("topics list"), "a\nb\nc\nd\ne\nretried\n");
+    produce("a", "used").ok();
+    tools.out("configs --alter --topic b --add-config retention.ms=1000");
+    tools.out("topics alter c --partitions 2");
+    for topic in ["a", "b", "c"] {
+        produce(&format!("{topic} --json"), record).fails(1, "adds partitions");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::empty_copy::EmptyCopy;
 use super::produce::{tell, warn};
 use super::topic_options::check_partition;
 use crate::Failure;
@@ -26,8 +27,9 @@ pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub struct CopyTarget {
     topic: String,
-    /// This command creates it, so nobody relies on its number of partitions yet.
+    /// This command or an `empty_copy` creates it, so nobody relies on its number of partitions yet.
     is_new: bool,
+    pub empty_copy: Option<EmptyCopy>,
     /// If records are deleted by their own timestamps; until the warning.
     retention_ms: Option<i64>,
     has_told_partitions: bool,
@@ -63,7 +65,7 @@ impl CopyTarget {
             _ => error.into(),
         })?;
         self.is_open = true;
-        if self.is_new {
+        if self.is_new && self.empty_copy.is_none() {
             tell(&format!("Created topic {topic}."));
         }
         if self.is_copy {
@@ -71,6 +73,16 @@ impl CopyTarget {
         }
         check_partition(self.fixed_partition.unwrap_or(0), producer.partition_count())
             .map_err(Failure::Usage)
+    }
+
+    /// For an input that has ended without records. No record is lost if the broker creates no topics,
+    /// so the command then only says so.
+    pub fn create_empty(&mut self, producer: &mut Producer<usize>) {
+        debug_assert!(self.is_new && !self.is_open);
+        let _ = self.open(producer);
+        if self.is_open && self.is_copy {
+            EmptyCopy::remember(&mut producer.client().fork(), &self.topic);
+        }
     }
 
     fn read_settings(&mut self, client: &mut Client) {

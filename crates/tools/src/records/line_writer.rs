@@ -70,8 +70,8 @@ pub trait ItemSender {
         Ok(())
     }
 
-    /// The input pauses or ends before its first record.
-    fn without_input(&mut self, _: &mut Producer<usize>) -> Result<(), Failure> {
+    /// The input pauses or has ended before its first record.
+    fn without_input(&mut self, _: &mut Producer<usize>, _has_ended: bool) -> Result<(), Failure> {
         Ok(())
     }
 }
@@ -245,10 +245,10 @@ impl LineWriter<'_> {
                 Ok(chunk) => reader.push(&chunk?, &mut |item| self.write(item, now))?,
                 Err(RecvTimeoutError::Timeout) if has_topic => self.producer.poll(Duration::MAX)?,
                 Err(RecvTimeoutError::Timeout) if is_file => {}
-                Err(RecvTimeoutError::Timeout) => self.without_input()?,
+                Err(RecvTimeoutError::Timeout) => self.without_input(false)?,
                 Err(RecvTimeoutError::Disconnected) => {
                     reader.finish(&mut |item| self.write(item, now))?;
-                    return self.without_input();
+                    return self.without_input(true);
                 }
             }
             self.report_outcomes()?;
@@ -257,9 +257,9 @@ impl LineWriter<'_> {
         Ok(())
     }
 
-    fn without_input(&mut self) -> Result<(), Failure> {
+    fn without_input(&mut self, has_ended: bool) -> Result<(), Failure> {
         match self.producer.partition_count() == 0 && self.undelivered == 0 {
-            true => self.input.sender.without_input(&mut self.producer),
+            true => self.input.sender.without_input(&mut self.producer, has_ended),
             false => Ok(()),
         }
     }

@@ -10,6 +10,7 @@ mod copy_source;
 mod copy_target;
 mod decoding;
 pub mod deserializer;
+mod empty_copy;
 pub mod formatter;
 pub mod internal_records;
 pub mod json_lines;

@@ -10,6 +10,7 @@ use ottla_schemas::Format;
 
 use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
+use super::empty_copy::EmptyCopy;
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::record_sender::RecordSender;
@@ -137,8 +138,13 @@ impl Tool for Options {
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console.err)?;
+        if count > 0
+            && let Some(empty_copy) = sender.target.empty_copy.take()
+        {
+            empty_copy.forget();
+        }
         if !sender.target.is_open() {
-            tell(&format!("The input has no records, so the topic {topic} was not created."));
+            warn(&format!("the input has no records, and the broker has not created {topic}."));
         } else if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
             writeln!(console.err, "Wrote {count} record{plural} to {topic}.")?;
@@ -191,11 +197,14 @@ impl Options {
         let copier = self.encoding.copier(topic, &mut config)?;
         let registry = self.encoding.target_registry(&config);
         let mut client = self.cluster.client(config, "ottla-produce")?;
-        let is_new = look_up(&mut client, topic, false)?.is_none();
+        let is_missing = look_up(&mut client, topic, false)?.is_none();
+        let empty_copy =
+            if options.json && !is_missing { EmptyCopy::find(&mut client, topic) } else { None };
+        let is_new = is_missing || empty_copy.is_some();
         if !cluster.is_default() {
             tell(&format!("Writing to {topic} at {cluster}."));
         }
-        if is_new && lookup(&properties, "max.block.ms").is_none() {
+        if is_missing && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
         if is_new && options.keeps_partitions() {
@@ -203,7 +212,8 @@ impl Options {
         }
         let mut producer = Producer::new(client, topic, settings)?;
         let mut target = CopyTarget::new(topic, is_new, options.json, options.partition);
-        if !is_new {
+        target.empty_copy = empty_copy;
+        if !is_missing {
             target.open(&mut producer)?;
         }
         let sender = RecordSender {

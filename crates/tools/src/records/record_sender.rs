@@ -105,10 +105,19 @@ impl ItemSender for RecordSender<'_> {
         }
     }
 
-    /// Scripts start consumers while a producer of plain lines still waits for its first one.
-    fn without_input(&mut self, producer: &mut Producer<usize>) -> Result<(), Failure> {
+    /// Scripts start consumers while a producer of plain lines still waits for its first one. Other input
+    /// can still turn out to be invalid, until it has ended.
+    fn without_input(
+        &mut self,
+        producer: &mut Producer<usize>,
+        has_ended: bool,
+    ) -> Result<(), Failure> {
         match self.options.layout(self.has_encoders) {
             Layout::Lines | Layout::CrLines => self.target.open(producer),
+            _ if has_ended => {
+                self.target.create_empty(producer);
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
