@@ -106,6 +106,8 @@ pub enum Event<'a> {
         offset: Offset,
         readable: &'a Readable,
     },
+    /// A member of a share group has acquired records.
+    Acquired,
     /// A fetch has ended its wait.
     Fetched {
         fetch: &'a Mutex<FetchContext>,
@@ -141,7 +143,10 @@ pub enum Event<'a> {
     },
     /// A topic is being created automatically, and the response calls it unknown.
     TopicCalledUnknown(&'a str),
+    /// Only for the first few topics of a request, so an observer can take time for each.
     TopicAutoCreated(&'a str),
+    /// All of them.
+    TopicsAutoCreated(Vec<&'a str>),
     /// `replicas` is -1 for the default, and else from the request or from a `setting`.
     TopicRefused {
         topic: &'a str,

@@ -17,6 +17,7 @@ use super::share_acknowledge::{
     session_key,
 };
 use crate::RequestContext;
+use crate::broker::events::Event;
 use crate::broker::share::{self, Delivery, FetchParams};
 use crate::controller_call::code_and_text;
 use crate::fetch::deadline;
@@ -82,6 +83,9 @@ async fn serve(
     // would stay locked, so it is asked first.
     if !is_renewal && !partitions.is_empty() && context.meter.is_none_or(|it| it.admit_fetch(0)) {
         fetched = fetch(context, &key, &settings, (partitions, size), is_new, &params).await;
+        if fetched.iter().flat_map(|(_, it)| it).any(|delivery| !delivery.acquired.is_empty()) {
+            context.emit(|| Event::Acquired);
+        }
         if let Some(meter) = context.meter {
             meter.admit_fetch(fetched.iter().flat_map(|(_, it)| it).map(Delivery::bytes).sum());
         }

@@ -25,7 +25,7 @@ use crate::{RequestContext, forwarding};
 /// The version of CreateTopics that is forwarded; every controller has it.
 const VERSION: i16 = 7;
 
-/// Maximum number of topics of a request that become events. An observer compares each with all others.
+/// Maximum number of topics of a request with events of their own. An observer compares each with all others.
 const MAX_EXPLAINED: usize = 10;
 
 /// The topics that the controller has not created, with its errors.
@@ -58,6 +58,9 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) -> Option<Joi
     let task = tokio::spawn(async move {
         match creation.await {
             Ok(results) => {
+                let created = names.iter().zip(&results).filter(|(_, result)| result.is_ok());
+                emitter
+                    .emit(|| Event::TopicsAutoCreated(created.map(|(name, _)| &**name).collect()));
                 for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
                     emitter.emit(|| match result {
                         Ok(()) => Event::TopicAutoCreated(name),
