@@ -6,7 +6,7 @@
 //!                                              └─▶ charts/  ─▶ the web UI
 //! ```
 //!
-//! Only the recorder keeps anything, within one budget. Nothing here changes a response.
+//! Only the recorder keeps anything that grows, within one budget. Nothing here changes a response.
 
 pub mod charts;
 pub mod hints;
@@ -14,6 +14,7 @@ mod intake;
 pub mod lag;
 pub mod recorder;
 pub mod report;
+pub mod usage;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -50,6 +51,7 @@ pub struct Diagnostics {
     members: Arc<Members>,
     has_charts: bool,
     lists_requests: bool,
+    usage: usage::UsageFlags,
 }
 
 impl Diagnostics {
@@ -68,6 +70,7 @@ impl Diagnostics {
             has_charts: listens && config.get(keys::OTTLA_HTTP_VIEW_ENABLE),
             lists_requests: config.get(keys::OTTLA_FAULTS_ENABLE),
             recorder,
+            usage: usage::UsageFlags::default(),
         })
     }
 

@@ -19,13 +19,14 @@ pub mod samples;
 mod table;
 #[cfg(test)]
 mod tests;
+mod topics;
 mod writes;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use self::budget::{Budget, Eviction, Keep};
+use self::budget::{Budget, Eviction, IN_USE, Keep};
 use self::connections::Connections;
 pub use self::connections::{Blocked, Reads, Session};
 pub use self::findings::Finding;
@@ -34,6 +35,7 @@ use self::groups::Groups;
 use self::observations::Observations;
 use self::requests::Requests;
 use self::samples::Samples;
+use self::table::Table;
 use crate::sys::clock::Clock;
 use crate::types::Timestamp;
 
@@ -53,6 +55,7 @@ pub struct Recorder {
     observations: Mutex<Observations>,
     findings: Mutex<Findings>,
     samples: Mutex<Samples>,
+    auto_created: Mutex<Table<Arc<str>, Timestamp>>,
 }
 
 impl Recorder {
@@ -68,6 +71,7 @@ impl Recorder {
             observations: Mutex::default(),
             findings: Mutex::default(),
             samples: Mutex::default(),
+            auto_created: Mutex::default(),
         })
     }
 
@@ -115,5 +119,6 @@ impl Recorder {
         self.observations.lock().retain(keep);
         self.findings.lock().retain(keep);
         self.samples.lock().retain(keep);
+        self.auto_created.lock().retain_lasting(keep, |_, _| IN_USE);
     }
 }

@@ -47,7 +47,7 @@ fn sample(recorder: &Recorder, name: &Arc<str>, count: usize) {
 }
 
 /// Each adds an entry with this name.
-const KINDS: [fn(&Session, &Arc<str>); 12] = [
+const KINDS: [fn(&Session, &Arc<str>); 13] = [
     |it, name| it.write(name, "app", 1, it.recorder.clock.monotonic()),
     |it, name| _ = it.read(&TopicPartition::new(&**name, 0), None),
     |it, name| it.offset_fetch(name, &TopicPartition::new(&**name, 0)),
@@ -56,6 +56,7 @@ const KINDS: [fn(&Session, &Arc<str>); 12] = [
     |it, name| it.recorder.use_group(name),
     |it, name| it.recorder.add_notice(name, name.repeat(50)),
     |it, name| it.recorder.add_refusal(Finding::new("kind", None, name.repeat(200))),
+    |it, name| it.recorder.add_auto_created(name),
     |it, name| it.recorder.await_retry(name, name),
     |it, name| sample(&it.recorder, name, 400),
     |it, _| list_request(&it.recorder, it.id),
@@ -78,7 +79,7 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
         steady.write(&"idle".into(), "app", 1, clock.monotonic());
         steady.offset_fetch(&busy, &partition);
         for number in 0..1000 {
-            clock.advance(budget::IN_USE / 4);
+            clock.advance(IN_USE / 4);
             steady.write(&busy, "app", 1, clock.monotonic());
             steady.use_group(&busy);
             flood.request(clock.monotonic(), false);
@@ -117,7 +118,7 @@ fn short_connections_do_not_displace_what_a_running_test_needs() {
     };
     assert_eq!(known_after(Duration::from_secs(30)), [true; 4]);
     // A later lookup must not pass for the forgotten start, or a wait would skip records.
-    assert_eq!(known_after(budget::IN_USE), [false; 4]);
+    assert_eq!(known_after(IN_USE), [false; 4]);
 }
 
 #[test]

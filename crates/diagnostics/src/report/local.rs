@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::state::{
-    Group, Message, MessageKind, OffsetFetch, PartitionName, Presence, Query, Read, State,
-    Transaction, Write,
+    Creation, Group, Message, MessageKind, OffsetFetch, PartitionName, Presence, Query, Read,
+    State, Transaction, Write,
 };
 use super::{coordinator_of, counts, groups};
 use crate::Diagnostics;
@@ -30,7 +30,8 @@ const MAX_LIVE_GROUPS: usize = 1000;
 const MAX_DESCRIBED: usize = 100;
 /// Maximum size of the subscriptions and assignments of a classic group.
 const MAX_GROUP_BYTES: usize = 1 << 20;
-/// Maximum number of reads in a response, of writes, and of lookups of commits. The newest are sent.
+/// Maximum number of reads in a response, of writes, of created topics, and of lookups of commits. The
+/// newest are sent.
 const MAX_ENTRIES: usize = 20_000;
 
 pub async fn respond(parts: &BrokerParts, query: Query) -> State {
@@ -59,6 +60,10 @@ pub async fn respond(parts: &BrokerParts, query: Query) -> State {
                     state.gaps.push(format!("Node {node} may have {name} that are missing here."));
                 }
             }
+            for (topic, time) in recorder.auto_created(since) {
+                state.auto_created.push(Creation { topic: topic.to_string(), time: time.0 });
+            }
+            cut_list(&mut state.auto_created, |creation| creation.time);
             if hints.is_some() {
                 add_writers(recorder, since, &mut state);
                 add_readers(recorder, since, &|_| true, &mut state);
@@ -241,16 +246,18 @@ fn add_readers(
     }
 }
 
+/// Keeps the entries with the highest ranks. True if all fit.
+fn cut_list<T, K: Ord>(list: &mut Vec<T>, rank: fn(&T) -> K) -> bool {
+    let fits = list.len() <= MAX_ENTRIES;
+    if !fits {
+        list.order_by_key(|it| Reverse(rank(it)));
+        list.truncate(MAX_ENTRIES);
+    }
+    fits
+}
+
 /// Cuts a response to its limits. True if it was within them.
 fn keep_newest(state: &mut State) -> bool {
-    fn cut_list<T, K: Ord>(list: &mut Vec<T>, rank: fn(&T) -> K) -> bool {
-        let fits = list.len() <= MAX_ENTRIES;
-        if !fits {
-            list.order_by_key(|it| Reverse(rank(it)));
-            list.truncate(MAX_ENTRIES);
-        }
-        fits
-    }
     cut_list(&mut state.writes, |it| it.last)
         & cut_list(&mut state.reads, |it| (it.is_open, it.fetched.is_some(), it.positioned))
         & cut_list(&mut state.offset_fetches, |it| it.time)

@@ -115,6 +115,7 @@ impl Inspector<'_> {
                 .gaps
                 .push("Topics and groups that this user may not describe are left out.".to_owned());
         }
+        state.auto_created.retain(|it| sees_topic(&it.topic));
         state.transactions.retain_mut(|it| {
             it.partitions.retain(|name| sees_topic(&name.0));
             may(ResourceType::TransactionalId, &it.id)

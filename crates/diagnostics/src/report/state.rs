@@ -51,6 +51,7 @@ pub struct State {
     pub writes: Vec<Write>,
     pub reads: Vec<Read>,
     pub offset_fetches: Vec<OffsetFetch>,
+    pub auto_created: Vec<Creation>,
     pub groups: Vec<Group>,
     /// Older groups without members, which are only counted.
     pub omitted_groups: usize,
@@ -67,6 +68,7 @@ impl State {
         self.writes.extend(other.writes);
         self.reads.extend(other.reads);
         self.offset_fetches.extend(other.offset_fetches);
+        self.auto_created.extend(other.auto_created);
         self.groups.extend(other.groups);
         self.omitted_groups += other.omitted_groups;
         self.transactions.extend(other.transactions);
@@ -94,6 +96,14 @@ pub struct Write {
     pub most: u64,
     /// The time of its last write.
     pub last: i64,
+}
+
+/// A topic was created because a client had asked for its metadata.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Creation {
+    pub topic: String,
+    pub time: i64,
 }
 
 /// See [`Reads`](crate::recorder::Reads).

@@ -313,3 +313,13 @@ fn a_report_stays_short_and_names_stay_in_their_lines() {
     assert!(text.lines().count() < 40 && !text.contains('\u{1b}'), "{text}");
     assert!(text.contains("... and 290 more topics"), "{text}");
 }
+
+#[test]
+fn a_share_group_may_have_read_records() {
+    for (kind, is_denied) in [("classic", true), ("share", false)] {
+        let groups = vec![Group { kind: kind.to_owned(), ..group() }];
+        let clients = vec![("app".to_owned(), Presence::Active)];
+        let text = report(State { clients, groups, ..State::default() }, counts(0, 5, 5));
+        assert_eq!(text.contains("No records were written or read."), is_denied, "{text}");
+    }
+}

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use ottla_groups::Quoted;
 
 use super::counts::Counts;
@@ -71,9 +71,10 @@ impl Facts<'_> {
         if !only_read.is_empty() {
             let names = list(only_read.iter().map(|it| Quoted(it).to_string()).collect());
             lines.push(format!("Topics that were only read: {names}"));
-        } else if topics.is_empty() && !self.state.clients.is_empty() && self.is_whole() {
+        } else if topics.is_empty() && !self.state.clients.is_empty() && self.knows_all_reads() {
             lines.push("No records were written or read.".to_owned());
         }
+        lines.extend(self.auto_created());
 
         let awaited = self.focus.and_then(Condition::group);
         let mut groups = Vec::from_iter(self.state.groups.iter().map(|it| (it, self.lags(it))));
@@ -108,6 +109,20 @@ impl Facts<'_> {
     /// Only then the report may say that something has not happened.
     fn is_whole(&self) -> bool {
         self.state.gaps.is_empty() && !self.state.lacks_activity
+    }
+
+    /// The fetches of share groups are not recorded.
+    fn knows_all_reads(&self) -> bool {
+        self.is_whole() && self.state.groups.iter().all(|group| group.kind != "share")
+    }
+
+    /// The newest first. Several nodes can name a topic that was deleted in between.
+    fn auto_created(&self) -> Option<String> {
+        let mut creations = Vec::from_iter(&self.state.auto_created);
+        creations.order_by_key(|creation| -creation.time);
+        let topics: IndexSet<&str> = creations.iter().map(|creation| &*creation.topic).collect();
+        let names = list(topics.iter().map(|topic| Quoted(topic).to_string()).collect());
+        (!topics.is_empty()).then(|| format!("Topics that were created automatically: {names}"))
     }
 
     /// The latest messages of a kind; equal ones are counted.
