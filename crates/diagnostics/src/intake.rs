@@ -19,6 +19,7 @@ use crate::{Diagnostics, charts, report};
 
 impl Observer for Diagnostics {
     fn request(&self, origin: &Origin<'_>, event: Event<'_>) {
+        self.usage.note(origin, &event);
         match event {
             Event::Appended { partition, records } => {
                 if (self.has_charts || self.hints.is_some())
@@ -42,6 +43,9 @@ impl Observer for Diagnostics {
             }
             Event::Committing { group } => {
                 self.use_group(origin, group, MemberRequest::Other, false)
+            }
+            Event::TopicsAutoCreated(topics) => {
+                topics.iter().for_each(|topic| self.recorder.add_auto_created(topic));
             }
             _ => match &self.hints {
                 Some(hints) => self.with_hints(hints, origin, &event),
@@ -93,6 +97,7 @@ impl Observer for Diagnostics {
 
 impl MismatchObserver for Diagnostics {
     fn refused(&self, connection: &ConnectionInfo, mismatch: Mismatch) {
+        self.usage.note_client();
         if let Some(hints) = &self.hints {
             evidence::of_mismatch(hints, connection, mismatch);
         }
