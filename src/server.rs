@@ -94,7 +94,7 @@ async fn serve(
             info!("Stopped by {} during the start", signal.unwrap_or(END_OF_INPUT));
             // The threads of an abandoned start would still create files while the data is removed.
             if removes_data && let Some(Ok(broker)) = within(REST_OF_START, start).await {
-                broker.stop().await;
+                broker.shut_down(removes_data).await;
             }
             return Ok(());
         }
@@ -125,7 +125,7 @@ async fn serve(
             () = quit.wait() => info!("{}", broker.summary()),
         }
     };
-    broker.stop().await;
+    broker.shut_down(removes_data).await;
     result
 }
 

@@ -186,7 +186,6 @@ impl Broker {
         self.core.failure.happens().await
     }
 
-    #[cfg(test)]
     pub(crate) fn parts(&self) -> &Arc<BrokerParts> {
         &self.core.parts
     }
@@ -229,7 +228,13 @@ impl Broker {
 
     /// Stops the broker cleanly. This takes less than a second unless the disk is slow, or other
     /// nodes do not answer.
-    pub async fn stop(mut self) {
+    pub async fn stop(self) {
+        self.shut_down(false).await;
+    }
+
+    /// `removes_data` says that the caller then removes the temporary directory, and starts no node
+    /// on it again.
+    pub(crate) async fn shut_down(mut self, removes_data: bool) {
         let node = self.core.parts.node_id;
         self.stop_actions();
         self.zookeeper.leave().await;
@@ -243,7 +248,12 @@ impl Broker {
         if let Some(http) = &self.http {
             http.disconnect_page().await;
         }
-        self.core.close_logs(self.membership);
+        // Settings can put the data outside of that directory.
+        if removes_data && self.core.parts.config.current().is_temporary() {
+            self.core.abandon_logs(self.membership);
+        } else {
+            self.core.close_logs(self.membership);
+        }
         for listener in self.controllers {
             listener.stop(DRAIN_TIMEOUT).await;
         }

@@ -285,6 +285,18 @@ impl Core {
 
     /// Ends the work in the background and closes the logs, after clients were shut out.
     pub fn close_logs(&self, membership: Membership) {
+        let epoch = self.stop_work(membership);
+        self.parts.log_store.close_clean(epoch);
+    }
+
+    /// The same for logs that are deleted next, so that no start needs their files.
+    pub fn abandon_logs(&self, membership: Membership) {
+        self.stop_work(membership);
+        self.parts.log_store.abandon();
+    }
+
+    /// Returns the broker's epoch.
+    fn stop_work(&self, membership: Membership) -> i64 {
         let Membership { lifecycle, follower, background, cleaner, repairs, tiering } = membership;
         self.parts.log_store.prepare_close();
         if let Some(tiering) = tiering {
@@ -300,8 +312,7 @@ impl Core {
             cleaner.stop();
         }
         self.stop_replication(follower);
-        let epoch = lifecycle.map_or(NO_BROKER_EPOCH, |lifecycle| lifecycle.epoch);
-        self.parts.log_store.close_clean(epoch);
+        lifecycle.map_or(NO_BROKER_EPOCH, |lifecycle| lifecycle.epoch)
     }
 
     /// Ends the controller, after everybody else.

@@ -33,7 +33,7 @@ pub struct TestCluster {
     bootstrap_servers: String,
     nodes: Vec<Node>,
     _ports: ReservedPorts,
-    _directory: local::TempDir,
+    pub(super) _directory: local::TempDir,
 }
 
 #[derive(Debug)]
@@ -208,6 +208,9 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         self.reporter().print();
         // One after another, the last ones would wait for a quorum that is gone.
-        self.nodes.iter_mut().flat_map(|node| &mut node.thread).for_each(NodeThread::begin_stop);
+        self.nodes
+            .iter_mut()
+            .flat_map(|node| &mut node.thread)
+            .for_each(NodeThread::begin_last_stop);
     }
 }

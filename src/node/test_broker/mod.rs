@@ -121,6 +121,7 @@ impl TestBroker {
 impl Drop for TestBroker {
     fn drop(&mut self) {
         self.thread.report.print();
+        self.thread.begin_last_stop();
     }
 }
 

@@ -74,3 +74,21 @@ fn a_start_that_cannot_succeed_says_why() {
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
+
+#[test]
+fn only_data_that_outlives_a_node_is_closed_cleanly() {
+    let is_clean = |data: &Path| data.join(".kafka_cleanshutdown").exists();
+    // Takes the directory from its owner, so that it is still there after the stop.
+    let keep = |own: &mut _| std::mem::replace(own, local::temporary_directory().unwrap());
+    let directory = keep(&mut TestBroker::start().unwrap()._directory);
+    assert!(!is_clean(directory.path()));
+    drop(TestBroker::builder().setting("log.dirs", directory.path().display()).start().unwrap());
+    assert!(is_clean(directory.path()));
+
+    let mut cluster = TestBroker::builder().start_cluster(3).unwrap();
+    cluster.stop_node(1);
+    let directory = keep(&mut cluster._directory);
+    drop(cluster);
+    let nodes = ["node-1", "node-2", "node-3"];
+    assert_eq!(nodes.map(|node| is_clean(&directory.path().join(node))), [true, false, false]);
+}

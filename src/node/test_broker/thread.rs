@@ -35,6 +35,7 @@ pub type StartResult = (i32, Result<Running, TestBrokerError>);
 /// Dropping it stops the node, and waits for that.
 #[derive(Debug)]
 pub struct NodeThread {
+    /// Dropping it stops the node. A value also says that the data is removed afterwards.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
     pub report: Arc<Report>,
@@ -62,15 +63,17 @@ impl NodeThread {
         Ok(Self { stop: Some(stop), thread: Some(thread), report })
     }
 
-    /// Does not wait for the end.
-    pub fn begin_stop(&mut self) {
-        self.stop = None;
+    /// For a node that never starts again. Does not wait for the end.
+    pub fn begin_last_stop(&mut self) {
+        if let Some(stop) = self.stop.take() {
+            let _ = stop.send(());
+        }
     }
 }
 
 impl Drop for NodeThread {
     fn drop(&mut self) {
-        self.begin_stop();
+        self.stop = None;
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -106,11 +109,14 @@ async fn run(
         );
         broker.failed().await
     };
-    tokio::select! {
-        reason = serving => print(&format!("node {} has failed: {reason}", broker.node_id())),
-        _ = &mut stopped => {}
-    }
-    broker.stop().await;
+    let removes_data = tokio::select! {
+        reason = serving => {
+            print(&format!("node {} has failed: {reason}", broker.node_id()));
+            false
+        }
+        last_stop = &mut stopped => last_stop.is_ok(),
+    };
+    broker.shut_down(removes_data).await;
 }
 
 /// Few tests collect the log, and a misspelt key must not go unnoticed.

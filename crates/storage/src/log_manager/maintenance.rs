@@ -243,6 +243,17 @@ impl LogStore {
         }
     }
 
+    /// In place of [`Self::close_clean`], for directories that are deleted next: ends the use of all
+    /// logs, and writes nothing. A start would find them as after a kill.
+    pub fn abandon(&self) {
+        *self.maintenance.lock() = true;
+        for name in self.names_where(|_| true) {
+            self.with_log(&name, Log::retire);
+        }
+        let futures: Vec<_> = self.futures.lock().values().cloned().collect();
+        futures.iter().for_each(|future| future.lock().retire());
+    }
+
     /// Closes all logs on several threads. Returns those that must be synced, with their
     /// directories.
     fn close_unsynced(&self) -> Vec<(TopicPartition, Arc<LogDirectory>)> {
