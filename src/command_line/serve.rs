@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 use ottla_config::flags::Flags;
@@ -11,6 +12,7 @@ use tracing::Level;
 use super::fixture::{self, Fixture};
 use super::{Action, CommandError, Settings};
 use crate::config::keys;
+use crate::diagnostics::usage::Usage;
 use crate::node::{Broker, local};
 use crate::{logging, server};
 
@@ -27,6 +29,9 @@ pub struct Arguments {
     verbose: bool,
     #[command(flatten)]
     fixture: Fixture,
+    /// After the stop, print a second line: whether clients have used the broker. Only for `ottla run`.
+    #[arg(long, hide = true, requires = "json")]
+    print_usage: bool,
 }
 
 /// Returns the configuration to start with. A broker that needs more than that runs here.
@@ -35,7 +40,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
-    let Arguments { settings, temporary, verbose, fixture } = arguments;
+    let Arguments { settings, temporary, verbose, fixture, print_usage } = arguments;
     let fixed_address = fixture.fixed_address(settings.port)?;
     let directory = temporary.then(local::temporary_directory).transpose()?;
     let ignored = fixture.ignored_variables(&settings.overrides, err);
@@ -53,14 +58,20 @@ pub fn run(
         return Ok(Action::Serve(Box::new(config)));
     }
     let _log = logging::start(&ignored, fixture.json)?;
+    let mut watched = None;
     let mut announce = |broker: &Broker| {
+        watched = print_usage.then(|| Arc::clone(broker.parts()));
         if fixture.json {
             // If nobody reads it, the parent has ended, which the standard input tells.
             let _ = print_addresses(broker, temporary_dir, out);
         }
     };
     let stdin_closed = fixture.watch_stdin()?;
-    match server::run_until(config, is_of_library, *temporary, stdin_closed, &mut announce) {
+    let result = server::run_until(config, is_of_library, *temporary, stdin_closed, &mut announce);
+    if let Some(usage) = watched.and_then(|parts| Usage::of(&parts)) {
+        let _ = writeln!(out, "{}", json!(usage)).and_then(|()| out.flush());
+    }
+    match result {
         Ok(()) => Ok(Action::Exit(0)),
         Err(_) if tracing::enabled!(target: "ottla::server", Level::ERROR) => Ok(Action::Exit(1)),
         // The caller's RUST_LOG must not hide the reason.

@@ -1,6 +1,6 @@
 """Runs commands under `ottla run`: their variables, terminal, signals and exit codes, taken ports, and what is left behind.
 
-The steps beyond --quick need root for namespaces, or download Spring Boot."""
+The steps beyond --quick need root for namespaces, or download tools and frameworks."""
 
 import argparse
 import contextlib
@@ -19,13 +19,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from rig import add_option, network, software
+from checks.development.run_frameworks import APPLICATIONS
+from rig import add_option, network, software, wire
 from rig.broker import free_ports
-from rig.steps import expect, require, run_steps, select_steps, until
+from rig.seeds import write_folder
+from rig.steps import expect, refute, require, run_steps, select_steps, until
 from rig.terminal import TIMEOUT
 from rig.values import same
 
 NO_BROKER = 125
+NO_CLIENT = r"ottla: No Kafka client connected to \S+:\d+\. .*--env NAME.\n"
+NO_RECORDS = r"ottla: No Kafka client wrote or read a record at .*\n"
 ROUND_TRIP = "echo book | ottla produce orders 2> /dev/null && ottla consume orders --stop-at-end"
 # Names each signal and its sender, who is 0 for a terminal. After SIGUSR1 it uses the broker.
 CATCHER = f"""
@@ -130,7 +134,7 @@ def only_options_configure_the_broker(binary: Path) -> None:
         user.variables.update(KAFKA_NUM_PARTITIONS="many")
         output, errors = user.run("echo $KAFKA_NUM_PARTITIONS", "--override=num.partitons=3")
         same(output, "many\n")
-        expect(r"^ottla: .*num.partitons.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n$", errors)
+        expect(rf"^ottla: .*num.partitons.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n{NO_CLIENT}$", errors)
         expect("Invalid value none", user.run("touch ran", "--override=num.partitions=none", code=NO_BROKER)[1])
         expect("--port cannot", user.run("touch ran", "--override=listeners=PLAINTEXT://127.0.0.1:0", code=NO_BROKER)[1])
         expect("not from a file", user.run("touch ran", "server.properties", code=2)[1])
@@ -140,16 +144,77 @@ def the_exit_code_is_the_commands_and_a_failure_has_the_report(binary: Path) -> 
     with new_user(binary) as user:
         output, errors = user.run(f"{ROUND_TRIP}; exit 7", code=7)
         same(output, "book\n")
-        expect("(?s)The broker's report.*orders", errors)
+        expect("(?s)The broker's report.*Topic \"orders\".*created automatically: \"orders\"\n", errors)
         user.run("kill -KILL $$", code=128 + signal.SIGKILL)
         same(user.run("kill -INT $$", code=-signal.SIGINT, preexec_fn=default_signals), ("", ""))
         # Neither a test runner that catches Ctrl-C nor a closed pipe is a failure to explain.
         same(user.run("trap 'exit 2' INT; kill -INT $PPID; while sleep 0.05; do :; done", code=2, preexec_fn=default_signals), ("", ""))
         same(user.run("kill -PIPE $$", code=128 + signal.SIGPIPE), ("", ""))
         # Yarn 1 removes the first `--`.
-        same(user.call("ottla", "run", "--port=0", "echo", "-v", "--", "--port"), ("-v -- --port\n", ""))
+        same(user.call("ottla", "run", "--port=0", "echo", "-v", "--", "--port")[0], "-v -- --port\n")
         for program, code in [("./absent", 127), (os.devnull, 126)]:
             expect(f"Cannot start.*{program}", user.call("ottla", "run", "--port=0", "--", program, code=code)[1])
+
+
+def seed(user: User) -> str:
+    files = {"topics.txt": "orders\nempty", "schemas/other.avsc": '"int"', "records/orders.jsonl": '{"value": "book"}', "offsets.csv": "billing,orders,0,0"}
+    return f"--seed={write_folder(user.home / 'seed', files)}"
+
+
+def a_broker_that_was_not_used_is_named(binary: Path) -> None:
+    with new_user(binary) as user:
+        flags = [seed(user), "--override=ottla.hints.enable=false", "--override=ottla.group.disconnect.timeout.ms=-1"]
+        own_work = "ottla wait records orders 1 && ottla schemas list && ottla faults reset && ottla faults reset --keep-topics"
+        for script, line in (own_work, NO_CLIENT), ("ottla consume empty -e", NO_RECORDS), ("ottla consume orders -e && ottla faults reset", ""):
+            expect(f"^{line}$", user.run(script, *flags)[1])
+
+
+def no_use_of_the_broker_is_denied(binary: Path) -> None:
+    software.need("kcat")
+    kcat = "kcat -q -b $OTTLA_BOOTSTRAP_SERVER"
+    share = """ottla configs --alter --group q --add-config share.auto.offset.reset=earliest
+               ottla console-share-consumer --group q --topic orders --max-messages 1"""
+    blind = [f"--override=ottla.{name}.enable=false" for name in ("hints", "faults", "http.view")]
+    with new_user(binary) as user:
+        for script, flags in [(share, []), (f"echo a | {kcat} -P -t empty -X acks=0; ottla wait records empty 1", []), (ROUND_TRIP, blind),
+                              (f"{kcat} -C -t orders -c 1 -X api.version.request=false -X broker.version.fallback=0.9.0", []),
+                              (f"echo a | {kcat} -P -t empty", blind[1:]), (ROUND_TRIP, ["--sasl-ssl=app:secret"])]:
+            refute("No Kafka client", user.run(script, seed(user), *flags)[1])
+        for flag in "--sasl-ssl=app:secret", "--override=ottla.http.listener=", f"--data-dir={user.home / 'data'}":
+            expect(f"{NO_CLIENT}$", user.run("exit 3", seed(user), flag, code=3)[1])
+        expect(NO_RECORDS, user.run(f"{kcat} -C -t orders -o end -e", seed(user))[1])
+        expect(NO_RECORDS, user.run(f"! {kcat} -L -m 1 -X security.protocol=ssl")[1])
+
+
+def the_report_has_all_topics_that_were_created_automatically(binary: Path) -> None:
+    command = ["ottla", "run", "--port=0", "--override=ottla.create.topics=orders", "--", "sh", "-c", "echo $OTTLA_BOOTSTRAP_SERVER; cat; ottla report"]
+    # More at once than the hints look at.
+    request = wire.metadata(["orders", *(f"new-{number}" for number in range(12)), "__consumer_offsets"])
+    allows_creation = b"\1\0\0"
+    with new_user(binary) as user, user.start(*command) as ottla:
+        wire.Connection(read_until(ottla.stdout.fileno(), r"(\S+)\n")[1]).call(request[:-3] + allows_creation)
+        expect(r'created automatically: ("new-\d+",? ){8}and 4 more\n', ottla.communicate(timeout=TIMEOUT)[0])
+
+
+def further_variables_get_the_address(binary: Path) -> None:
+    with new_user(binary) as user:
+        user.variables.update(BROKERS="stale")
+        output, _ = user.call("ottla", "run", "--port=0", "--env", "BROKERS", "--env=a.b-c", "--", "printenv", "BROKERS", "a.b-c", "KAFKA_BOOTSTRAP_SERVERS")
+        expect(r"^(\S+:\d+\n)\1\1$", output)
+        for wrong in "", "A=b", "A,B", "localhost:1":
+            expect("only the name", user.run("touch ran", f"--env={wrong}", code=2)[1])
+
+
+def only_a_broker_that_keeps_its_data_writes_files_as_it_stops(binary: Path) -> None:
+    software.need_linux("strace")
+    software.need("strace")
+    script = "seq 2000 | sed s/$/:v/ | ottla produce orders -K : && : > ../ended"
+    with new_user(binary) as user:
+        for flag, is_kept in ("--temporary", False), (f"--data-dir={user.home / 'a'}", True), (f"--override=log.dirs={user.home / 'b'}", True):
+            user.call("strace", "-f", "-o", "../trace", "-e", "trace=open,openat", "ottla", "run", "--port=0", flag,
+                      "--override=ottla.create.topics=orders:100", "--", "sh", "-c", script)
+            created = len(re.findall(r"/orders-\d+/.*O_CREAT", (user.home / "trace").read_text().partition("../ended")[2]))
+            require(created >= 100 if is_kept else created == 0, f"{flag}: the stop has created {created} files for 100 partitions")
 
 
 def a_taken_port_keeps_the_command_from_running(binary: Path) -> None:
@@ -219,7 +284,7 @@ def the_command_inherits_signals_limits_and_descriptors(binary: Path) -> None:
 
     with new_user(binary) as user:
         for show in ["grep", "-E", "SigBlk|SigIgn|open files", "/proc/self/status", "/proc/self/limits"], ["ls", "/proc/self/fd"]:
-            same(user.call("ottla", "run", "--port=0", "--", *show, preexec_fn=unusual), user.call(*show, preexec_fn=unusual))
+            same(user.call("ottla", "run", "--port=0", "--", *show, preexec_fn=unusual)[0], user.call(*show, preexec_fn=unusual)[0])
 
 
 def a_kill_leaves_nothing(binary: Path) -> None:
@@ -313,10 +378,29 @@ def spring_boot_reads_the_variables(binary: Path) -> None:
         same(of_spring, of_ottla)
 
 
+def the_variables_of_the_manual_lead_frameworks_away_from_another_broker(binary: Path) -> None:
+    need_namespaces()
+    manual = (software.REPOSITORY / "docs/run.md").read_text()
+    for application in APPLICATIONS:
+        jars = software.jars(*application.jars)
+        for name in application.variables:
+            expect(f"`{name}`", manual)
+        properties = "".join(f"{key}=localhost:9092\n" for key in application.keys) + application.properties
+        with network.loopback_only(), new_user(binary) as user:
+            write_folder(user.home, {"Main.java": application.source, "application.properties": properties})
+            software.sh(["javac", "-proc:none", "-cp", f"{jars}/*", "Main.java"], cwd=user.home)
+            own = [binary, "run", "--port=0", *(f"--env={name}" for name in application.variables), "--"]
+            # The outer broker stands for the team's.
+            output = software.sh([binary, "run", "--", *own, *software.JVM, "-cp", f".:{jars}/*", "Main"], cwd=user.home, timeout=300)
+            same(re.findall(r"No Kafka client (.*?) \S+:(\d+)", output), [("connected to", "9092")], str(application.variables))
+
+
 QUICK_STEPS = [
     the_tools_find_a_ready_broker_and_the_output_is_the_commands,
     only_options_configure_the_broker,
     the_exit_code_is_the_commands_and_a_failure_has_the_report,
+    a_broker_that_was_not_used_is_named,
+    further_variables_get_the_address,
     a_taken_port_keeps_the_command_from_running,
     signals_are_passed_on_and_the_broker_stays,
     ctrl_c_arrives_once_and_ctrl_z_stops_the_job,
@@ -329,7 +413,8 @@ QUICK_STEPS = [
     dev_mode_is_on_unless_an_override_turns_it_off,
 ]
 OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables,
-               ctrl_c_arrives_once_through_the_launcher_of_npm]
+               ctrl_c_arrives_once_through_the_launcher_of_npm, no_use_of_the_broker_is_denied, the_report_has_all_topics_that_were_created_automatically,
+               only_a_broker_that_keeps_its_data_writes_files_as_it_stops, the_variables_of_the_manual_lead_frameworks_away_from_another_broker]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

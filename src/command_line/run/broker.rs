@@ -18,6 +18,7 @@ use super::options::Options;
 use super::say;
 use crate::command_line::CommandError;
 use crate::command_line::fixture::IGNORED_VARIABLES;
+use crate::diagnostics::usage::Usage;
 use crate::logging::is_for_report;
 use crate::node::sasl_ssl::SaslSsl;
 use crate::sys::os::children;
@@ -33,7 +34,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The line of `--json`.
 #[derive(Deserialize)]
 pub struct Ready {
-    pub bootstrap_servers: String,
+    bootstrap_servers: String,
     pub schema_registry: Option<String>,
     pub sasl_ssl: Option<SaslSsl>,
     pub warnings: Vec<String>,
@@ -47,6 +48,11 @@ struct Node {
 }
 
 impl Ready {
+    /// The address for the command. Whoever asks for SASL_SSL has an application that speaks it.
+    pub fn servers(&self) -> &str {
+        self.sasl_ssl.as_ref().map_or(&self.bootstrap_servers, |it| &it.bootstrap_servers)
+    }
+
     pub fn http(&self) -> Option<&str> {
         self.nodes.first()?.http.as_deref()
     }
@@ -55,6 +61,7 @@ impl Ready {
 /// Dropping it stops the broker and waits for that.
 pub struct BrokerProcess {
     child: Child,
+    output: BufReader<PipeReader>,
     /// From when it is ready until it ends, or is told to.
     is_running: Arc<AtomicBool>,
     /// Gets the last warnings and errors when the process has ended.
@@ -79,10 +86,11 @@ impl BrokerProcess {
         drop(command);
         let is_running = Arc::new(AtomicBool::new(false));
         let ended = watch(log, options.verbose, Arc::clone(&is_running))?;
-        let mut broker = Self { child, is_running, ended, temporary_directory: None };
+        let output = BufReader::new(output);
+        let mut broker = Self { child, output, is_running, ended, temporary_directory: None };
 
         let mut line = String::new();
-        if BufReader::new(output).read_line(&mut line)? == 0 {
+        if broker.output.read_line(&mut line)? == 0 {
             let reasons = broker.ended.recv().unwrap_or_default();
             let status = broker.child.wait()?;
             return Err(CommandError::Refused(format!("The broker ended ({status}).{reasons}")));
@@ -96,20 +104,38 @@ impl BrokerProcess {
     pub fn is_running(&self) -> bool {
         self.is_running.load(Ordering::Relaxed)
     }
-}
 
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
+    /// Returns what clients have done with it, if it has served them to the end, and knows that.
+    pub fn stop(mut self) -> Option<Usage> {
+        let was_running = self.is_running();
+        self.end();
+        serde_json::from_reader(&mut self.output).ok().filter(|_| was_running)
+    }
+
+    fn end(&mut self) {
+        let Some(input) = self.child.stdin.take() else { return };
         let was_running = self.is_running.swap(false, Ordering::Relaxed);
-        drop(self.child.stdin.take());
+        drop(input);
         let reasons = self.ended.recv_timeout(STOP_TIMEOUT);
         if reasons == Err(RecvTimeoutError::Timeout) {
-            let _ = self.child.kill();
+            let _ = self.child.kill().and_then(|()| self.child.wait());
+            let seconds = STOP_TIMEOUT.as_secs();
+            say(
+                &format!("The broker took over {seconds} s to stop, and was killed."),
+                &mut io::stderr(),
+            );
+            return;
         }
         // A command can notice a failure and end before the broker has.
         if self.child.wait().is_ok_and(|status| !status.success()) && was_running {
             say_failed(&reasons.unwrap_or_default());
         }
+    }
+}
+
+impl Drop for BrokerProcess {
+    fn drop(&mut self) {
+        self.end();
         // A broker that was killed has left it.
         if let Some(directory) = &self.temporary_directory
             && let Err(error) = std::fs::remove_dir_all(directory)

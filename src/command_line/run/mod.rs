@@ -18,6 +18,7 @@ use clap::Args;
 use self::broker::BrokerProcess;
 use self::options::Options;
 use super::CommandError;
+use crate::diagnostics::usage::Usage;
 use crate::sys::os::foreground::{self, Foreground};
 
 /// The exit codes of `env`, `timeout` and `docker run`.
@@ -89,18 +90,36 @@ fn run_with_broker(
     }
     let http = ready.http().map(|address| format!("{}://{address}", options.http_scheme()));
     let mut command = foreground::command(program);
-    command.args(arguments).envs(variables::for_command(&ready, http.as_deref()));
+    command.args(arguments).envs(variables::for_command(options, &ready, http.as_deref()));
     let result = foreground.run(&mut command);
-    if let Ok(status) = result
-        && !status.success()
-        && !foreground.was_interrupted(status)
+    let status = match result {
+        Ok(status) if !foreground.was_interrupted(status) => status,
+        // A command that has not run to its end needs no explanation.
+        _ => return Ok(result),
+    };
+    if !status.success()
         && broker.is_running()
         && let Some(url) = http
     {
         print_report(status, &url, err);
     }
-    drop(broker);
+    if let Some(text) = broker.stop().and_then(|usage| unused(usage, ready.servers())) {
+        say(&text, err);
+    }
     Ok(result)
+}
+
+/// A suite also passes if it skips its tests, or runs them on the team's cluster.
+fn unused(usage: Usage, servers: &str) -> Option<String> {
+    let fact = match usage {
+        Usage::None => "connected to",
+        Usage::Connected => "wrote or read a record at",
+        Usage::Records => return None,
+    };
+    Some(format!(
+        "No Kafka client {fact} {servers}. If tests were skipped or used another broker, name their \
+         variable for the address with --env NAME."
+    ))
 }
 
 fn print_report(status: ExitStatus, url: &str, err: &mut dyn Write) {

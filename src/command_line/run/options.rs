@@ -22,6 +22,9 @@ pub struct Options {
     /// Port instead of 9092; 0 is a free one.
     #[arg(long)]
     port: Option<u16>,
+    /// Also set this variable to the broker's address. Can be repeated.
+    #[arg(long = "env", value_name = "NAME", value_parser = variable_name)]
+    pub variables: Vec<String>,
     /// Keep the data in this directory.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -48,6 +51,14 @@ pub struct Options {
     /// The default: remove the data at the end.
     #[arg(long, conflicts_with = "data_dir")]
     temporary: bool,
+}
+
+/// Docker's `NAME=VALUE`, a list, or what a shell has made of `$NAME` would set a variable that nobody reads.
+fn variable_name(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || !text.chars().all(|it| it.is_alphanumeric() || "_.-".contains(it)) {
+        return Err("expected only the name of one variable, such as KAFKA_BROKERS");
+    }
+    Ok(text.to_owned())
 }
 
 impl Options {
@@ -106,7 +117,9 @@ impl Options {
 
     /// The command line of the test libraries, in which `listeners` takes precedence over the port.
     pub fn broker_arguments(&self) -> Vec<OsString> {
-        let mut all = Vec::from(["--json", "--stop-with-stdin", "--dev"].map(OsString::from));
+        let mut all = Vec::from(
+            ["--json", "--stop-with-stdin", "--dev", "--print-usage"].map(OsString::from),
+        );
         match &self.data_dir {
             Some(directory) => {
                 all.push(OsString::from_iter(["--data-dir=".as_ref(), directory.as_os_str()]));

@@ -24,11 +24,12 @@ const REGISTRY: [&str; 3] = [
 const HTTP: &str = "OTTLA_FAULTS_URL";
 
 /// The variables that are added or replaced.
-pub fn for_command<'a>(ready: &'a Ready, http: Option<&'a str>) -> Vec<(&'static str, &'a str)> {
-    // Whoever asks for SASL_SSL has an application that speaks it.
-    let servers =
-        ready.sasl_ssl.as_ref().map_or(&ready.bootstrap_servers, |it| &it.bootstrap_servers);
-    let mut all = Vec::from(SERVERS.map(|name| (name, servers.as_str())));
+pub fn for_command<'a>(
+    options: &'a Options,
+    ready: &'a Ready,
+    http: Option<&'a str>,
+) -> Vec<(&'a str, &'a str)> {
+    let mut all = Vec::from(SERVERS.map(|name| (name, ready.servers())));
     // The tools refuse an empty value. Without any, `ottla faults reset` could reach another broker.
     all.push((HTTP, http.unwrap_or_default()));
     if let Some(url) = &ready.schema_registry {
@@ -44,6 +45,7 @@ pub fn for_command<'a>(ready: &'a Ready, http: Option<&'a str>) -> Vec<(&'static
         // They were read from JSON, so they are UTF-8.
         all.extend(files.map(|(name, path)| (name, path.to_str().unwrap_or_default())));
     }
+    all.extend(options.variables.iter().map(|name| (name.as_str(), ready.servers())));
     all
 }
 
