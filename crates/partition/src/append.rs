@@ -257,11 +257,13 @@ impl Partition {
         &self,
         producer: (ProducerId, ProducerEpoch),
         sequence: i32,
+        client_port: u16,
         supports_epoch_bump: bool,
     ) -> Result<VerificationGuard, PartitionError> {
         let mut state = self.state.lock();
         state.leader()?;
-        let begun = state.log.begin_verification(producer, sequence, supports_epoch_bump);
+        let begun =
+            state.log.begin_verification(producer, sequence, client_port, supports_epoch_bump);
         begun.map_err(|error| PartitionError::Append(error.into()))
     }
 

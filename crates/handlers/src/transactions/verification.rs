@@ -114,6 +114,7 @@ async fn verify_once(
         let begun = target.partition.begin_verification(
             (who.producer.id, who.producer.epoch),
             target.sequence,
+            context.connection.peer.port(),
             adds,
         );
         begun.map_err(|error| partition_error(&error))

@@ -281,13 +281,14 @@ impl Log {
     /// [`Producers::begin_verification`].
     pub fn begin_verification(
         &mut self,
-        producer: (ProducerId, ProducerEpoch),
+        (id, epoch): (ProducerId, ProducerEpoch),
         sequence: i32,
+        client_port: u16,
         supports_epoch_bump: bool,
     ) -> Result<VerificationGuard, ProducerError> {
         let now = self.clock.wall();
         let producers = self.producers.get_mut();
-        producers.begin_verification(producer.0, producer.1, sequence, supports_epoch_bump, now)
+        producers.begin_verification(id, epoch, sequence, client_port, supports_epoch_bump, now)
     }
 
     /// Removes producers without batches for `expiration_ms`, the current

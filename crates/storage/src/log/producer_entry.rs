@@ -275,14 +275,45 @@ pub enum ProducerError {
 pub(super) struct Verification {
     pub(super) guard: u64,
     pub(super) since: Timestamp,
+    /// No batch may overtake the one with this sequence number.
     pub(super) lowest_sequence: i32,
     pub(super) epoch: ProducerEpoch,
     /// The producer gets a new epoch for every transaction (version 2).
     pub(super) supports_epoch_bump: bool,
+    /// The last batch that came with a sequence number of an ended transaction.
+    pub(super) reused: Option<Arrival>,
+}
+
+/// A batch whose transaction is to be verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Arrival {
+    pub(super) epoch: ProducerEpoch,
+    pub(super) sequence: i32,
+    pub(super) client_port: u16,
 }
 
 impl Verification {
-    pub(super) fn saw(&mut self, sequence: i32, epoch: ProducerEpoch) {
+    /// Notes a batch, so that later ones cannot overtake it. `producer` is the state of its sender.
+    ///
+    /// A batch with a number of an ended transaction has new records, or is a late duplicate that
+    /// must not disturb the next transaction. Their bytes can be equal, but a request is late only
+    /// on a connection that the client has given up. So such a batch holds back only those behind it
+    /// on its connection. In Kafka it holds back all, so no client gets an error that it would not
+    /// get there, even if two connections have the same port.
+    pub(super) fn saw(&mut self, batch: Arrival, producer: Option<&ProducerEntry>) {
+        if producer.is_some_and(|it| it.has_ended(batch.epoch, batch.sequence)) {
+            self.reused = Some(batch);
+            return;
+        }
+        if let Some(reused) = self.reused
+            && reused.client_port == batch.client_port
+        {
+            self.wait_for(reused);
+        }
+        self.wait_for(batch);
+    }
+
+    fn wait_for(&mut self, Arrival { epoch, sequence, .. }: Arrival) {
         if epoch > self.epoch {
             self.epoch = epoch;
             self.lowest_sequence = sequence;
@@ -387,15 +418,9 @@ impl PendingProducer {
         let producer_id = self.producer_id;
         let out_of_order = ProducerError::OutOfOrderSequence { producer_id, sequence, last };
         if let Some(verification) = &self.verification {
-            // A refused batch with such a number had new records, which this one must not overtake, or
-            // was a late duplicate. They look alike, so the error must be one that a producer survives.
-            let lowest = verification.lowest_sequence;
-            if sequence > lowest && self.current.has_ended(verification.epoch, lowest) {
-                return Err(ProducerError::ReusedSequence { producer_id, sequence: lowest });
-            }
             let unknown = self.current.batches().is_empty();
             let gap = verification.supports_epoch_bump && sequence != 0 && unknown;
-            if gap || sequence > lowest {
+            if gap || sequence > verification.lowest_sequence {
                 return Err(out_of_order);
             }
         }

@@ -12,7 +12,7 @@
 use crate::sys::hash::HashMap;
 use crate::types::{Offset, ProducerEpoch, ProducerId, Sort as _, SortedMap, Timestamp};
 
-use super::producer_entry::{PendingProducer, Verification};
+use super::producer_entry::{Arrival, PendingProducer, Verification};
 use super::snapshot::SnapshotEntry;
 use crate::records::append_plan::{AppendOrigin, BatchFacts};
 
@@ -284,7 +284,8 @@ impl Producers {
     // ── verification of transactions (KIP-890) ───────────────────────────────
 
     /// Starts a verification, and returns the guard for the append. [`VerificationGuard::NONE`] if
-    /// a transaction is open, which needs no verification.
+    /// a transaction is open, which needs no verification. `client_port` tells the producer's
+    /// connections apart.
     ///
     /// # Errors
     /// [`ProducerError::InvalidProducerEpoch`] for a producer that another epoch has replaced here,
@@ -294,10 +295,12 @@ impl Producers {
         producer_id: ProducerId,
         epoch: ProducerEpoch,
         sequence: i32,
+        client_port: u16,
         supports_epoch_bump: bool,
         now: Timestamp,
     ) -> Result<VerificationGuard, ProducerError> {
-        let current = self.entries.get(&producer_id).map_or(ProducerEpoch::NONE, |it| it.epoch);
+        let entry = self.entries.get(&producer_id).copied();
+        let current = entry.map_or(ProducerEpoch::NONE, |it| it.epoch);
         if epoch < current {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, epoch, current });
         }
@@ -314,12 +317,13 @@ impl Producers {
             Verification {
                 guard: self.last_guard,
                 since: now,
-                lowest_sequence: sequence,
+                lowest_sequence: i32::MAX,
                 epoch,
                 supports_epoch_bump,
+                reused: None,
             }
         });
-        verification.saw(sequence, epoch);
+        verification.saw(Arrival { epoch, sequence, client_port }, entry.as_ref());
         Ok(VerificationGuard(verification.guard))
     }
 

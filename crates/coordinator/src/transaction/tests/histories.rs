@@ -201,7 +201,7 @@ impl World {
         let now = Timestamp(0);
         let ProducerIdAndEpoch { id, epoch } = producer;
         let state = &mut self.partitions[index].producers;
-        let Ok(guard) = state.begin_verification(id, epoch, sequence, self.modern, now) else {
+        let Ok(guard) = state.begin_verification(id, epoch, sequence, 0, self.modern, now) else {
             return self.fail(who, ErrorCode::InvalidProducerEpoch);
         };
         if guard != VerificationGuard::NONE && !self.ask(who, producers, index) {

@@ -9,6 +9,9 @@ use crate::types::LeaderEpoch;
 const PID: ProducerId = ProducerId(1);
 const OTHER: ProducerId = ProducerId(2);
 const DAY: i64 = 86_400_000;
+/// The ports of a producer's connection, and of one that it has given up.
+const LIVE: u16 = 50_001;
+const ABANDONED: u16 = 50_000;
 
 fn header(producer_id: ProducerId, epoch: i16, sequence: i32, at: i64, count: i32) -> BatchHeader {
     BatchHeader {
@@ -107,7 +110,7 @@ fn asks(
     supports_epoch_bump: bool,
 ) -> VerificationGuard {
     let (epoch, now) = (ProducerEpoch(epoch), Timestamp(0));
-    producers.begin_verification(producer, epoch, sequence, supports_epoch_bump, now).unwrap()
+    producers.begin_verification(producer, epoch, sequence, LIVE, supports_epoch_bump, now).unwrap()
 }
 
 fn run(steps: &[(BatchFacts, &str)]) -> Producers {
@@ -159,16 +162,56 @@ fn sequences_of_an_ended_transaction_are_refused() {
     ]);
 }
 
+/// The state after a transaction with the sequence numbers 0 to 2, without and with a restart.
+fn after_a_transaction() -> [Producers; 2] {
+    let batches = [txn(PID, 0, 0, 0), txn(PID, 0, 1, 1), txn(PID, 0, 2, 2), marker(PID, 0, 3, 0)];
+    let running = run(&batches.map(|batch| (batch, "ok")));
+    let mut restarted = Producers::default();
+    restarted.load(&running.to_snapshot(), Offset(4), Timestamp(4), DAY);
+    [running, restarted]
+}
+
+/// Begins to verify a batch from this port. The returned function appends it.
+fn arrives(
+    producers: &mut Producers,
+    epoch: i16,
+    sequence: i32,
+    port: u16,
+) -> impl FnOnce(&mut Producers) -> String + use<> {
+    let guard = producers
+        .begin_verification(PID, ProducerEpoch(epoch), sequence, port, false, Timestamp(0))
+        .unwrap();
+    let context = ProducerContext { guard, ..ProducerContext::of(AppendOrigin::Client) };
+    move |producers| append(producers, &txn(PID, epoch, sequence, 4), &context)
+}
+
+fn send(producers: &mut Producers, epoch: i16, sequence: i32, port: u16) -> String {
+    arrives(producers, epoch, sequence, port)(producers)
+}
+
 #[test]
-fn no_batch_overtakes_a_reused_sequence_after_a_restart() {
-    let before =
-        run(&[(txn(PID, 0, 0, 0), "ok"), (txn(PID, 0, 1, 1), "ok"), (marker(PID, 0, 2, 0), "ok")]);
-    let mut producers = Producers::default();
-    producers.load(&before.to_snapshot(), Offset(3), Timestamp(3), DAY);
-    for sequence in 0..3 {
-        let guard = asks(&mut producers, PID, 0, sequence, false);
-        let context = ProducerContext { guard, ..ProducerContext::of(AppendOrigin::Client) };
-        assert_eq!(append(&mut producers, &txn(PID, 0, sequence, 3), &context), "reused");
+fn no_batch_overtakes_a_reused_sequence_on_its_connection() {
+    for mut producers in after_a_transaction() {
+        assert_eq!(send(&mut producers, 0, 1, ABANDONED), "reused");
+        assert_eq!(send(&mut producers, 0, 1, LIVE), "reused");
+        assert_eq!(send(&mut producers, 0, 2, LIVE), "reused");
+        assert_eq!(send(&mut producers, 0, 3, LIVE), "out of order");
+        assert_eq!(send(&mut producers, 1, 0, LIVE), "ok");
+    }
+}
+
+#[test]
+fn a_late_duplicate_does_not_hold_back_the_next_transaction() {
+    for late in 0..3 {
+        for mut producers in after_a_transaction() {
+            // Before, during and after the verification of the next batch.
+            assert_eq!(send(&mut producers, 0, late, ABANDONED), "reused");
+            let append_next = arrives(&mut producers, 0, 3, LIVE);
+            assert_eq!(send(&mut producers, 0, late, ABANDONED), "reused");
+            assert_eq!(append_next(&mut producers), "ok");
+            assert_eq!(send(&mut producers, 0, late, ABANDONED), "reused");
+            assert_eq!(send(&mut producers, 0, 3, LIVE), "duplicate 4-4");
+        }
     }
 }
 
@@ -344,7 +387,7 @@ fn sequences_seen_during_verification_delay_later_ones() {
 fn a_fenced_producer_does_not_delay_the_next_one() {
     let mut producers = run(&[(txn(PID, 1, 0, 0), "ok")]);
     let (old, now) = (ProducerEpoch(0), Timestamp(0));
-    let refused = producers.begin_verification(PID, old, 0, false, now);
+    let refused = producers.begin_verification(PID, old, 0, LIVE, false, now);
     assert!(matches!(refused, Err(ProducerError::InvalidProducerEpoch { .. })));
     let client = ProducerContext::of(AppendOrigin::Client);
     assert_eq!(append(&mut producers, &txn(PID, 1, 1, 1), &client), "ok");

@@ -90,7 +90,7 @@ fn a_transaction_that_is_being_verified_goes_on_in_the_copy() {
     let (store, _) = site.loaded();
     let (held, future) = copied(&store);
     let begin = |log: &mut Log, id| {
-        log.begin_verification((ProducerId(id), ProducerEpoch(0)), 0, true).unwrap()
+        log.begin_verification((ProducerId(id), ProducerEpoch(0)), 0, 0, true).unwrap()
     };
     let mut log = held.0.lock();
     let guards = [1, 2].map(|id| begin(&mut log, id));
