@@ -4,6 +4,9 @@ import contextlib
 import socket
 import struct
 import threading
+from collections.abc import Callable, Iterator
+
+from rig import wire
 
 
 class Proxy:
@@ -45,12 +48,15 @@ class Proxy:
                     # Before a thread can close either: an error here would end this loop.
                     for each in (client, server):
                         each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                for source, sink in ((client, server), (server, client)):
-                    threading.Thread(target=self._copy, args=[source, sink], daemon=True).start()
+                for direction in ((client, server, self._requests(client)), (server, client, _chunks(server))):
+                    threading.Thread(target=self._copy, args=direction, daemon=True).start()
 
-    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+    def _requests(self, client: socket.socket) -> Iterator[bytes]:
+        return _chunks(client)
+
+    def _copy(self, source: socket.socket, sink: socket.socket, chunks: Iterator[bytes]) -> None:
         with contextlib.suppress(OSError):
-            while data := source.recv(1 << 16):
+            for data in chunks:
                 with self.gate:
                     pass
                 sink.sendall(data)
@@ -59,3 +65,24 @@ class Proxy:
             with contextlib.suppress(OSError):
                 sink.shutdown(socket.SHUT_RDWR)
             source.close()
+
+
+class ProduceProxy(Proxy):
+    """Shows the next Produce request to `on_produce`. Unless that returns true, the request is not passed on, and its connection ends."""
+
+    on_produce: Callable[[bytes], object] | None = None
+
+    def _requests(self, client: socket.socket) -> Iterator[bytes]:
+        with client.makefile("rb") as stream:
+            while size := stream.read(4):
+                request = size + stream.read(int.from_bytes(size))
+                if self.on_produce and request[4:6] == wire.PRODUCE.to_bytes(2):
+                    passes, self.on_produce = self.on_produce, None
+                    if not passes(request):
+                        return
+                yield request
+
+
+def _chunks(source: socket.socket) -> Iterator[bytes]:
+    while data := source.recv(1 << 16):
+        yield data

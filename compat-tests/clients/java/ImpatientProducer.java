@@ -6,12 +6,12 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Does what impatient_producer.py does, with one record in each batch. */
+/** Does what impatient_producer.py does, with one record in each batch. The value `unawaited` is left for the commit to send. */
 public class ImpatientProducer {
     public static void main(String[] arguments) throws InterruptedException {
         String topic = arguments[1];
         Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0], "transactional.id", topic,
-                "request.timeout.ms", 2000, "delivery.timeout.ms", 4000);
+                "linger.ms", 100, "request.timeout.ms", 2000, "delivery.timeout.ms", 4000);
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             producer.initTransactions();
             producer.beginTransaction();
@@ -20,7 +20,7 @@ public class ImpatientProducer {
                 try {
                     follow(producer, topic, lines.nextLine().split(" "));
                     System.out.println("ok");
-                } catch (KafkaException | ExecutionException error) {
+                } catch (KafkaException | IllegalStateException | ExecutionException error) {
                     System.out.println(error);
                 }
             }
@@ -31,7 +31,10 @@ public class ImpatientProducer {
             throws ExecutionException, InterruptedException {
         if (words[0].equals("write")) {
             for (int at = 1; at < words.length; at++) {
-                producer.send(new ProducerRecord<>(topic, words[at])).get();
+                var result = producer.send(new ProducerRecord<>(topic, words[at]));
+                if (!words[at].equals("unawaited")) {
+                    result.get();
+                }
             }
             return;
         }
