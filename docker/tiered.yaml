@@ -17,6 +17,8 @@ services:
       KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:${OTTLA_PORT:-9092},CONTAINERS://ottla:9092,DOCKER://ottla:19092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,CONTAINERS:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
+      # For overrides: the host's port may lead to 9092 or 29092, and CONTAINERS may be left out.
+      OTTLA_ACCEPT_BOTH_PORTS: "true"
       # Remove this if you publish a port beyond 127.0.0.1. It turns off the warning that other hosts can connect.
       OTTLA_PUBLISHED_ON_LOOPBACK: "true"
 

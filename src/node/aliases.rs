@@ -1,8 +1,9 @@
-//! Decides which listeners of a single node answer by where a connection came from.
+//! Decides which listeners of a node answer by where a connection came from.
 
 use std::path::Path;
 
 use ottla_config::added_listeners::is_sasl_ssl;
+use ottla_config::images::compose;
 
 use super::quorum;
 use crate::config::listeners::{Endpoint, SecurityProtocol};
@@ -18,13 +19,23 @@ pub fn add(config: &Config, listeners: &mut [Listener], endpoints: &mut Vec<Endp
         let name = &listener.info().name;
         let own = endpoints.iter().find(|endpoint| endpoint.listener == *name).cloned();
         let Some(own) = own else { continue };
-        let Some(placement) = placement(config, &own) else { continue };
+        let (placement, port) =
+            match (placement(config, &own), compose::address_for_host(config, name)) {
+                (Some(placement), _) => (placement, own.port),
+                (None, Some(for_host)) => (Placement::ContainerByName, for_host.port),
+                (None, None) => continue,
+            };
         let aliases = Aliases::new(listener.info(), placement);
-        endpoints.push(Endpoint {
+        let alias = Endpoint {
             listener: aliases.registered_name().to_owned(),
             host: Some("localhost".to_owned()),
+            port,
             ..own
-        });
+        };
+        // A listener with a second port comes twice.
+        if !endpoints.contains(&alias) {
+            endpoints.push(alias);
+        }
         listener.set_aliases(aliases);
     }
 }

@@ -2,7 +2,8 @@
 
 The clone is made as on Windows. Java clients, on this machine and in a container, must be served, and so must the registry and the web UI. A tiny
 workspace shows that the cache keeps dependencies but no old code, and that a git URL builds. The README's commands run through
-`docker compose exec`, with each of our Compose files. No image is downloaded, and the image `ottla` is replaced and removed."""
+`docker compose exec`, with each of our Compose files, and overrides for earlier releases must work.
+No image is downloaded, and the image `ottla` is replaced and removed."""
 
 import argparse
 import json
@@ -12,12 +13,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from checks.containers import compose_builds, compose_files
+from checks.containers import compose_builds, compose_files, compose_overrides
 from checks.containers.docker import READY_SECONDS, Engine, NoEngine, docker, inspect
 from rig import add_option, base_image, clone, software
 from rig.broker import free_ports
 from rig.software import sh
-from rig.steps import Counts, expect, isolated, run_steps, total
+from rig.steps import Counts, expect, isolated, run_steps, select_steps, total
 from rig.values import same
 
 PROJECT = "ottla-try-clone"
@@ -26,6 +27,7 @@ BASE_IMAGE = "ottla-try-base"
 PLUGINS = {"compose": "2.40.1", "buildx": "0.34.1"}
 PORTS = ("OTTLA_PORT", "OTTLA_REGISTRY_PORT", "OTTLA_HTTP_PORT")
 LETTERS = "letter 0, letter 1, letter 2"
+FILE_STEPS = [*compose_files.STEPS, *compose_overrides.STEPS]
 java_client = software.java("LettersAt.java", "org.apache.kafka:kafka-clients:4.4.0")
 
 
@@ -131,7 +133,7 @@ def options(parser: argparse.ArgumentParser) -> None:
     add_option.profile(parser, "release")
     parser.add_argument("--base-image", help="an image with Rust, in place of one that is made of this machine's files")
     parser.add_argument("--only", choices=["files", "tiny", "clone"], help="only the steps with each file, the tiny workspace, or the new clone")
-    add_option.step(parser, of=compose_files.STEPS)
+    add_option.step(parser, of=FILE_STEPS)
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
@@ -145,7 +147,7 @@ def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
             counts = []
             if arguments.only in (None, "files"):
                 with isolated("the compose files", counts):
-                    counts.append(compose_files.run(scratch, arguments.profile, arguments.step))
+                    counts.append(compose_files.run(scratch, arguments.profile, select_steps(FILE_STEPS, arguments.step)))
             if arguments.only != "files":
                 with isolated("the base image", counts):
                     build_on_the_base_image(scratch, arguments, counts)

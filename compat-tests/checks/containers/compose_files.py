@@ -15,7 +15,7 @@ from checks.containers.docker import READY_SECONDS, build_image, docker, inspect
 from rig import clone, software
 from rig.broker import free_ports
 from rig.software import sh
-from rig.steps import expect, require, run_steps, select_steps
+from rig.steps import Step, expect, require, run_steps
 from rig.values import same
 
 PROJECT = "ottla-try-files"
@@ -27,20 +27,26 @@ NUMBERS = list("12345")
 @dataclass
 class Stack:
     file: Path
-    # The services, each with the end of the names of its variables for ports.
-    brokers: dict[str, str]
+    # With a prefix, the file has three brokers whose names begin with it.
+    prefix: str | None
+    override: Path | None = None
+
+    @property
+    def brokers(self) -> dict[str, str]:
+        """The services, each with the end of the names of its variables for ports."""
+        return {f"{self.prefix}{node}": f"_{node}" for node in (1, 2, 3)} if self.prefix else {"ottla": ""}
 
     def compose(self, *arguments: str) -> str:
-        return docker("compose", "--project-name", PROJECT, "--file", self.file, *arguments, timeout=3 * READY_SECONDS)
+        files = [f"--file={file}" for file in (self.file, self.override) if file]
+        return docker("compose", "--project-name", PROJECT, *files, *arguments, timeout=3 * READY_SECONDS)
 
     def shell(self, service: str, command: str) -> str:
         return self.compose("exec", "-T", service, "bash", "-ec", command)
 
 
 @contextmanager
-def started(file: Path, prefix: str | None = None) -> Iterator[Stack]:
-    """With a prefix, the file has three brokers whose names begin with it."""
-    stack = Stack(file, {f"{prefix}{node}": f"_{node}" for node in (1, 2, 3)} if prefix else {"ottla": ""})
+def started(file: Path, prefix: str | None = None, override: Path | None = None) -> Iterator[Stack]:
+    stack = Stack(file, prefix, override)
     try:
         stack.compose("up", "--wait", "--pull", "never")
         yield stack
@@ -117,13 +123,17 @@ def the_plain_example(source: Path) -> None:
         serves_every_client(stack)
 
 
-def the_tiered_example(source: Path) -> None:
+def without_minio(source: Path) -> Path:
     # MinIO's image would have to be downloaded. In its place is a container that only has its name.
     file = source / "docker/without-minio.json"
     services = {"ottla": {"extends": {"file": "tiered.yaml", "service": "ottla"}},
                 "s3": {"image": "ottla", "command": "sleep 600", "healthcheck": {"test": "true"}}}
     file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
-    with started(file) as stack:
+    return file
+
+
+def the_tiered_example(source: Path) -> None:
+    with started(without_minio(source)) as stack:
         serves_every_client(stack)
         serves_the_web_ui(stack)
 
@@ -131,7 +141,7 @@ def the_tiered_example(source: Path) -> None:
 STEPS = [one_node, three_nodes, three_brokers_with_separate_controllers, the_plain_example, the_tiered_example]
 
 
-def run(scratch: Path, profile: str, texts: Sequence[str] | None) -> tuple[int, int, int]:
+def run(scratch: Path, profile: str, steps: Sequence[Step]) -> tuple[int, int, int]:
     software.need("curl", "kcat")
     build_image(profile, PREBUILT)
     source = scratch / PROJECT
@@ -143,6 +153,6 @@ def run(scratch: Path, profile: str, texts: Sequence[str] | None) -> tuple[int, 
         subprocess.run(["docker", "rmi", "ottla"], capture_output=True, check=False)
         with started(source / "compose.yaml"):
             pass
-        return run_steps(select_steps(STEPS, texts), source)
+        return run_steps(steps, source)
     finally:
         subprocess.run(["docker", "rmi", "ottla", PREBUILT], capture_output=True, check=False)

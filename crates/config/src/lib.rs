@@ -188,6 +188,7 @@ impl Config {
         flags.apply(&mut gathered)?;
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         kafka3::translate_defaults(&mut gathered.settings);
+        images::add_dev_switch(&mut gathered, variables);
         defaults::add_dev(&mut gathered.settings);
         defaults::add_breakpoints(&mut gathered.settings);
         let mut container = None;

@@ -12,6 +12,7 @@ use super::storage::open_files;
 use super::{StartError, StartFailure};
 use crate::broker::BrokerParts;
 use crate::broker::tls::Tls;
+use crate::config::images::compose;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_ip_overrides};
 use crate::config::{Config, Key, keys};
 use crate::network::http_limits;
@@ -38,7 +39,8 @@ pub fn bind(config: &Config, kind: ListenerKind, tls: &Tls) -> Result<Vec<Listen
         ListenerKind::Controller if node.is_controller => &node.controller_listeners,
         _ => return Ok(Vec::new()),
     };
-    endpoints.iter().map(|endpoint| bind_one(config, endpoint, kind, tls)).collect()
+    let second = compose::second_port(config).filter(|_| kind == ListenerKind::Broker);
+    endpoints.iter().chain(&second).map(|endpoint| bind_one(config, endpoint, kind, tls)).collect()
 }
 
 fn bind_one(
@@ -91,7 +93,11 @@ pub fn exposure_warning<'l>(
             exposed.push(format!("{name} ({address})"));
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        restricted.push(format!("{name}://{address}"));
+        // A listener can have a second port, but the setting names it once.
+        let start = format!("{name}://");
+        if !restricted.iter().any(|entry: &String| entry.starts_with(&start)) {
+            restricted.push(format!("{start}{address}"));
+        }
     }
     if !exposed.is_empty() {
         settings.push(format!("listeners={}", restricted.join(",")));

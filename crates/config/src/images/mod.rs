@@ -8,6 +8,7 @@
 //! precedence over a mounted file.
 
 mod bitnami;
+pub mod compose;
 mod data;
 mod mounts;
 pub mod security;
@@ -103,12 +104,37 @@ pub struct Container {
     /// True if the user says that the host publishes the ports only on loopback, which cannot be seen
     /// from inside.
     pub is_published_on_loopback: bool,
+    /// True if the rules of [`compose`] apply.
+    accepts_both_ports: bool,
 }
 
 impl Container {
     /// True if the host name is the container's id, which only other containers can resolve.
     pub fn has_generated_name(&self) -> bool {
         self.host_name.len() == 12 && self.host_name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+}
+
+/// Makes dev mode the default in the image with the tag `dev`.
+pub(crate) fn add_dev_switch(gathered: &mut Gathered, variables: Variables<'_>) {
+    const DELAY: &str = "environment KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS";
+    if variables.get(variables::IMAGE) != Some("dev") {
+        return;
+    }
+    let Gathered { settings, warnings, .. } = gathered;
+    let on = || Given { text: true.to_string(), origin: ORIGIN.to_owned() };
+    let switch = settings.entry(keys::OTTLA_DEV_ENABLE.name.to_owned()).or_insert_with(on);
+    // Modules of Testcontainers set 0 to be fast, and a suite cannot unset that without an edit. But
+    // members that start together then wait for a second rebalance.
+    let key = keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name;
+    if switch.origin == ORIGIN
+        && settings.get(key).is_some_and(|given| given.origin == DELAY && given.text == "0")
+    {
+        settings.remove(key);
+        warnings.push(format!(
+            "{DELAY}=0 has no effect: the image for dev mode uses that mode's short delay. To keep \
+             0, also set KAFKA_OTTLA_DEV_ENABLE=true"
+        ));
     }
 }
 
@@ -125,6 +151,10 @@ pub fn complete(
     let is_complete =
         has_file && template.is_none() && settings.contains_key(keys::PROCESS_ROLES.name);
     variables.add_aliases(settings, warnings);
+    let accepts_both_ports = variables.get(compose::VARIABLE) == Some("true");
+    if accepts_both_ports {
+        compose::follow_override(settings, warnings);
+    }
     if !is_complete {
         let has_only_edits = template.is_some_and(|template| template.has_only_edits);
         let port = match (has_file && !has_only_edits, variables.have_fixed_port()) {
@@ -147,6 +177,7 @@ pub fn complete(
         is_in_kubernetes: variables.get("KUBERNETES_SERVICE_HOST").is_some(),
         is_in_ecs: variables.get("ECS_CONTAINER_METADATA_URI_V4").is_some(),
         is_published_on_loopback: variables.get("OTTLA_PUBLISHED_ON_LOOPBACK") == Some("true"),
+        accepts_both_ports,
     })
 }
 

@@ -45,9 +45,14 @@ fn alternative(
         .min_by_key(|(it, _)| {
             (it.protocol != own.protocol, it.listener != node.inter_broker_listener)
         })?;
+    let mut address = address(&host, port);
+    // The client may use this address already, and the published port leads to the wrong listener.
+    if !was_told_local {
+        address = format!("{address} with the port mapping {port}:{}", other.port);
+    }
     Some(Alternative {
         listener: other.listener.clone(),
-        address: address(&host, port),
+        address,
         is_for_host: !was_told_local,
         protocol: (other.protocol != own.protocol).then_some(other.protocol),
     })
@@ -90,10 +95,11 @@ mod tests {
         let found =
             |address: &str, has_other_protocol| Some((address.to_owned(), has_other_protocol));
         let all = "S://:4,C://:3,A://:1,B://:2";
-        let told = "S://ottla:4,C://host.docker.internal:3,A://localhost:1,B://ottla:2";
+        let told = "S://ottla:4,C://host.docker.internal:3,A://localhost:7,B://ottla:2";
+        let for_host = "localhost:7 with the port mapping 7:1";
         assert_eq!(advice(all, told, "A"), found("ottla:2", false));
-        assert_eq!(advice(all, told, "B"), found("localhost:1", false));
-        assert_eq!(advice(all, told, "S"), found("localhost:1", true));
+        assert_eq!(advice(all, told, "B"), found(for_host, false));
+        assert_eq!(advice(all, told, "S"), found(for_host, true));
         assert_eq!(advice("A://:1,B://:2", "A://localhost:1,B://127.0.0.1:2", "A"), None);
         assert_eq!(advice("A://:1,B://localhost:2", "A://ottla:1,B://localhost:2", "A"), None);
     }

@@ -380,3 +380,28 @@ fn voters_beside_zookeeper_make_one_cluster() {
     assert!(other.node().is_broker && !other.node().is_controller);
     assert!(!other.uses_zookeeper());
 }
+
+#[test]
+fn only_our_compose_files_serve_the_host_on_both_ports() {
+    let file = [
+        "KAFKA_LISTENERS=PLAINTEXT://:29092,CONTAINERS://:9092,DOCKER://:19092",
+        "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:7,CONTAINERS://a:9092,DOCKER://a:19092",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,CONTAINERS:PLAINTEXT,DOCKER:SSL",
+        "KAFKA_INTER_BROKER_LISTENER_NAME=DOCKER",
+    ];
+    // The port that CONTAINERS tells the host, and the second port of a listener.
+    let ports = |more: &[&str]| {
+        let config = container(&[&file, more].concat()).load();
+        let told = compose::address_for_host(&config, "CONTAINERS").map(|it| it.port);
+        (told, compose::second_port(&config).map(|it| it.port))
+    };
+    let on = "OTTLA_ACCEPT_BOTH_PORTS=true";
+    let older = "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:7,DOCKER://a:19092";
+    assert_eq!(ports(&[on]), (Some(7), None));
+    assert_eq!(ports(&[on, older]), (None, Some(9092)));
+    let own_host = file[1].replace("a:9092", "b:9092");
+    let other_protocol = file[2].replace("CONTAINERS:PLAINTEXT", "CONTAINERS:SSL");
+    for more in [&[][..], &[older], &[on, &own_host], &[on, &other_protocol]] {
+        assert_eq!(ports(more), (None, None), "{more:?}");
+    }
+}
