@@ -20,7 +20,7 @@ use clap::Args;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 
-use self::watch::{Marks, PAUSE};
+use self::watch::{Marks, PAUSE, START_PAUSE, Wait};
 use super::{CommandError, Settings};
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
 use crate::config::{Config, keys};
@@ -61,7 +61,7 @@ pub struct Arguments {
     /// For the image: ask only /ready on this port of localhost, and read no settings.
     #[arg(long, hide = true, conflicts_with_all = ["bootstrap_server", "in_sync"])]
     ready_port: Option<u16>,
-    /// For the image: if the container's last check has passed, keep probing for so many seconds.
+    /// For the image: keep probing for so many seconds while the broker starts, or stays healthy.
     #[arg(long, hide = true)]
     watch: Option<u16>,
     #[command(flatten)]
@@ -93,33 +93,34 @@ enum Probe {
 /// Returns 0 and writes a line to `out` when the broker serves requests; otherwise an error that
 /// says why it does not.
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let line = match arguments.watch.and_then(|it| Some((it, Marks::of_container()?))) {
-        Some((seconds, marks)) => {
-            marks.around(|may_watch| check_for(arguments, if may_watch { seconds } else { 0 }))
-        }
-        None => check_for(arguments, 0),
+    let line = match arguments.watch.and_then(|_| Marks::of_container()) {
+        Some(marks) => marks.around(|wait| check_for(arguments, wait)),
+        None => check_for(arguments, Wait::Nothing),
     }?;
     writeln!(out, "{line}")?;
     Ok(0)
 }
 
-/// Probes once, and then again until a probe fails or the seconds are over.
-fn check_for(arguments: Arguments, seconds: u16) -> Result<String, CommandError> {
-    let timeout = arguments.timeout;
+/// Probes once, and then again until it has the result to wait for, or `--watch` is over.
+fn check_for(arguments: Arguments, wait: Wait) -> Result<String, CommandError> {
+    let Arguments { timeout, watch, .. } = arguments;
     let (first, of_login) = targets(arguments)?;
     let check = || check_once(first.clone(), of_login.clone(), timeout);
-    let next_failure = async {
-        loop {
-            sleep(PAUSE).await;
-            if let Err(error) = check().await {
-                return error;
-            }
-        }
-    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
-        let line = check().await?;
-        within(Duration::from_secs(seconds.into()), next_failure).await.map_or(Ok(line), Err)
+        let mut result = check().await;
+        let repeat = async {
+            loop {
+                match wait {
+                    Wait::Failure if result.is_ok() => sleep(PAUSE).await,
+                    Wait::Success if result.is_err() => sleep(START_PAUSE).await,
+                    _ => return,
+                }
+                result = check().await;
+            }
+        };
+        within(Duration::from_secs(watch.unwrap_or(0).into()), repeat).await;
+        result
     });
     // Resolving the host name may still block; do not wait for it.
     runtime.shutdown_background();

@@ -4,6 +4,9 @@
 //! interval would delay the first "healthy", and `--start-interval` fails the build before Docker 25.
 //! But the interval counts from the end of a check. So a check that has no news keeps probing for a
 //! while, and one that has news ends at once.
+//!
+//! That a broker is still starting is no news either. This replaces a start period, in which Docker 27
+//! and newer would check only every 5 s.
 
 use std::fs;
 use std::io::read_to_string;
@@ -16,9 +19,23 @@ use ottla_system::sys::os::process::open_proc;
 /// The time between two probes, which is the interval of the image's check.
 pub const PAUSE: Duration = Duration::from_secs(2);
 
+/// The time between two probes of a broker that is starting.
+pub const START_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a check may wait for.
+#[derive(Clone, Copy)]
+pub enum Wait {
+    Nothing,
+    /// No check has passed since the container started.
+    Success,
+    /// The last check has passed.
+    Failure,
+}
+
 /// What a check leaves for the next one. They are empty directories, whose creation follows no link.
-/// If they cannot be written, each check probes once.
+/// If they cannot be written, each check is like the first.
 pub struct Marks {
+    started: PathBuf,
     passed: PathBuf,
     watching: PathBuf,
 }
@@ -30,18 +47,23 @@ impl Marks {
         let status = open_proc("1/stat").and_then(read_to_string).ok()?;
         let started = status.rsplit_once(')')?.1.split_whitespace().nth(19)?;
         let path = |state| Path::new(SHARED_MEMORY).join(format!("ottla-health-{started}.{state}"));
-        Some(Self { passed: path("passed"), watching: path("watching") })
+        Some(Self { started: path("started"), passed: path("passed"), watching: path("watching") })
     }
 
-    /// Runs `check`, and tells it whether it may take its time.
-    pub fn around<T, E>(&self, check: impl FnOnce(bool) -> Result<T, E>) -> Result<T, E> {
+    /// Runs `check`, and tells it what it may wait for.
+    pub fn around<T, E>(&self, check: impl FnOnce(Wait) -> Result<T, E>) -> Result<T, E> {
         // A check was killed while it watched: the user has set a shorter timeout than the image's.
         if self.watching.exists() {
-            return check(false);
+            return check(Wait::Nothing);
         }
-        let result = check(fs::rename(&self.passed, &self.watching).is_ok());
+        let result = check(match fs::rename(&self.passed, &self.watching) {
+            Ok(()) => Wait::Failure,
+            Err(_) if self.started.exists() => Wait::Nothing,
+            Err(_) => Wait::Success,
+        });
         let _ = fs::remove_dir(&self.watching);
         if result.is_ok() {
+            let _ = fs::create_dir(&self.started);
             let _ = fs::create_dir(&self.passed);
         }
         result
