@@ -31,7 +31,7 @@ RUN bash docker/stage binary "$OTTLA_PROFILE" /usr/local/bin/ottla
 FROM base AS files
 # `docker/build --small` sets it, so that its base image needs neither busybox nor apt-get.
 ARG OTTLA_TARGET=kafka
-RUN if [ "$OTTLA_TARGET" = kafka ] && ! command -v busybox; then \
+RUN if [ "$OTTLA_TARGET" != small ] && ! command -v busybox; then \
         apt-get update -q && apt-get install -y -q --no-install-recommends busybox-static; \
     fi
 COPY LICENSE NOTICE THIRD-PARTY-LICENSES ./
@@ -39,7 +39,7 @@ COPY docker docker
 COPY --from=binary /usr/local/bin/ottla ./
 RUN bash docker/prepare "$OTTLA_TARGET" "" /files ./ottla
 
-# The rest is docker/Dockerfile with the files of the stage above, since one Dockerfile cannot include another.
+# The rest is docker/Dockerfile and docker/dev.Dockerfile with the files of the stage above, since one Dockerfile cannot include another.
 FROM scratch AS small
 # Contains the directories where other images have their data.
 COPY --from=files /files/small /
@@ -56,8 +56,9 @@ EXPOSE 9092 9404
 # As in Kafka's images, so that both can use the same volume.
 USER 1000:1000
 STOPSIGNAL SIGTERM
-# Starting a check is costly, so one lasts 30 s while the broker stays healthy: see src/command_line/healthcheck/watch.rs.
-HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["ottla", "healthcheck", "--watch=30"]
+# One check lasts 30 s while the broker starts or stays healthy: see src/command_line/healthcheck/watch.rs, also for why there is no
+# start period. A user's own test inherits the retries, which give it 16 s.
+HEALTHCHECK --interval=2s --timeout=45s --retries=8 CMD ["ottla", "healthcheck", "--watch=30"]
 ENTRYPOINT ["ottla"]
 
 # Adds a shell, Kafka's tools under their names, and the start scripts of Kafka's images.
@@ -65,8 +66,16 @@ FROM small AS kafka
 COPY --from=files /files/kafka /
 COPY --from=files --chown=1000:1000 /files/kafka-writable /
 ENV KAFKA_HOME=/opt/kafka \
-    COMPONENT=kafka
+    COMPONENT=kafka \
+    BASH_ENV=/usr/libexec/ottla/stop-on-exit
 # Does not depend on the listeners, which a start script may set.
-HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
+HEALTHCHECK --interval=2s --timeout=45s --retries=8 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
 ENTRYPOINT []
 CMD ["/usr/libexec/ottla/run"]
+
+# Has dev mode on, unless a setting turns it off.
+FROM kafka AS dev
+ENV OTTLA_IMAGE=dev
+
+# The last stage is the default target.
+FROM kafka

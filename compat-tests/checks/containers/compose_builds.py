@@ -95,7 +95,7 @@ def a_clone_without_modes_gives_the_image_of_the_host(origin: Path) -> None:
     for path in clone.regular_files(source):
         (source / path).chmod(0o600)
     archive = origin.with_name("image.tar")
-    for flags in ([], ["--small"]):
+    for flags in ([], ["--small"], ["--dev"]):
         sh([origin / "docker/build", *flags, "--profile", "dev", IMAGE], env=os.environ | {"CARGO_TARGET_DIR": str(origin.with_name("target"))})
         of_host = contents(archive)
         sh(["bash", source / "docker/build", *flags, "--profile", "dev", "--base-image", os.environ["OTTLA_BASE_IMAGE"], IMAGE])

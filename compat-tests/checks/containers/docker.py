@@ -101,7 +101,7 @@ def build_image(profile: str, name: str, target: str = "kafka") -> None:
     """With CHECKED_BINARY, the image gets that binary and the libraries that it needs."""
     need("busybox")
     if not os.environ.get("CHECKED_BINARY"):
-        sh([software.REPOSITORY / "docker/build", *(["--small"] if target == "small" else []), "--profile", profile, name], quiet=False)
+        sh([software.REPOSITORY / "docker/build", *([] if target == "kafka" else [f"--{target}"]), "--profile", profile, name], quiet=False)
         return
     binary = software.ottla()
     with tempfile.TemporaryDirectory() as context:

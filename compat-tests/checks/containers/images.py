@@ -2,6 +2,7 @@
 
 The clients are the image's own tools, in other containers. No image is downloaded."""
 
+import os
 import re
 import struct
 import subprocess
@@ -11,6 +12,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from checks.containers.docker import DATA, READY_SECONDS, Engine, NoEngine, build_image, docker, inspect, wait_until_healthy
+from checks.containers.lifetimes import lifetimes
 from rig import add_option, certificates, software, wire
 from rig.broker import free_ports
 from rig.steps import expect, run_steps, select_steps, until
@@ -19,6 +21,7 @@ from rig.values import same
 IMAGE = NETWORK = VOLUME = "ottla-families"
 BROKER = "ottla-families-kafka"
 SMALL_IMAGE = f"{IMAGE}-small"
+DEV_IMAGE = f"{IMAGE}:dev"
 INSIDE = f"{BROKER}:9092"
 NUMBERS = "1\n2\n3\n"
 ZOOKEEPER = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}
@@ -431,6 +434,76 @@ def a_seed_is_loaded_once() -> None:
                 has_the_seed()
 
 
+def a_slow_seed_is_not_unhealthy() -> None:
+    """The broker reads a pipe, which stays empty for longer than one check waits."""
+    for image in (IMAGE, SMALL_IMAGE):
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory).chmod(0o755)
+            os.mkfifo(f"{directory}/topics.txt")
+            try:
+                docker("run", "--detach", "--name", BROKER, f"--volume={directory}:/seed", "--env=KAFKA_OTTLA_SEED_DIR=/seed", image)
+                time.sleep(35)
+                same(inspect(".State.Health.Status", BROKER), "starting", f"status after {docker('logs', BROKER)!r}")
+                Path(directory, "topics.txt").write_text("orders:3\n")
+                wait_until_healthy(BROKER)
+            finally:
+                attempt("rm", "--force", "--volumes", BROKER)
+
+
+def the_first_health_check_waits_for_no_start_interval() -> None:
+    """In a start period, Docker 27 checks every 5 s. Engines before 25 cannot build an image that sets another interval."""
+    for image in (IMAGE, SMALL_IMAGE):
+        same([key for key, value in inspect(".Config.Healthcheck", image).items() if key.startswith("Start") and value], [], "settings")
+
+
+LAUNCHES = {"Apache": "/etc/kafka/docker/run", "Confluent": "/etc/confluent/docker/run", "Bitnami": "/entrypoint.sh /run.sh",
+            "wurstmeister": "start-kafka.sh", "Debezium": "/docker-entrypoint.sh start", "kafka-native": "/work/kafka",
+            "Strimzi": "bin/kafka-server-start.sh config/server.properties"}
+
+
+def as_script(text: str, shell: str = "bash") -> list[str]:
+    """A command with which a script file becomes process 1."""
+    return ["sh", "-c", f'echo "$0" > /tmp/start; exec {shell} /tmp/start', text]
+
+
+def docker_stop_reaches_the_broker_behind_a_script() -> None:
+    commands = [*map(as_script, LAUNCHES.values()), as_script("set -euo pipefail; /run.sh & wait"),
+                as_script(". /etc/confluent/docker/bash-config; /etc/confluent/docker/launch", "sh")]
+    # In these, the broker becomes process 1, and the exit code is its own.
+    direct = [[], ["bash", "-c", "true; /run.sh"]]
+    for command in commands + direct:
+        with lifetimes(IMAGE) as containers, broker(command=command):
+            docker("stop", BROKER)
+            log = docker("logs", BROKER)
+        container, = containers.values()
+        print(f"  {command[-1:]}: {container}", flush=True)
+        same(container.exit_code, "0" if command in direct else "143", "exit code")
+        expect("shut down completed", log)
+
+
+def a_script_keeps_its_exit_code_and_traps() -> None:
+    for script, result in [("set -eu; exit 7", (7, "")), ("set -eu; (true); echo a", (0, "a\n")), ("set -e; /run.sh > /dev/null & sleep 1; exit 7", (7, "")),
+                           ("trap 'echo own' EXIT; . /etc/confluent/docker/bash-config", (0, "own\n"))]:
+        same(attempt("run", "--rm", IMAGE, *as_script(script)), result, script)
+    with broker(command=as_script("trap 'echo own handler; exit 3' TERM; /run.sh & wait")):
+        docker("stop", BROKER)
+        same(inspect(".State.ExitCode", BROKER), 3, "exit code")
+
+
+def the_dev_image_has_dev_mode_as_a_default() -> None:
+    delay = "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS"
+    for image, variables, is_dev, millis in [(IMAGE, {}, False, 0), (DEV_IMAGE, {delay: 0}, True, 50), (DEV_IMAGE, {delay: 7}, True, 7),
+                                             (DEV_IMAGE, {delay: 0, "KAFKA_OTTLA_DEV_ENABLE": "true"}, True, 0),
+                                             (DEV_IMAGE, {"KAFKA_CFG_OTTLA_DEV_ENABLE": "false"}, False, 0)]:
+        with broker(image=image, **variables):
+            settings = job(f"kafka-configs --bootstrap-server {INSIDE} --describe --all --broker 1")
+            same(" ottla.dev.enable=true" in settings, is_dev, "dev mode")
+            expect(f" group.initial.rebalance.delay.ms={millis} ", settings)
+            same(f"{delay}=0 has no effect" in docker("logs", BROKER), millis == 50, "a warning")
+    with broker(image=DEV_IMAGE), broker(image=DEV_IMAGE, name=REGISTRY, **OF_REGISTRY):
+        same(job(f"curl -f {REGISTRY}:8081/subjects"), "[]", "subjects")
+
+
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
          apaches_steps_are_sourced_one_by_one, a_folder_at_etc_kafka_hides_no_start_command,
@@ -439,7 +512,9 @@ STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_n
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
          confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable,
          open_ports_get_warnings_unless_they_are_published_on_loopback, few_health_checks_notice_a_broker_that_hangs,
-         the_health_check_yields_to_a_shorter_timeout, a_seed_is_loaded_once]
+         the_health_check_yields_to_a_shorter_timeout, a_seed_is_loaded_once, a_slow_seed_is_not_unhealthy,
+         the_first_health_check_waits_for_no_start_interval, docker_stop_reaches_the_broker_behind_a_script,
+         a_script_keeps_its_exit_code_and_traps, the_dev_image_has_dev_mode_as_a_default]
 
 
 def options(parser):
@@ -452,11 +527,12 @@ def run(arguments):
         with Engine():
             build_image(arguments.profile, IMAGE)
             build_image(arguments.profile, SMALL_IMAGE, "small")
+            build_image(arguments.profile, DEV_IMAGE, "dev")
             docker("network", "create", NETWORK)
             try:
                 return run_steps(select_steps(STEPS, arguments.step))
             finally:
                 attempt("network", "rm", NETWORK)
-                attempt("rmi", IMAGE, SMALL_IMAGE)
+                attempt("rmi", IMAGE, SMALL_IMAGE, DEV_IMAGE)
     except NoEngine as reason:
         raise software.Missing(f"needs Docker's engine: {reason}") from reason

@@ -5,18 +5,18 @@ Each starts the image in place of Kafka's, sends records and reads them. No imag
 import concurrent.futures
 import os
 import subprocess
-import tempfile
 from collections.abc import Callable
-from pathlib import Path
 
 from checks.protocol.clients import cells
-from checks.containers.docker import Engine, NoEngine, docker
+from checks.containers.docker import Engine, NoEngine, build_image, docker
+from checks.containers.lifetimes import GRACE_SECONDS, lifetimes
 from rig import add_option, software
-from rig.software import need, sh
-from rig.steps import isolated, total
+from rig.steps import isolated, require, total
 
 # Some modules read Confluent's version from the tag.
 IMAGE = "ottla:8.0.0"
+DEV_IMAGE = "ottla-dev:8.0.0"
+TARGETS = {"kafka": IMAGE, "dev": DEV_IMAGE}
 # For ContainerRecipes.java. No real image has these names.
 ALIASES = ("ottla-unversioned", "apache/kafka:ottla")
 JAVA = ("org.testcontainers:testcontainers-kafka:2.0.5", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
@@ -48,9 +48,9 @@ SECONDS = 600
 SETTINGS = {"TESTCONTAINERS_RYUK_DISABLED": "true", "TESTCONTAINERS_CHECKS_DISABLE": "true", "TESTCONTAINERS_HOST_OVERRIDE": "localhost"}
 
 
-def run_row(name, ready):
+def run_row(name, ready, image):
     """Runs a program; returns how many of its steps passed and failed."""
-    done = subprocess.run([*map(str, ready.result()), IMAGE], stdin=subprocess.DEVNULL, capture_output=True, timeout=SECONDS,
+    done = subprocess.run([*map(str, ready.result()), image], stdin=subprocess.DEVNULL, capture_output=True, timeout=SECONDS,
                           env={**os.environ, **SETTINGS})
     seen = cells(done.stdout)
     for step, (status, detail) in seen.items():
@@ -62,38 +62,43 @@ def run_row(name, ready):
     return sum(status == "ok" for status, _ in seen.values()), failed
 
 
-def build_image(profile: str, binary: Path | None) -> None:
-    scripts = software.REPOSITORY / "docker"
-    if binary:
-        with tempfile.TemporaryDirectory() as context:
-            sh(["bash", scripts / "prepare", "kafka", profile, context, binary.resolve()])
-            docker("build", "--quiet", "--target", "kafka", "--tag", IMAGE, context)
-    else:
-        sh([scripts / "build", "--profile", profile, IMAGE], quiet=False)
-    for alias in ALIASES:
-        docker("tag", IMAGE, alias)
+def run_watched(name: str, ready: concurrent.futures.Future, image: str) -> tuple[int, int]:
+    """Also prints how long each container took. None may wait for Docker to kill it."""
+    with lifetimes(image, *ALIASES) as containers:
+        counts = run_row(name, ready, image)
+    for container in containers.values():
+        print(f"{name}: {image} was {container}", flush=True)
+        require(container.stop_seconds() < GRACE_SECONDS - 1, "the container has ignored SIGTERM")
+    return counts
 
 
 def options(parser):
-    add_option.binary(parser, "a statically linked program for the image, instead of compiling one")
+    add_option.binary(parser, "a program for the image, instead of compiling one")
     add_option.profile(parser)
     parser.add_argument("--row", action="append", choices=ROWS, help="run only this row; can be repeated")
+    parser.add_argument("--target", choices=TARGETS, help="run only with this image")
 
 
 def run(arguments):
     rows = arguments.row or ROWS
+    images = {target: image for target, image in TARGETS.items() if arguments.target in (None, target)}
+    if arguments.binary:
+        os.environ["CHECKED_BINARY"] = str(arguments.binary)
     try:
         with Engine(), concurrent.futures.ThreadPoolExecutor() as pool:
             programs = {name: pool.submit(ROWS[name]) for name in rows}
-            need("busybox")
-            build_image(arguments.profile, arguments.binary)
+            for target, image in images.items():
+                build_image(arguments.profile, image, target)
             # Rows have timeouts, so none runs beside the compilers of the others.
             concurrent.futures.wait(programs.values())
             counts = []
-            for name, ready in programs.items():
-                with isolated(name, counts):
-                    counts.append((*run_row(name, ready), 0))
-            docker("rmi", IMAGE, *ALIASES)
+            for image in images.values():
+                for alias in ALIASES:
+                    docker("tag", image, alias)
+                for name, ready in programs.items():
+                    with isolated(name, counts):
+                        counts.append((*run_watched(name, ready, image), 0))
+            docker("rmi", *images.values(), *ALIASES)
     except NoEngine as reason:
         raise software.Missing(f"needs Docker's engine: {reason}") from reason
     return total(counts)

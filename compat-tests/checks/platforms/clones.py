@@ -50,6 +50,7 @@ def both_dockerfiles_end_with_the_same_stages(origin: Path) -> None:
         return text[text.index("FROM scratch"):]
 
     expected = re.sub(r"(?m)^COPY ((?:--\S+ )*)", r"COPY --from=files \1/files/", stages("docker/Dockerfile"))
+    expected += (origin / "docker/dev.Dockerfile").read_text()
     if stages("Dockerfile") != expected:
         raise RuntimeError(f"to match docker/Dockerfile, Dockerfile must end with\n{expected}")
 
