@@ -197,6 +197,7 @@ jobs:
         run: |
           sudo apt-get update -q && sudo apt-get install -y -q busybox-static
           docker/build && docker compose -f docker/compose.yaml up --wait
+          docker/build --dev && docker run --rm ottla:dev ottla config --print | grep ottla.dev.enable=true
       - run: packages/release build
       - uses: actions/upload-artifact@v6
         with:

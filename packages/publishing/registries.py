@@ -49,25 +49,31 @@ def require_all_platforms(release: Release, library: str, binaries: list[Path]) 
 
 
 def image(release: Release, work: Path, user: str, token: str) -> None:
+    (work / "auth.json").write_text(json.dumps({"auths": {release.names.image.split("/")[0]: {"auth": login(user, token)}}}))
+    for suffix, moving_tag in (("", "latest"), ("-dev", "dev")):
+        image_variant(release, work, suffix, moving_tag)
+
+
+def image_variant(release: Release, work: Path, suffix: str, moving_tag: str) -> None:
     name = release.names.image
+    versioned, manifest = f"docker://{name}:{VERSION}{suffix}", f"localhost/all{suffix}"
     buildah = ["buildah", f"--root={work}/root", f"--runroot={work}/run", "--storage-driver=vfs"]
     env = {"REGISTRY_AUTH_FILE": f"{work}/auth.json"}
-    (work / "auth.json").write_text(json.dumps({"auths": {name.split("/")[0]: {"auth": login(user, token)}}}))
     # As in Docker, a registry on this machine needs no TLS.
     tls = "tls-verify=false" if re.match(r"127\.0\.0\.1[:/]", name) else "tls-verify=true"
     # An error here must not pass for absence, because a registry lets a tag be replaced.
     try:
-        run("skopeo", "inspect", f"--{tls}", "--raw", f"docker://{name}:{VERSION}", env=env)
+        run("skopeo", "inspect", f"--{tls}", "--raw", versioned, env=env)
     except Failure as error:
         if not any(words in str(error) for words in ("manifest unknown", "name unknown", "access to the resource is denied")):
             raise
-        run(*buildah, "manifest", "create", "localhost/all")
-        for file in release.files(f"image-{VERSION}-*.tar"):
-            run(*buildah, "manifest", "add", "localhost/all", f"docker-archive:{file}")
+        run(*buildah, "manifest", "create", manifest)
+        for file in release.files(f"image{suffix}-{VERSION}-*.tar"):
+            run(*buildah, "manifest", "add", manifest, f"docker-archive:{file}")
         # OCI's format would lose the health check.
-        run(*buildah, "manifest", "push", f"--{tls}", "--all", "--format=v2s2", "localhost/all", f"docker://{name}:{VERSION}", env=env)
+        run(*buildah, "manifest", "push", f"--{tls}", "--all", "--format=v2s2", manifest, versioned, env=env)
     if is_newest(release):
-        run("skopeo", "copy", f"--src-{tls}", f"--dest-{tls}", "--all", f"docker://{name}:{VERSION}", f"docker://{name}:latest", env=env)
+        run("skopeo", "copy", f"--src-{tls}", f"--dest-{tls}", "--all", versioned, f"docker://{name}:{moving_tag}", env=env)
 
 
 def pypi(release: Release, work: Path, token: str) -> None:

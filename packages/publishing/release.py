@@ -56,7 +56,9 @@ class Release:
                 self.package("--profile", profile, kind)
         if is_linux and self.names.image:
             subprocess.run([ROOT / "docker/build", "--profile", profile], check=True)
-            run("docker", "save", "--output", self.directory / f"image-{VERSION}-{os.uname().machine}.tar", "ottla")
+            run("docker", "save", "--output", self.directory / f"image-{VERSION}-{os.uname().machine}.tar", "ottla:latest")
+            subprocess.run([ROOT / "docker/build", "--dev", "--profile", profile], check=True)
+            run("docker", "save", "--output", self.directory / f"image-dev-{VERSION}-{os.uname().machine}.tar", "ottla:dev")
 
     def build_windows(self, binary: Path) -> None:
         """Adds what contains a cross-compiled ottla.exe."""

@@ -191,7 +191,8 @@ def linux_is_built(it):
     buildah = ["buildah", f"--root={it.directory}/root", f"--runroot={it.directory}/run", "--storage-driver=vfs"]
     sh([*buildah, "from", "--name=stand-in", "scratch"])
     sh([*buildah, "config", "--arch=s390x", "stand-in"])
-    sh([*buildah, "commit", "stand-in", f"docker-archive:{it.files}/image-{VERSION}-s390x.tar"])
+    for variant in ("image", "image-dev"):
+        sh([*buildah, "commit", "stand-in", f"docker-archive:{it.files}/{variant}-{VERSION}-s390x.tar"])
     it.release("assemble")
 
 
@@ -313,9 +314,12 @@ def go_gets(it):
 def the_image_runs(it):
     name, environment = it.names["image"], os.environ | {"DOCKER_CONFIG": str(it.directory / "docker")}
     docker("login", "--username", USER, "--password", token_of("image"), it.images, env=environment)
-    for tag in (VERSION, "latest"):
+    for tag in (VERSION, "latest", f"{VERSION}-dev", "dev"):
         listed = json.loads(sh(["skopeo", "inspect", "--raw", "--tls-verify=false", f"--creds={USER}:{token_of('image')}", f"docker://{name}:{tag}"]))
         same(len({each["platform"]["architecture"] for each in listed["manifests"]}), 2, "processors")
+        settings = docker("run", "--rm", "--network=none", f"{name}:{tag}", "ottla", "config", "--print", env=environment)
+        docker("rmi", f"{name}:{tag}")
+        same("ottla.dev.enable=true" in settings, tag.endswith("dev"), f"dev mode in {tag}")
     container = docker("run", "--detach", "--network=none", it.instruction("docker run").split()[-1], env=environment).split()[-1]
     try:
         wait_until_healthy(container)
