@@ -5,6 +5,7 @@
 //! `sender` and `queue`; this file connects them to the network.
 
 mod batch;
+mod growth;
 mod queue;
 mod sender;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tests;
 use std::time::Duration;
 
 pub use self::batch::{Batch, Sequence};
+use self::growth::Growth;
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
 use super::lanes::{Call, Lane, Waker};
@@ -139,6 +141,7 @@ pub struct Outcome<T> {
 }
 
 enum Key {
+    Limits,
     ProducerId,
     Produce(InFlight),
 }
@@ -152,6 +155,7 @@ pub struct Producer<T> {
     /// When a producer id may be requested; `None` while a request is in flight.
     request_id_at: Option<Duration>,
     last_poll: Duration,
+    growth: Growth,
     transaction: Option<Transaction>,
     /// The partitions of the open transaction.
     added: SortedSet<i32>,
@@ -175,10 +179,17 @@ impl<T> Producer<T> {
             metadata_version: 0,
             request_id_at: Some(Duration::ZERO),
             last_poll: Duration::ZERO,
+            growth: Growth::Settled,
             transaction: None,
             added: SortedSet::new(),
             failure: None,
         })
+    }
+
+    /// Lets the batches of a long input exceed `batch.size`, as far as the topic allows. Records
+    /// without a key still change their partition after `batch.size`.
+    pub fn allow_larger_batches(&mut self) {
+        self.growth = Growth::Allowed;
     }
 
     /// Its client, for the clock and the request to stop.
@@ -251,6 +262,13 @@ impl<T> Producer<T> {
             && self.added.insert(appended.partition)
         {
             transaction.add(&mut self.session.client, &self.topic, appended.partition)?;
+        }
+        if appended.closed_batch && self.growth == Growth::Allowed {
+            self.growth = Growth::Requested;
+            let request = growth::limits_request(&self.topic);
+            self.session.send_to_any(Key::Limits, move |_| request);
+            // Otherwise the buffer would fill with small batches meanwhile.
+            self.wait_until(|it| it.growth == Growth::Settled || it.is_stopping())?;
         }
         if appended.closed_batch || now >= self.last_poll + POLL_INTERVAL {
             self.advance(Duration::ZERO, false)?;
@@ -335,6 +353,15 @@ impl<T> Producer<T> {
         self.last_poll = now;
         for (key, reply) in replies {
             match key {
+                Key::Limits => {
+                    self.growth = Growth::Settled;
+                    // The user may lack the right to see them.
+                    let limits = decode(reply).unwrap_or_default();
+                    let is_idempotent = self.sender.settings().is_idempotent;
+                    if let Some(bytes) = growth::batch_limit(&limits, is_idempotent) {
+                        self.sender.set_batch_limit(bytes);
+                    }
+                }
                 Key::ProducerId => self.set_producer_id(reply, now)?,
                 Key::Produce(request) if self.sender.settings().acks == 0 => {
                     self.sender.complete(&request, &reply.map(|_| None), now);

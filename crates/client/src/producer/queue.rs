@@ -30,7 +30,7 @@ pub struct Shared<T> {
     pub settings: ProducerSettings,
     /// Where a partition begins that has no sequence yet; `None` until a broker has given an id.
     pub first_sequence: Option<Sequence>,
-    /// `batch.size`, or less if a broker has found that too large.
+    /// `batch.size` or what the topic allows, and less if a broker has found that too large.
     pub batch_limit: usize,
     /// The memory of all batches.
     pub memory: usize,
@@ -101,7 +101,9 @@ impl<T> Queue<T> {
         let Some(batch) = self.batches.back_mut() else { return 0 };
         let before = batch.size();
         shared.memory -= batch.memory();
-        batch.reserve(size, shared.batch_limit.saturating_sub(HEADER_LEN));
+        // Unused room counts against `buffer.memory`, so beyond `batch.size` a buffer only doubles.
+        let room = shared.batch_limit.min(shared.settings.batch_size.max(2 * (before + size)));
+        batch.reserve(size, room.saturating_sub(HEADER_LEN));
         batch.push(record, timestamp, tag);
         shared.memory += batch.memory();
         batch.size() - before

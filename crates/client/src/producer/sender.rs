@@ -79,6 +79,10 @@ impl<T> Sender<T> {
         &self.shared.settings
     }
 
+    pub fn set_batch_limit(&mut self, bytes: usize) {
+        self.shared.batch_limit = bytes.min(self.shared.settings.max_request_size);
+    }
+
     /// Takes over the partitions and their leaders.
     pub fn update(&mut self, metadata: &Metadata) {
         let known = self.partition_count();
@@ -190,7 +194,7 @@ impl<T> Sender<T> {
         }
         // Records stay with a partition until they fill a batch, or would have if they came faster.
         self.cursor = index;
-        if is_full || self.cursor_bytes >= limit {
+        if is_full || self.cursor_bytes >= limit.min(self.shared.settings.batch_size) {
             (self.cursor, self.cursor_bytes) = (self.next_with_leader(index + 1), 0);
         }
         (self.cursor, is_full)

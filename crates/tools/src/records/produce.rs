@@ -211,6 +211,9 @@ impl Options {
             settings.metadata_max_age = settings.metadata_max_age.min(METADATA_MAX_AGE);
         }
         let mut producer = Producer::new(client, topic, settings)?;
+        if lookup(&properties, "batch.size").is_none() {
+            producer.allow_larger_batches();
+        }
         let mut target = CopyTarget::new(topic, is_new, options.json, options.partition);
         target.empty_copy = empty_copy;
         if !is_missing {
