@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::link::{Encode, Reply, decode, encode, version_of};
+use super::link::{Encode, Reply, decode, encode_up_to};
 use super::{Client, ClientError, Connection};
 use crate::protocol::Request;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
@@ -64,10 +64,7 @@ impl Client {
     ) {
         let encoder = || -> Encode {
             let request = request.clone();
-            Box::new(move |exchange| {
-                let version = version_of::<Q>(exchange)?;
-                encode(exchange, version, &request)
-            })
+            Box::new(move |exchange| encode_up_to(exchange, i16::MAX, &request))
         };
         self.poll_peers(broker, &encoder, &|reply| Ok(is_visible(&decode(reply)?)));
     }
@@ -121,7 +118,7 @@ impl Client {
         peers
     }
 
-    fn take_connection(&mut self, peer: Peer) -> Option<Connection> {
+    pub(super) fn take_connection(&mut self, peer: Peer) -> Option<Connection> {
         let Peer::Broker(id) = peer else {
             return self.first.take().filter(Connection::is_open);
         };
@@ -129,7 +126,7 @@ impl Client {
         open.or_else(|| Some(Connection::unopened(self, self.address_of(id)?)))
     }
 
-    fn keep_connection(&mut self, peer: Peer, connection: Connection) {
+    pub(super) fn keep_connection(&mut self, peer: Peer, connection: Connection) {
         debug_assert!(connection.is_open(), "{peer:?} has responded");
         match peer {
             Peer::Bootstrap => self.first = Some(connection),

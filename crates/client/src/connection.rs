@@ -4,9 +4,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::link::{Encode, Encoded, Expectation, Link, Reply, decode, encode, version_of};
+use super::link::{
+    Body, Encode, Encoded, Expectation, Link, Reply, decode, encode_up_to, version_of,
+};
 use super::runtime::Runtime;
 use super::{Address, Client, ClientError};
+use crate::network::exchange::Exchange;
 use crate::protocol::Message;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 
@@ -28,13 +31,39 @@ impl Connection {
 
     /// A connection that opens with the first wait for it.
     pub(super) fn unopened(client: &Client, address: &Address) -> Self {
+        Self::with_link(client, Link::new(client, address, client.settings.request_timeout))
+    }
+
+    /// The link must have no requests, and run on the client's runtime.
+    pub(super) fn with_link(client: &Client, link: Link) -> Self {
         let timeout = client.settings.request_timeout;
         Self {
-            link: Link::new(client, address, timeout),
+            link,
             runtime: Rc::clone(&client.runtime),
             expectation: Expectation { timeout, has_response: true },
             is_open: true,
         }
+    }
+
+    /// `None` if it can no longer be used.
+    pub(super) fn into_link(self) -> Option<Link> {
+        (self.is_open && self.link.is_idle()).then_some(self.link)
+    }
+
+    /// Sends a request without waiting. One that cannot be encoded leaves the connection open.
+    pub(super) fn begin_call(
+        &mut self,
+        encode: &dyn Fn(&mut Exchange) -> Result<Encoded, ClientError>,
+    ) -> Result<(), ClientError> {
+        let request = encode(&mut self.link.exchange)?;
+        self.link
+            .send(self.expectation, Box::new(|_| Ok(request)))
+            .inspect_err(|_| self.is_open = false)
+    }
+
+    /// The oldest response that has arrived.
+    pub(super) fn take_response(&mut self) -> Option<Body> {
+        self.link.responses.pop_front()
     }
 
     /// Sends a request on each connection, and returns the replies in the same order.
@@ -115,8 +144,7 @@ impl Connection {
         newest: i16,
         request: &Q,
     ) -> Result<R, ClientError> {
-        let version = self.version::<Q>()?.min(newest);
-        let request = encode(&mut self.link.exchange, version, request)?;
+        let request = encode_up_to(&mut self.link.exchange, newest, request)?;
         decode(self.exchange(request))
     }
 

@@ -2,6 +2,7 @@
 
 use super::consumer::decode_assignment;
 use super::leaders::by_topic;
+use super::link::{decode, encode_up_to};
 use super::streams_groups::Tasks;
 use super::{Client, ClientError, check, share_groups, streams_groups};
 use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
@@ -46,11 +47,32 @@ pub fn committed(
     client: &mut Client,
     group: &str,
 ) -> Result<SortedMap<TopicPartition, Committed>, ClientError> {
-    let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-    client.retry(|client| {
-        let coordinator = client.coordinator(group)?;
-        committed_offsets(&client.broker(coordinator)?.call_up_to(OFFSET_FETCH, &request)?)
-    })
+    only(committed_by_each(client, &[group]))
+}
+
+/// The result for each group of a call, in their order.
+pub type GroupResults<T> = Vec<Result<T, ClientError>>;
+
+fn only<T>(mut results: GroupResults<T>) -> Result<T, ClientError> {
+    debug_assert_eq!(results.len(), 1);
+    results.pop().unwrap_or(Err(ClientError::NotKafka))
+}
+
+/// [`committed`] for many groups at once.
+pub fn committed_by_each(
+    client: &mut Client,
+    groups: &[&str],
+) -> GroupResults<SortedMap<TopicPartition, Committed>> {
+    let request = |group: &str| OffsetFetchRequest {
+        group_id: group.into(),
+        topics: None,
+        ..Default::default()
+    };
+    client.ask_coordinators(
+        groups,
+        &|index, exchange| encode_up_to(exchange, OFFSET_FETCH, &request(groups[index])),
+        &|_, _, reply| committed_offsets(&decode(reply)?),
+    )
 }
 
 pub(super) fn committed_offsets(
@@ -81,11 +103,22 @@ pub fn commit(
     group: &str,
     offsets: &SortedMap<TopicPartition, i64>,
 ) -> Result<(), ClientError> {
-    let request = commit_request(group, offsets);
-    client.retry(|client| {
-        let coordinator = client.coordinator(group)?;
-        check_commit(&client.broker(coordinator)?.call_up_to(OFFSET_COMMIT, &request)?, false)
-    })
+    only(commit_each(client, &[(group, offsets)]))
+}
+
+/// [`commit`] for many groups at once.
+pub fn commit_each(
+    client: &mut Client,
+    commits: &[(&str, &SortedMap<TopicPartition, i64>)],
+) -> GroupResults<()> {
+    client.ask_coordinators(
+        &Vec::from_iter(commits.iter().map(|(group, _)| *group)),
+        &|index, exchange| {
+            let (group, offsets) = commits[index];
+            encode_up_to(exchange, OFFSET_COMMIT, &commit_request(group, offsets))
+        },
+        &|_, _, reply| check_commit(&decode(reply)?, false),
+    )
 }
 
 /// A commit by no member.
@@ -199,18 +232,41 @@ pub struct GroupMember {
 /// # Errors
 /// `GroupIdNotFound` if it does not exist, or is of another type.
 pub fn describe(client: &mut Client, group: &str) -> Result<Group, ClientError> {
-    client.retry(|client| {
-        let coordinator = client.coordinator(group)?;
-        let first = match describe_consumer(client, coordinator, group) {
-            Err(error) if may_be_of_another_type(&error) => error,
-            described => return described,
-        };
+    only(describe_each(client, &[group]))
+}
+
+/// [`describe`] for many groups at once.
+pub fn describe_each(client: &mut Client, groups: &[&str]) -> GroupResults<Group> {
+    let request = |group: &str| ConsumerGroupDescribeRequest {
+        group_ids: vec![group.into()],
+        ..Default::default()
+    };
+    let mut results = client.ask_coordinators(
+        groups,
+        &|index, exchange| encode_up_to(exchange, i16::MAX, &request(groups[index])),
+        &|_, coordinator, reply| consumer_group(decode(reply)?, coordinator),
+    );
+    let all = groups.iter().copied().zip(&mut results);
+    let (others, firsts): (Vec<_>, Vec<_>) = all
+        .filter(|(_, result)| matches!(result, Err(error) if may_be_of_another_type(error)))
+        .unzip();
+    let request =
+        |group: &str| DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
+    let seconds = client.ask_coordinators(
+        &others,
+        &|index, exchange| encode_up_to(exchange, i16::MAX, &request(others[index])),
+        &|index, coordinator, reply| classic_group(decode(reply)?, coordinator, others[index]),
+    );
+    let is_missing = |result: &Result<Group, ClientError>| {
+        result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound))
+    };
+    for (first, second) in firsts.into_iter().zip(seconds) {
         // The newer API has the better message.
-        let not_found = Some(ErrorCode::GroupIdNotFound);
-        describe_classic(client, coordinator, group).map_err(|second| {
-            if first.code() == not_found && second.code() == not_found { first } else { second }
-        })
-    })
+        if !(is_missing(first) && is_missing(&second)) {
+            *first = second;
+        }
+    }
+    results
 }
 
 /// Describes a group of any type.
@@ -249,14 +305,10 @@ fn may_be_of_another_type(error: &ClientError) -> bool {
         || matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
 }
 
-fn describe_consumer(
-    client: &mut Client,
+fn consumer_group(
+    mut answer: ConsumerGroupDescribeResponse,
     coordinator: i32,
-    group: &str,
 ) -> Result<Group, ClientError> {
-    let request =
-        ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    let mut answer: ConsumerGroupDescribeResponse = client.call_broker(coordinator, &request)?;
     let group = answer.groups.pop().ok_or(ErrorCode::GroupIdNotFound)?;
     check(group.error_code, group.error_message.as_ref())?;
     let partitions = |assignment: &Assignment| {
@@ -287,13 +339,11 @@ fn describe_consumer(
     })
 }
 
-fn describe_classic(
-    client: &mut Client,
+fn classic_group(
+    mut answer: DescribeGroupsResponse,
     coordinator: i32,
     group: &str,
 ) -> Result<Group, ClientError> {
-    let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-    let mut answer: DescribeGroupsResponse = client.call_broker(coordinator, &request)?;
     let described = answer.groups.pop().ok_or(ErrorCode::GroupIdNotFound)?;
     check(described.error_code, described.error_message.as_ref())?;
     if &*described.group_state == "Dead" {
@@ -323,13 +373,24 @@ fn describe_classic(
 
 /// Deletes a group.
 pub fn delete(client: &mut Client, group: &str) -> Result<(), ClientError> {
-    let request = DeleteGroupsRequest { groups_names: vec![group.into()], ..Default::default() };
-    client.retry(|client| {
-        let coordinator = client.coordinator(group)?;
-        let answer: DeleteGroupsResponse = client.call_broker(coordinator, &request)?;
-        let mut results = answer.results.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })
+    only(delete_each(client, &[group]))
+}
+
+/// [`delete`] for many groups at once.
+pub fn delete_each(client: &mut Client, groups: &[&str]) -> GroupResults<()> {
+    let request = |group: &str| DeleteGroupsRequest {
+        groups_names: vec![group.into()],
+        ..Default::default()
+    };
+    client.ask_coordinators(
+        groups,
+        &|index, exchange| encode_up_to(exchange, i16::MAX, &request(groups[index])),
+        &|_, _, reply| {
+            let answer: DeleteGroupsResponse = decode(reply)?;
+            let mut results = answer.results.iter();
+            results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+        },
+    )
 }
 
 /// Deletes committed offsets; returns the result for each.

@@ -70,6 +70,18 @@ impl<K> Lanes<K> {
         Self { links: SortedMap::new(), complete: Vec::new(), waker: Waker::default() }
     }
 
+    /// Uses a connection that is open already.
+    pub fn adopt(&mut self, lane: Lane, link: Link) {
+        debug_assert!(link.is_idle() && link.responses.is_empty());
+        self.links.insert(lane, (link, VecDeque::new()));
+    }
+
+    /// The open connections without a request in flight.
+    pub fn into_idle(self) -> impl Iterator<Item = (Lane, Link)> {
+        let links = self.links.into_iter().map(|(lane, (link, _))| (lane, link));
+        links.filter(|(_, link)| link.is_idle())
+    }
+
     /// A handle for other threads.
     pub fn waker(&self) -> Waker {
         self.waker.clone()

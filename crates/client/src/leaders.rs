@@ -31,15 +31,31 @@ pub fn ask_leaders<T>(
     names: &SortedSet<TopicPartition>,
     mut ask: impl FnMut(&mut Client, i32, &[TopicPartition]) -> Result<Results<T>, ClientError>,
 ) -> Result<Results<T>, ClientError> {
+    ask_all_leaders(client, names, |client, led| {
+        let mut results = Results::new();
+        for (leader, names) in led {
+            results.extend(ask(client, *leader, names)?);
+        }
+        Ok(results)
+    })
+}
+
+/// The same with one call of `ask` for all leaders.
+pub(super) fn ask_all_leaders<T>(
+    client: &mut Client,
+    names: &SortedSet<TopicPartition>,
+    mut ask: impl FnMut(&mut Client, &[(i32, Vec<TopicPartition>)]) -> Result<Results<T>, ClientError>,
+) -> Result<Results<T>, ClientError> {
     let mut results = Results::new();
     let mut leaderless_since = None;
     client.retry(|client| {
         let mut leaderless = Vec::new();
         let missing = names.iter().filter(|name| !matches!(results.get(*name), Some(Ok(_))));
         let missing = missing.cloned().collect();
+        let mut led = Vec::new();
         for (leader, names) in leaders(client, &missing)? {
             match leader {
-                Ok(leader) => results.extend(ask(client, leader, &names)?),
+                Ok(leader) => led.push((leader, names)),
                 Err(code) => {
                     if code == ErrorCode::LeaderNotAvailable {
                         leaderless.clone_from(&names);
@@ -48,6 +64,7 @@ pub fn ask_leaders<T>(
                 }
             }
         }
+        results.extend(ask(client, &led)?);
         let now = client.clock().monotonic();
         if leaderless.is_empty() || now < *leaderless_since.get_or_insert(now) + ELECTION_TIME {
             leaderless.clear();
@@ -75,6 +92,15 @@ pub fn without_leader(
     Ok(offline.flat_map(|(_, names)| names).collect())
 }
 
+/// Those of the partitions that exist and have a leader.
+pub fn with_leader(
+    client: &mut Client,
+    names: &SortedSet<TopicPartition>,
+) -> Result<SortedSet<TopicPartition>, ClientError> {
+    let all = client.retry(|client| leaders(client, names))?.into_iter();
+    Ok(all.filter(|(leader, _)| leader.is_ok()).flat_map(|(_, names)| names).collect())
+}
+
 /// A leader and its partitions, or why they have none.
 type Led = (Result<i32, ErrorCode>, Vec<TopicPartition>);
 
@@ -88,7 +114,9 @@ fn leaders(
         return Ok(Vec::new());
     }
     let (mut known, mut denied) = (SortedMap::new(), SortedSet::new());
-    for topic in &client.metadata(Some(&topics))?.topics {
+    let metadata = client.metadata(Some(&topics))?;
+    client.leaders.update(&metadata);
+    for topic in metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
             denied.insert(name.to_owned());

@@ -7,6 +7,9 @@
 //! [`producer`], [`consumer`] and [`share_consumer`] move records. They have requests to several
 //! brokers in flight, so that no broker and no partition holds up the others.
 //!
+//! A cluster can be far away, so round trips must not grow with the number of topics, partitions or
+//! groups. [`offsets`], [`groups`] and [`consumer::RangeReader`] take all of them in one call.
+//!
 //! All of them block, and use the channels of `network::client`: a `link` has the requests to one
 //! broker, and `runtime` runs links on the caller's thread while it waits.
 
@@ -23,6 +26,7 @@ mod link;
 mod metadata;
 pub mod offsets;
 pub mod partitioner;
+mod pipeline;
 pub mod producer;
 mod runtime;
 mod session;
@@ -52,6 +56,8 @@ use self::all_brokers::Peer;
 pub use self::connection::Connection;
 pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
+use self::link::{decode, encode_up_to};
+use self::metadata::Metadata;
 use self::runtime::Runtime;
 use crate::network::client::Security;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
@@ -129,6 +135,9 @@ pub struct Client {
     /// Addresses that replace those in the metadata.
     own_addresses: SortedMap<i32, Address>,
     controller: i32,
+    /// The leaders and the coordinators of groups that were last looked up.
+    leaders: Metadata,
+    coordinators: SortedMap<String, i32>,
     connections: SortedMap<i32, Connection>,
     /// A connection to any bootstrap server.
     first: Option<Connection>,
@@ -157,6 +166,8 @@ impl Client {
             brokers: SortedMap::new(),
             own_addresses: SortedMap::new(),
             controller: -1,
+            leaders: Metadata::default(),
+            coordinators: SortedMap::new(),
             connections: SortedMap::new(),
             first: None,
             first_server: 0,
@@ -394,8 +405,9 @@ impl Client {
         let mut groups = self.retry(|client| {
             client.metadata(Some(&[]))?;
             let mut groups = Vec::new();
-            for broker in Vec::from_iter(client.brokers.keys().copied()) {
-                let answer: ListGroupsResponse = client.call_broker(broker, &request)?;
+            let peers = Vec::from_iter(client.brokers.keys().copied().map(Peer::Broker));
+            for reply in client.call_each(&peers, &|_, to| encode_up_to(to, i16::MAX, &request)) {
+                let answer: ListGroupsResponse = decode(reply)?;
                 check(answer.error_code, None)?;
                 groups.extend(answer.groups);
             }

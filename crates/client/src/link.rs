@@ -48,6 +48,16 @@ pub fn encode<Q: Message>(
     Ok(Encoded { frame, version, correlation_id, read_header: Exchange::response_to::<Q> })
 }
 
+/// The same in the newest version that both sides support, up to `newest`.
+pub fn encode_up_to<Q: Message>(
+    exchange: &mut Exchange,
+    newest: i16,
+    request: &Q,
+) -> Result<Encoded, ClientError> {
+    let version = version_of::<Q>(exchange)?.min(newest);
+    encode(exchange, version, request)
+}
+
 /// Encodes a request when the broker's versions are known.
 pub type Encode = Box<dyn FnOnce(&mut Exchange) -> Result<Encoded, ClientError>>;
 

@@ -1,6 +1,8 @@
 //! Offsets of partitions by timestamp, and deletion of records before an offset.
 
-use super::leaders::{Results, ask_leaders, by_topic};
+use super::all_brokers::Peer;
+use super::leaders::{Results, ask_all_leaders, ask_leaders, by_topic};
+use super::link::{decode, encode_up_to};
 use super::{Client, ClientError, check};
 use crate::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -25,43 +27,100 @@ pub fn list_offsets(
     client: &mut Client,
     wanted: &SortedMap<TopicPartition, i64>,
 ) -> Result<Results<i64>, ClientError> {
-    list_visible_offsets(client, wanted, false)
+    let names = wanted.keys().cloned().collect();
+    let time = |name: &TopicPartition| wanted[name];
+    let found = look_up(client, &names, &[Lookup { time: &time, read_committed: false }])?;
+    Ok(found.into_iter().map(|(name, offsets)| (name, offsets.map(|it| it[0]))).collect())
 }
 
-/// As [`list_offsets`]. With `read_committed`, a partition ends at its first open transaction.
-pub fn list_visible_offsets(
+/// Where a partition begins and ends.
+#[derive(Clone, Copy, Debug)]
+pub struct LogOffsets {
+    /// The first offset.
+    pub start: i64,
+    /// With `read_committed`, an open transaction is the end.
+    pub end: i64,
+    /// The end without regard to transactions, a moment earlier.
+    pub high_watermark: i64,
+}
+
+/// The starts and ends of partitions, from one round trip to their leaders.
+pub fn log_offsets(
     client: &mut Client,
-    wanted: &SortedMap<TopicPartition, i64>,
+    names: &SortedSet<TopicPartition>,
     read_committed: bool,
-) -> Result<Results<i64>, ClientError> {
-    let partition = |topic: &str, partition_index: i32| ListOffsetsPartition {
-        partition_index,
-        timestamp: of(wanted, topic, partition_index),
-        ..Default::default()
-    };
-    let names: SortedSet<_> = wanted.keys().cloned().collect();
-    ask_leaders(client, &names, |client, leader, names| {
-        let topics = by_topic(names).into_iter().map(|(name, indexes)| ListOffsetsTopic {
-            name: name.into(),
-            partitions: indexes.iter().map(|index| partition(name, *index)).collect(),
-            ..Default::default()
-        });
-        let topics = topics.collect();
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: i8::from(read_committed),
-            topics,
-            timeout_ms: TIMEOUT_MS,
+) -> Result<Results<LogOffsets>, ClientError> {
+    let lookups = [
+        Lookup { time: &|_| EARLIEST, read_committed: false },
+        Lookup { time: &|_| LATEST, read_committed: false },
+        Lookup { time: &|_| LATEST, read_committed: true },
+    ];
+    let last = if read_committed { 2 } else { 1 };
+    let named =
+        |all: Vec<i64>| LogOffsets { start: all[0], high_watermark: all[1], end: all[last] };
+    let found = look_up(client, names, &lookups[..=last])?;
+    Ok(found.into_iter().map(|(name, offsets)| (name, offsets.map(named))).collect())
+}
+
+/// One ListOffsets request to each leader.
+struct Lookup<'l> {
+    time: &'l dyn Fn(&TopicPartition) -> i64,
+    read_committed: bool,
+}
+
+impl Lookup<'_> {
+    fn request(&self, names: &[TopicPartition]) -> ListOffsetsRequest {
+        let partition = |name: &TopicPartition| ListOffsetsPartition {
+            partition_index: name.partition,
+            timestamp: (self.time)(name),
             ..Default::default()
         };
-        let answer: ListOffsetsResponse = client.call_broker(leader, &request)?;
-        let results = answer.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|result| {
-                let name = TopicPartition::new(&*topic.name, result.partition_index);
-                (name, check(result.error_code, None).map(|()| result.offset))
-            })
+        let topics = names.chunk_by(|a, b| a.topic == b.topic).map(|names| ListOffsetsTopic {
+            name: (&names[0].topic).into(),
+            partitions: names.iter().map(partition).collect(),
+            ..Default::default()
         });
-        Ok(results.collect())
+        ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: i8::from(self.read_committed),
+            topics: topics.collect(),
+            timeout_ms: TIMEOUT_MS,
+            ..Default::default()
+        }
+    }
+}
+
+/// For each partition an offset from each lookup, or an error.
+fn look_up(
+    client: &mut Client,
+    names: &SortedSet<TopicPartition>,
+    lookups: &[Lookup<'_>],
+) -> Result<Results<Vec<i64>>, ClientError> {
+    let count = lookups.len();
+    ask_all_leaders(client, names, |client, led| {
+        let peers = Vec::from_iter(led.iter().flat_map(|(id, _)| vec![Peer::Broker(*id); count]));
+        let replies = client.call_each(&peers, &|index, exchange| {
+            let (_, names) = &led[index / count];
+            encode_up_to(exchange, i16::MAX, &lookups[index % count].request(names))
+        });
+        let asked = led.iter().flat_map(|(_, names)| names);
+        let mut results: Results<Vec<i64>> =
+            asked.map(|name| (name.clone(), Ok(Vec::new()))).collect();
+        for reply in replies {
+            for topic in decode::<ListOffsetsResponse>(reply)?.topics {
+                for found in &topic.partitions {
+                    let name = TopicPartition::new(&*topic.name, found.partition_index);
+                    match (results.get_mut(&name), check(found.error_code, None)) {
+                        (Some(Ok(offsets)), Ok(())) => offsets.push(found.offset),
+                        (Some(result), Err(error)) => *result = Err(error),
+                        _ => {}
+                    }
+                }
+            }
+        }
+        // A partition that a response lacks has no result.
+        results.retain(|_, result| !result.as_ref().is_ok_and(|offsets| offsets.len() != count));
+        Ok(results)
     })
 }
 

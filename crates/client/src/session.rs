@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::lanes::{Call, Lane, Lanes, Waker};
 use super::link::{Reply, decode};
 use super::metadata::Metadata;
-use super::{Address, BACKOFF, Client, ClientError, metadata_request};
+use super::{Address, BACKOFF, Client, ClientError, Connection, metadata_request};
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::types::SortedMap;
@@ -51,7 +51,7 @@ struct Refresh {
 impl<K> Session<K> {
     /// A session that requests metadata for these topics, or for all, with its first poll.
     pub fn new(
-        client: Client,
+        mut client: Client,
         topics: Option<Vec<String>>,
         creates_topics: bool,
         max_age: Duration,
@@ -59,19 +59,50 @@ impl<K> Session<K> {
         if client.settings.bootstrap_servers.is_empty() {
             return Err(ClientError::NoServers);
         }
+        // With TLS and SASL, a new connection takes six round trips.
+        let mut lanes = Lanes::new();
+        let mut any = 0;
+        if let Some(link) = client.first.take().and_then(Connection::into_link) {
+            let servers = &client.settings.bootstrap_servers;
+            any = servers.iter().position(|it| it == link.address()).unwrap_or(0);
+            lanes.adopt(Lane::Any, link);
+        }
+        for (id, connection) in std::mem::take(&mut client.connections) {
+            if let Some(link) = connection.into_link() {
+                lanes.adopt(Lane::Leader(id), link);
+            }
+        }
         Ok(Self {
-            lanes: Lanes::new(),
+            lanes,
             client,
             metadata: Metadata::default(),
             topics,
             creates_topics,
             max_age,
             refresh: Refresh { is_urgent: true, ..Refresh::default() },
-            any: 0,
+            any,
             changes_any: false,
             unreachable: SortedMap::new(),
             failure: None,
         })
+    }
+
+    /// Takes recent metadata in place of its first request.
+    pub fn begin_with(&mut self, metadata: Metadata) {
+        self.metadata = metadata;
+        self.refresh = Refresh { last: self.now(), ..Refresh::default() };
+    }
+
+    /// Gives its idle connections to the client of which its own is a fork.
+    pub fn return_connections(self, client: &mut Client) {
+        for (lane, link) in self.lanes.into_idle() {
+            let connection = Connection::with_link(client, link);
+            match lane {
+                Lane::Any => client.first = Some(connection),
+                Lane::Leader(id) => _ = client.connections.insert(id, connection),
+                Lane::Coordinator => {}
+            }
+        }
     }
 
     /// The monotonic time.

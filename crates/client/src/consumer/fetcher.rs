@@ -87,6 +87,10 @@ pub struct Fetcher {
     first_counts: Option<SortedMap<String, i32>>,
     /// If set, nothing is read from these offsets on, and nothing of other partitions.
     pub ends: Option<SortedMap<TopicPartition, i64>>,
+    /// If set, a partition that cannot be fetched is moved here, and the others go on.
+    pub failures: Option<Vec<(TopicPartition, ClientError)>>,
+    /// Of one Fetch request.
+    pub max_partitions: usize,
     pub needs_metadata: bool,
     /// Records were deleted or replaced while it read.
     pub has_gap: bool,
@@ -102,6 +106,8 @@ impl Fetcher {
             in_flight: SortedMap::new(),
             first_counts: None,
             ends: None,
+            failures: None,
+            max_partitions: usize::MAX,
             needs_metadata: false,
             has_gap: false,
             warnings: Vec::new(),
@@ -140,6 +146,19 @@ impl Fetcher {
     /// Drops all partitions but these.
     pub fn retain(&mut self, names: &SortedSet<TopicPartition>) {
         self.partitions.retain(|name, _| names.contains(name));
+    }
+
+    /// Drops a partition and its end.
+    pub fn remove(&mut self, name: &TopicPartition) {
+        self.partitions.remove(name);
+        if let Some(ends) = &mut self.ends {
+            ends.remove(name);
+        }
+    }
+
+    /// True if no request is in flight.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
     }
 
     /// Reads a partition from that offset on.
@@ -197,6 +216,14 @@ impl Fetcher {
         }
     }
 
+    /// Moves the position past all that was handed out, and returns it if it is known.
+    pub fn pass_fetched(&mut self, name: &TopicPartition) -> Option<i64> {
+        let partition = self.partitions.get_mut(name)?;
+        partition.state = partition.ahead.take().map_or(partition.state, State::At);
+        let State::At(position) = partition.state else { return None };
+        Some(position.offset)
+    }
+
     /// Forgets what was handed out: whatever the caller has not taken is fetched again.
     pub fn rewind(&mut self) {
         self.partitions.values_mut().for_each(|partition| partition.ahead = None);
@@ -246,6 +273,7 @@ impl Fetcher {
                 Request::Offsets(offsets_request(&self.settings, &wanted))
             } else {
                 wanted.order_by_key(|one| one.last_served);
+                wanted.truncate(self.max_partitions);
                 Request::Fetch(fetch_request(&self.settings, &wanted, leaders))
             };
             let states = wanted.iter().map(|one| (one.name.clone(), one.state));
@@ -342,8 +370,10 @@ impl Fetcher {
             for data in topic.partitions {
                 let name = TopicPartition::new(&*topic.topic, data.partition_index);
                 let Some(State::At(position)) = asked.remove(&name) else { continue };
-                match check(data.error_code, None) {
-                    Ok(()) => fetched.extend(self.receive(name, position, data, now)?),
+                let handled = match check(data.error_code, None) {
+                    Ok(()) => {
+                        self.receive(name.clone(), position, data, now).map(|it| fetched.extend(it))
+                    }
                     Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                         if position.epoch >= 0 || self.ends.is_some() {
                             let offset = position.offset;
@@ -352,9 +382,14 @@ impl Fetcher {
                             ));
                         }
                         self.has_gap = true;
-                        self.reset(name, self.settings.reset, wall)?;
+                        self.reset(name.clone(), self.settings.reset, wall)
                     }
-                    Err(error) => self.retry([&name], error, now)?,
+                    Err(error) => self.retry([&name], error, now),
+                };
+                if let Err(error) = handled {
+                    let Some(failures) = &mut self.failures else { return Err(error) };
+                    failures.push((name.clone(), error));
+                    self.remove(&name);
                 }
             }
         }

@@ -7,6 +7,8 @@
 mod assignor;
 mod fetcher;
 mod member;
+mod ranges;
+mod tails;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +18,8 @@ pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
 pub use self::member::Event;
 use self::member::{Member, Request, Response};
+pub use self::ranges::RangeReader;
+pub use self::tails::Tail;
 use super::fetch::Fetched;
 use super::groups::{OFFSET_COMMIT, OFFSET_FETCH};
 use super::lanes::{Call, Lane};
@@ -141,7 +145,7 @@ pub enum Source {
     Matching(TopicFilter),
     /// One partition, from that offset, or else from where the reset says. Not for groups.
     Partition(TopicPartition, Result<i64, Reset>),
-    /// What [`Consumer::fetch_at`] or [`Consumer::seek`] asks for, of this topic.
+    /// What [`Consumer::seek`] asks for, of this topic.
     Ranges(String),
 }
 
@@ -170,6 +174,8 @@ pub struct Consumer {
     member: Option<Member>,
     metadata_version: u64,
     created: Duration,
+    /// When the last delay by a quota ends.
+    throttled_until: Duration,
 }
 
 impl Consumer {
@@ -190,6 +196,7 @@ impl Consumer {
             fetcher: Fetcher::new(settings),
             member: group.map(|group| Member::new(group, &new_member_id())),
             metadata_version: 0,
+            throttled_until: Duration::ZERO,
         })
     }
 
@@ -262,30 +269,6 @@ impl Consumer {
             self.send_member_request()?;
         }
         Ok(self.may_read())
-    }
-
-    /// The batches from an offset on that one response has, for [`Source::Ranges`].
-    ///
-    /// # Errors
-    /// `RequestTimedOut` if there are none within the request timeout.
-    pub fn fetch_at(
-        &mut self,
-        name: &TopicPartition,
-        offset: i64,
-        read_committed: bool,
-    ) -> Result<Fetched, ClientError> {
-        let deadline = self.session.now().saturating_add(self.client().settings.request_timeout);
-        self.fetcher.retain(&SortedSet::new());
-        self.fetcher.settings.read_committed = read_committed;
-        self.fetcher.seek(name.clone(), offset);
-        while self.session.now() < deadline {
-            self.send_fetches();
-            if let Some(fetched) = self.exchange(Duration::MAX)?.pop() {
-                return Ok(fetched);
-            }
-        }
-        let text = format!("The leader of {name} returned nothing from offset {offset}.");
-        Err(ClientError::refused(ErrorCode::RequestTimedOut, text))
     }
 
     /// Commits the positions and waits for the result. Returns why they were not stored, if the
@@ -374,6 +357,10 @@ impl Consumer {
                     let response = decode::<FetchResponse>(reply);
                     let throttle = response.as_ref().map_or(0, |it| it.throttle_time_ms);
                     self.session.throttle(Lane::Leader(leader), throttle);
+                    if let Ok(millis @ 1..) = u64::try_from(throttle) {
+                        let end = time.0 + Duration::from_millis(millis);
+                        self.throttled_until = self.throttled_until.max(end);
+                    }
                     fetched.extend(self.fetcher.handle_fetch(leader, response, time)?);
                     continue;
                 }

@@ -107,23 +107,30 @@ impl<'q> Filter<'q> {
     ) -> bool {
         let json = decoded[1].or(record.value).unwrap_or_default();
         self.unseen.retain(|path| fields(json, path, is_protobuf).is_empty());
-        let has_key = |key: &String| {
-            let unquoted = unquoted(key.trim());
-            let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
-            let in_quotes = decoded[0].and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
-            [record.key, decoded[0], in_quotes].into_iter().flatten().any(is_key)
-        };
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
             decoded.into_iter().chain([record.key, record.value]).chain(headers).flatten();
         let mut numbers =
             record.headers.iter().filter_map(|(name, value)| header_number(name, value?));
-        self.query.key.as_ref().is_none_or(has_key)
+        self.has_key(record, decoded[0])
             && self.query.header.as_ref().is_none_or(|text| self.has_header(record, text))
             && (self.text.is_empty()
                 || all.any(|bytes| self.text.is_in(bytes))
                 || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
             && self.has_fields(json, is_protobuf)
+    }
+
+    /// True if the value need not be decoded: the key does not match, and no field is still looked for.
+    pub fn rejects_key(&self, record: &Record<'_>, decoded: Option<&[u8]>) -> bool {
+        self.unseen.is_empty() && !self.has_key(record, decoded)
+    }
+
+    fn has_key(&self, record: &Record<'_>, decoded: Option<&[u8]>) -> bool {
+        let Some(key) = &self.query.key else { return true };
+        let unquoted = unquoted(key.trim());
+        let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
+        let in_quotes = decoded.and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
+        [record.key, decoded, in_quotes].into_iter().flatten().any(is_key)
     }
 
     fn has_fields(&mut self, json: &[u8], is_protobuf: bool) -> bool {

@@ -20,7 +20,7 @@ use super::transactions::{Status, statuses};
 use super::{Refusal, Source, StatusCode, TIMEOUT, parsed};
 use crate::broker::authorizer::Operation;
 use crate::client::ClientError;
-use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
+use crate::client::consumer::{FetchSettings, RangeReader, Reset};
 use crate::client::fetch::Fetched;
 use crate::protocol::ErrorCode;
 use crate::records::batch::{BatchView, batches};
@@ -263,7 +263,7 @@ fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
 
 pub struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
-    consumer: Consumer,
+    ranges: RangeReader,
     pub rows: RowMaker<'r, 's>,
 }
 
@@ -282,11 +282,9 @@ impl<'r, 's> Reader<'r, 's> {
             reset: Reset::None,
             max_bytes: BYTES,
             partition_max_bytes: BYTES,
-            creates_topics: false,
             ..FetchSettings::default()
         };
-        let ranges = consumer::Source::Ranges(topic.to_owned());
-        let consumer = Consumer::new(source.client.fork(), ranges, settings, None)?;
+        let ranges = RangeReader::new(&mut source.client, vec![topic.to_owned()], settings)?;
         let decoder = source.registry().ok().map(|registry| {
             Decoder::new(registry, topic, Arc::clone(source.client.clock()))
                 .with_time_limit(TIMEOUT)
@@ -305,7 +303,7 @@ impl<'r, 's> Reader<'r, 's> {
             room,
             undecoded: None,
         };
-        Ok(Self { source, consumer, rows })
+        Ok(Self { source, ranges, rows })
     }
 
     pub fn now(&self) -> Duration {
@@ -320,14 +318,20 @@ impl<'r, 's> Reader<'r, 's> {
         end: i64,
     ) -> Result<(Vec<Row>, i64), ClientError> {
         let mut step = if self.rows.filter.is_empty() { STEP } else { SEARCH_STEP };
+        let lowest = end.saturating_sub(step).max(start);
         loop {
-            let mut begin = end.saturating_sub(step).max(start);
-            let (mut rows, reached) = self.read(name, begin, end, usize::MAX)?;
-            if reached < end && step > 1 {
-                // The response has no room for all of them.
-                step = ((reached - begin) / 2).max(1);
+            let asked = end.saturating_sub(step).max(start);
+            let fetched = self.sample(name, asked)?;
+            let first = batches(&fetched.bytes).map_while(Result::ok).next();
+            let first = first.map_or(asked, |batch| batch.header().base_offset.0).min(asked);
+            if fetched.end.offset < end && step > 1 {
+                // The response has no room for all of them. Its headers show how many offsets fit.
+                step = (fetched.end.offset.saturating_sub(first).min(end - asked) * 3 / 4).max(1);
                 continue;
             }
+            // The first batch is taken from its start, so that the next page need not read it again.
+            let mut begin = first.max(lowest);
+            let (mut rows, _) = self.rows_of(&fetched, begin..end, usize::MAX)?;
             if let Some(surplus) = rows.len().checked_sub(RECORDS).filter(|count| *count > 0) {
                 rows.drain(..surplus);
                 begin = rows.first().map_or(begin, |row| row.offset);
@@ -345,11 +349,15 @@ impl<'r, 's> Reader<'r, 's> {
         name: &TopicPartition,
         start: i64,
     ) -> Result<(Fetched, SortedMap<i64, Status>), ClientError> {
+        let fetched = self.sample(name, start)?;
+        let statuses = statuses(&fetched, &mut self.ranges, &mut self.source.client)?;
+        Ok((fetched, statuses))
+    }
+
+    fn sample(&mut self, name: &TopicPartition, start: i64) -> Result<Fetched, ClientError> {
         let partition = self.source.image.partition(&name.topic, name.partition);
         partition.and_then(|partition| partition.leader).ok_or(ErrorCode::LeaderNotAvailable)?;
-        let fetched = self.consumer.fetch_at(name, start, false)?;
-        let statuses = statuses(&fetched, &mut self.consumer, &mut self.source.client)?;
-        Ok((fetched, statuses))
+        self.ranges.sample(name, start, false)
     }
 
     /// The matching records of one response, and the offset after the last one that was looked at.
@@ -360,7 +368,18 @@ impl<'r, 's> Reader<'r, 's> {
         end: i64,
         most: usize,
     ) -> Result<(Vec<Row>, i64), ClientError> {
-        let (fetched, statuses) = self.fetch(name, start)?;
+        let fetched = self.sample(name, start)?;
+        self.rows_of(&fetched, start..end, most)
+    }
+
+    fn rows_of(
+        &mut self,
+        fetched: &Fetched,
+        Range { start, end }: Range<i64>,
+        most: usize,
+    ) -> Result<(Vec<Row>, i64), ClientError> {
+        let name = &fetched.name;
+        let statuses = statuses(fetched, &mut self.ranges, &mut self.source.client)?;
         let (mut rows, mut reached) = (Vec::new(), start);
         for batch in batches(&fetched.bytes).map_while(Result::ok) {
             if reached >= end || rows.len() >= most {

@@ -255,8 +255,12 @@ impl RowMaker<'_, '_> {
     fn matching(&mut self, record: &Record<'_>) -> Option<[Content; 2]> {
         let [key, value] = self.internal(record);
         let key = self.content(record, Part::Key, key);
-        let value = self.content(record, Part::Value, value);
-        if self.filter.matches(record, [key.shown(), value.shown()], value.is_protobuf()) {
+        let is_rejected = self.filter.rejects_key(record, key.shown());
+        let value =
+            if is_rejected { Content::default() } else { self.content(record, Part::Value, value) };
+        if !is_rejected
+            && self.filter.matches(record, [key.shown(), value.shown()], value.is_protobuf())
+        {
             return Some([key, value]);
         }
         if self.undecoded.is_none() {

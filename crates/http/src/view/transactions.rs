@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 
-use crate::client::consumer::Consumer;
+use crate::client::consumer::RangeReader;
 use crate::client::fetch::{Aborted, Fetched};
 use crate::client::{Client, ClientError, transactions};
 use crate::records::batch::{BatchHeader, batches};
@@ -24,7 +24,7 @@ pub enum Status {
 /// The status of each transactional batch by its first offset, for a fetch without `read_committed`.
 pub fn statuses(
     fetched: &Fetched,
-    consumer: &mut Consumer,
+    reader: &mut RangeReader,
     client: &mut Client,
 ) -> Result<SortedMap<i64, Status>, ClientError> {
     let mut statuses = SortedMap::new();
@@ -44,7 +44,7 @@ pub fn statuses(
     }
     let is_stable = |offset: &i64| *offset < fetched.last_stable_offset;
     if undecided.values().flatten().any(is_stable) {
-        let stable = consumer.fetch_at(&fetched.name, fetched.position.offset, true)?;
+        let stable = reader.sample(&fetched.name, fetched.position.offset, true)?;
         let mut aborted = Aborted::new(&stable.aborted);
         for batch in batches(&stable.bytes).map_while(Result::ok) {
             let status = if aborted.hides(&batch) { Status::Aborted } else { Status::Committed };

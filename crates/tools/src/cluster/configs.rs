@@ -167,11 +167,20 @@ pub fn describe(
     resources: Vec<Resource>,
     include_synonyms: bool,
 ) -> Result<Vec<Vec<Entry>>, ClientError> {
+    describe_each(client, resources, include_synonyms)?.into_iter().collect()
+}
+
+/// The same with a result for each resource, of which the cluster may refuse some.
+pub fn describe_each(
+    client: &mut Client,
+    resources: Vec<Resource>,
+    include_synonyms: bool,
+) -> Result<Vec<Result<Vec<Entry>, ClientError>>, ClientError> {
     let mut by_broker = SortedMap::<Option<i32>, Vec<usize>>::new();
     for (index, resource) in resources.iter().enumerate() {
         by_broker.entry(resource.broker()).or_default().push(index);
     }
-    let mut found = vec![Vec::new(); resources.len()];
+    let mut found = vec![Ok(Vec::new()); resources.len()];
     for (broker, indexes) in by_broker {
         let asked = indexes.iter().filter_map(|index| resources.get(*index)).map(|resource| {
             let (resource_type, name, _) = resource.parts();
@@ -190,7 +199,11 @@ pub fn describe(
         let answer = client.retry(|client| {
             let answer: DescribeConfigsResponse = ask(client, broker, &request)?;
             for result in &answer.results {
-                check(result.error_code, result.error_message.as_ref())?;
+                if let Err(error) = check(result.error_code, result.error_message.as_ref())
+                    && error.may_pass()
+                {
+                    return Err(error);
+                }
             }
             Ok(answer)
         })?;
@@ -200,7 +213,10 @@ pub fn describe(
                 .results
                 .iter()
                 .find(|result| result.resource_type == kind && *result.resource_name == *name);
-            found[index] = result.map(|result| result.configs.clone()).unwrap_or_default();
+            if let Some(result) = result {
+                found[index] = check(result.error_code, result.error_message.as_ref())
+                    .map(|()| result.configs.clone());
+            }
         }
     }
     Ok(found)

@@ -5,6 +5,8 @@
 //! since other questions can create topics. What the cluster refuses is a *gap*: the export goes on, to
 //! name all of them, and then writes nothing unless it has `--partial`.
 
+mod offsets;
+mod plan;
 mod records;
 mod staging;
 mod subjects;
@@ -16,7 +18,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, value_parser};
 
-use self::records::Extent;
+use self::plan::Extent;
 use self::staging::Staging;
 use self::topics::Topics;
 use crate::client::{Client, ClientError};
@@ -109,6 +111,8 @@ impl Tool for Options {
         let registry = (!self.no_schemas).then(|| self.registry.client(&mut config)).transpose()?;
         let mut client = self.cluster.client(config, "ottla-export")?;
         client.metadata(Some(&[])).map_err(|error| explain("", error))?;
+        // The bootstrap server may restart meanwhile.
+        client.remember_brokers();
         stop_on_signals(&client)?;
         writeln!(console.err, "Reading from {cluster}.")?;
         let files = Staging::begin(&self.folder)?;
@@ -202,12 +206,15 @@ impl Export<'_> {
     fn unless_refused(&mut self, what: &str, error: ClientError) -> Result<(), Failure> {
         self.check_signal()?;
         if !matches!(error, ClientError::Refused(_)) {
-            return Err(Failure::Told(format!(
-                "Cannot read {what}: {error}\nThe folder is unchanged."
-            )));
+            return Err(self.fatal(what, &error));
         }
         self.gap(what, &error);
         Ok(())
+    }
+
+    fn fatal(&self, what: &str, error: &ClientError) -> Failure {
+        let text = format!("Cannot read {what}: {error}\nThe folder is unchanged.");
+        self.check_signal().err().unwrap_or(Failure::Told(text))
     }
 
     fn check_signal(&self) -> Result<(), Failure> {

@@ -1,101 +1,56 @@
-//! Writes the records of an export, and the offsets of its groups.
+//! Copies the records of an export's plan.
 //!
-//! Partitions are read one after the other, so that the order of a file does not depend on timing.
+//! All partitions are read together, and their lines are appended to their topics' files as they
+//! arrive. Each file is then put in the order of partitions and offsets, which timing cannot change.
 
-use super::staging::StagedFile;
+use std::ops::Range;
+
+use super::offsets::GroupOffsets;
+use super::plan::{Extent, PartitionPlan};
+use super::staging::{StagedFile, Staging};
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
 use crate::client::ClientError;
-use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
-use crate::client::groups::committed;
+use crate::client::consumer::{FetchSettings, RangeReader, Reset, Tail};
+use crate::client::fetch::Fetched;
+use crate::client::offsets::{list_offsets, log_offsets};
 use crate::client::producer::NewRecord;
 use crate::folder::names::FileNames;
-use crate::folder::{MAX_LINE_BYTES, OFFSETS, RECORDS};
-use crate::groups::offsets_file;
+use crate::folder::{MAX_LINE_BYTES, RECORDS};
 use crate::protocol::ErrorCode;
 use crate::records::json_lines;
-use crate::records::range::{Bounds, Offsets};
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use crate::records::range::{Offsets, warn_of_open_transaction};
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
-/// By group.
-pub type GroupOffsets = SortedMap<String, Offsets>;
+/// By topic.
+type Copies = SortedMap<String, TopicCopy>;
 
-/// Which records of each partition are taken.
-#[derive(Clone, Copy)]
-pub enum Extent {
-    All,
-    Last(u32),
-    /// Milliseconds since 1970.
-    Since(i64),
+#[derive(Default)]
+struct TopicCopy {
+    path: String,
+    /// By index; empty if the topic has no plan.
+    partitions: Vec<PartitionCopy>,
+    /// In the order of the file. A topic without records has no file.
+    sections: Vec<Section>,
+    /// The first partition that has failed, with which the file ends.
+    failure: Option<(i32, ClientError)>,
 }
 
-/// The file of one topic.
-struct TopicFile {
-    path: String,
-    /// A topic without records has none.
-    file: Option<StagedFile>,
-    /// The topics so far and their number, for the line of progress.
-    step: (usize, usize),
+struct PartitionCopy {
+    plan: PartitionPlan,
     records: usize,
     secrets: usize,
 }
 
-impl Export<'_> {
-    pub(super) fn offsets(&mut self, topics: &Topics) -> Result<GroupOffsets, Failure> {
-        let named = &self.options.group;
-        let mut all = GroupOffsets::new();
-        if !self.options.groups && named.is_empty() {
-            return Ok(all);
-        }
-        if self.options.groups && topics.hides_groups {
-            self.gap("all groups", &"a partition of __consumer_offsets has no leader.");
-        }
-        let mut groups = self.client.groups(&[], &[])?;
-        groups.retain(|it| named.is_empty() || named.iter().any(|name| **name == *it.group_id));
-        for name in named.iter().filter(|name| groups.iter().all(|it| ***name != *it.group_id)) {
-            self.gap(
-                &format!("the group {name}"),
-                &"it does not exist, or you may not describe it.",
-            );
-        }
-        for (done, group) in groups.iter().enumerate() {
-            self.check_signal()?;
-            self.progress.show(format_args!("Reading group {} of {}", done + 1, groups.len()));
-            let name = &*group.group_id;
-            if group.group_type.eq_ignore_ascii_case("share") {
-                self.warn(&format!("{name} is left out, since it is a share group"));
-                continue;
-            }
-            match committed(&mut self.client, name) {
-                Ok(found) => {
-                    let exists = |it: &TopicPartition| {
-                        topics
-                            .partitions
-                            .get(&*it.topic)
-                            .is_some_and(|count| (it.partition as usize) < *count)
-                    };
-                    let offsets: Offsets = found
-                        .into_iter()
-                        .filter(|it| exists(&it.0))
-                        .map(|(at, it)| (at, it.offset))
-                        .collect();
-                    all.extend((!offsets.is_empty()).then(|| (name.to_owned(), offsets)));
-                }
-                Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
-            }
-        }
-        let rows = all.iter().flat_map(|(group, offsets)| {
-            offsets.iter().map(|(at, offset)| {
-                [group.clone(), at.topic.to_string(), at.partition.to_string(), offset.to_string()]
-            })
-        });
-        let mut text = Vec::new();
-        offsets_file::export(rows, false, &mut text)?;
-        self.files.write(OFFSETS, &text)?;
-        Ok(all)
-    }
+/// The lines from one response for one partition.
+struct Section {
+    partition: i32,
+    offset: i64,
+    bytes: Range<u64>,
+}
 
+impl Export<'_> {
     /// Returns their number.
     pub(super) fn records(
         &mut self,
@@ -103,58 +58,33 @@ impl Export<'_> {
         topics: &SortedMap<String, Extent>,
         groups: &GroupOffsets,
     ) -> Result<usize, Failure> {
-        // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
-        let settings = FetchSettings {
-            reset: Reset::Earliest,
-            read_committed: true,
-            creates_topics: false,
-            ..FetchSettings::default()
+        let copies = match self.plan(all, topics).and_then(|copies| self.copy(copies)) {
+            Err(Failure::Client(error)) => return Err(self.fatal("the records", &error)),
+            copies => copies?,
         };
         let mut cut_tables = Vec::new();
-        let names = FileNames::new(&mut topics.keys());
-        let mut kept_reader = None;
         let mut total = 0;
-        for (done, (topic, extent)) in topics.iter().enumerate() {
-            let mut reader = match kept_reader.take() {
-                Some(reader) => reader,
-                None => Consumer::new(
-                    self.client.fork(),
-                    Source::Matching(Box::new(|_, _| false)),
-                    settings.clone(),
-                    None,
-                )?,
-            };
-            let path = format!("{RECORDS}/{}.jsonl", names.encoded(topic));
-            let mut file = TopicFile {
-                path,
-                file: None,
-                step: (done + 1, topics.len()),
-                records: 0,
-                secrets: 0,
-            };
-            let partitions = Vec::from_iter(
-                (0..).take(all.partitions[topic]).map(|it| TopicPartition::new(&**topic, it)),
-            );
-            match self.copy_topic(&mut reader, &partitions, *extent, groups, &mut file) {
-                Ok(is_cut) => {
-                    cut_tables
-                        .extend((is_cut && all.compacted.contains(topic)).then(|| topic.clone()));
-                    kept_reader = Some(reader);
-                }
-                Err(Failure::Client(error)) => {
-                    self.unless_refused(&format!("the records of {topic}"), error)?
-                }
-                Err(other) => return Err(other),
+        for (done, (topic, mut copy)) in copies.into_iter().enumerate() {
+            self.check_signal()?;
+            self.progress.show(format_args!("Writing topic {} of {}", done + 1, topics.len()));
+            copy.finish(&mut self.files)?;
+            for PartitionCopy { plan, .. } in &copy.partitions {
+                warn_of_open_transaction(&plan.name, plan.log, self.err);
             }
-            if file.secrets > 0 {
+            if let Some((_, error)) = copy.failure.take() {
+                self.unless_refused(&format!("the records of {topic}"), error)?;
+            } else if copy.skips_records(&|_| Some(0)) {
+                cut_tables.extend(all.compacted.get(&topic).cloned());
+                self.warn_of_unread(&topic, &copy, groups);
+            }
+            let secrets: usize = copy.partitions.iter().map(|it| it.secrets).sum();
+            if secrets > 0 {
                 self.warn(&format!(
-                    "{} records of {topic} are left out: they are settings or errors of Kafka \
-                     Connect, which can have passwords",
-                    file.secrets
+                    "{secrets} records of {topic} are left out: they are settings or errors of Kafka \
+                     Connect, which can have passwords"
                 ));
             }
-            total += file.records;
-            file.file.map(StagedFile::finish).transpose()?;
+            total += copy.partitions.iter().map(|it| it.records).sum::<usize>();
         }
         if !cut_tables.is_empty() {
             self.warn(&format!(
@@ -165,116 +95,208 @@ impl Export<'_> {
         Ok(total)
     }
 
-    /// True if the topic has older records, too.
-    fn copy_topic(
+    /// Looks up the offsets of all topics together.
+    fn plan(
         &mut self,
-        reader: &mut Consumer,
-        partitions: &[TopicPartition],
-        extent: Extent,
-        groups: &GroupOffsets,
-        file: &mut TopicFile,
-    ) -> Result<bool, Failure> {
-        // These are about one partition, such as one without a leader.
-        let as_refusal = |failure| match failure {
-            Failure::Told(text) => ClientError::refused(ErrorCode::OffsetNotAvailable, text).into(),
-            other => other,
+        all: &Topics,
+        topics: &SortedMap<String, Extent>,
+    ) -> Result<Copies, Failure> {
+        let partitions = |topic: &String| {
+            let first = TopicPartition::new(topic.as_str(), 0);
+            (0..)
+                .take(all.partitions[topic])
+                .map(move |partition| TopicPartition { partition, ..first.clone() })
         };
-        let bounds =
-            Bounds::look_up(&mut self.client, partitions, true, self.err).map_err(as_refusal)?;
-        let earliest = bounds.nearest(0);
-        let starts = match extent {
-            Extent::Last(count) => bounds.last_with(reader, true, count)?,
-            Extent::Since(millis) => bounds.since(&mut self.client, millis).map_err(as_refusal)?,
-            Extent::All => earliest.clone(),
-        };
-        let mut is_cut = false;
-        let mut behind = SortedSet::new();
-        for name in partitions {
-            let before = file.records;
-            self.copy_partition(reader, name, starts[name]..bounds.ends[name], file)?;
-            // With fewer records than were asked for, only markers and gaps come before them.
-            let is_whole =
-                matches!(extent, Extent::Last(count) if file.records - before < count as usize);
-            let is_behind = |offset: &i64| !is_whole && earliest[name].max(*offset) < starts[name];
-            is_cut |= is_behind(&0);
-            behind.extend(
-                groups
-                    .iter()
-                    .filter(|it| it.1.get(name).is_some_and(is_behind))
-                    .map(|it| it.0.clone()),
-            );
+        let names: SortedSet<_> = topics.keys().flat_map(partitions).collect();
+        let logs = log_offsets(&mut self.client, &names, true)?;
+        let mut times = Offsets::new();
+        for (name, log) in &logs {
+            if let (Extent::Since(millis), Ok(_)) = (topics[&*name.topic], log) {
+                times.insert(name.clone(), millis);
+            }
         }
-        if let (Some(name), false) = (partitions.first(), behind.is_empty()) {
-            self.warn(&format!(
-                "the export of {} begins after records that are unread by {}",
-                name.topic,
-                listed(&Vec::from_iter(behind))
-            ));
+        let by_time = list_offsets(&mut self.client, &times)?;
+        let file_names = FileNames::new(&mut topics.keys());
+        let mut copies = Copies::new();
+        for (topic, extent) in topics {
+            let path = format!("{RECORDS}/{}.jsonl", file_names.encoded(topic));
+            let mut copy = TopicCopy { path, ..TopicCopy::default() };
+            let planned = partitions(topic).map(|name| {
+                let plan = PartitionPlan::new(name, *extent, &logs, &by_time);
+                plan.map(|plan| PartitionCopy { plan, records: 0, secrets: 0 })
+            });
+            match planned.collect() {
+                Ok(partitions) => copy.partitions = partitions,
+                Err(error) => copy.fail(0, error),
+            }
+            copy.partitions.shrink_to_fit();
+            copies.insert(topic.clone(), copy);
         }
-        Ok(is_cut)
+        Ok(copies)
     }
 
-    fn copy_partition(
-        &mut self,
-        reader: &mut Consumer,
-        name: &TopicPartition,
-        mut rest: std::ops::Range<i64>,
-        to: &mut TopicFile,
-    ) -> Result<(), Failure> {
-        let mut line = Vec::new();
-        loop {
-            self.check_signal()?;
-            self.progress.show(format_args!(
-                "Reading topic {} of {}: {} records",
-                to.step.0, to.step.1, to.records
-            ));
-            if rest.is_empty() {
-                return Ok(());
-            }
-            let mut fetched = reader.fetch_at(name, rest.start, true)?;
-            if fetched.position.offset < rest.start {
-                return Err(ClientError::refused(
-                    ErrorCode::OffsetOutOfRange,
-                    format!("{name} has lost its end meanwhile."),
-                )
-                .into());
-            }
-            fetched.stop_at(rest.end);
-            fetched.read(|record, _| {
-                let contents = NewRecord {
-                    key: record.key,
-                    value: record.value,
-                    headers: record.headers.iter().collect(),
-                };
-                if is_of_connect(&contents) {
-                    to.secrets += 1;
-                    return Ok(true);
-                }
-                line.clear();
-                // Some clients write times before 1970, which count as none in Kafka.
-                json_lines::append(
-                    name,
-                    record.offset.0,
-                    record.timestamp.0.max(-1),
-                    &contents,
-                    &mut line,
-                );
-                if line.len() > MAX_LINE_BYTES {
-                    let text = format!(
-                        "offset {} of {name} exceeds {MAX_LINE_BYTES} bytes as JSON.",
-                        record.offset
-                    );
-                    return Err(ClientError::refused(ErrorCode::MessageTooLarge, text).into());
-                }
-                let file = match &mut to.file {
-                    Some(file) => file,
-                    none => none.insert(self.files.create(&to.path)?),
-                };
-                to.records += 1;
-                file.write(&line).map(|()| true)
-            })?;
-            rest.start = fetched.end.offset;
+    fn copy(&mut self, mut copies: Copies) -> Result<Copies, Failure> {
+        // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
+        let settings = FetchSettings {
+            reset: Reset::Earliest,
+            read_committed: true,
+            ..FetchSettings::default()
+        };
+        let topics = copies.keys().cloned().collect();
+        let mut reader = RangeReader::new(&mut self.client, topics, settings)?;
+        for PartitionCopy { plan, .. } in copies.values().flat_map(|it| &it.partitions) {
+            reader.add(plan.name.clone(), plan.range.clone());
         }
+        self.copy_ranges(&mut reader, &mut copies)?;
+
+        // With `--last`, markers and compaction can leave a range short of records.
+        let partitions = copies.values().flat_map(TopicCopy::before_failure);
+        let tails = partitions.filter_map(PartitionCopy::missing_tail).collect();
+        for (name, first) in reader.find_tails(tails)? {
+            let Some(copy) = copies.get_mut(&*name.topic) else { continue };
+            let range = &mut copy.partitions[name.partition as usize].plan.range;
+            match first {
+                Ok(first) => reader.add(name, first..std::mem::replace(&mut range.start, first)),
+                Err(error) => copy.fail(name.partition, error),
+            }
+        }
+        self.copy_ranges(&mut reader, &mut copies)?;
+        Ok(copies)
+    }
+
+    fn copy_ranges(
+        &mut self,
+        reader: &mut RangeReader,
+        copies: &mut Copies,
+    ) -> Result<(), Failure> {
+        let mut total: usize =
+            copies.values().flat_map(|it| &it.partitions).map(|it| it.records).sum();
+        while let Some((name, fetched)) = reader.next()? {
+            self.check_signal()?;
+            let Some(copy) = copies.get_mut(&*name.topic) else { continue };
+            match fetched.map_err(Failure::Client).and_then(|it| copy.append(it, &mut self.files)) {
+                Ok(records) => total += records,
+                Err(Failure::Client(error)) => {
+                    reader.cancel(&name);
+                    copy.fail(name.partition, error);
+                }
+                Err(other) => return Err(other),
+            }
+            self.progress.show(format_args!("Reading {} topics: {total} records", copies.len()));
+        }
+        Ok(())
+    }
+
+    fn warn_of_unread(&mut self, topic: &str, copy: &TopicCopy, groups: &GroupOffsets) {
+        let behind = groups
+            .iter()
+            .filter(|(_, offsets)| copy.skips_records(&|name| offsets.get(name).copied()));
+        let behind = Vec::from_iter(behind.map(|(group, _)| group.clone()));
+        if !behind.is_empty() {
+            self.warn(&format!(
+                "the export of {topic} begins after records that are unread by {}",
+                listed(&behind)
+            ));
+        }
+    }
+}
+
+impl TopicCopy {
+    fn is_before_failure(&self, partition: i32) -> bool {
+        self.failure.as_ref().is_none_or(|(failed, _)| partition < *failed)
+    }
+
+    fn before_failure(&self) -> impl Iterator<Item = &PartitionCopy> {
+        self.partitions.iter().filter(|it| self.is_before_failure(it.plan.name.partition))
+    }
+
+    fn fail(&mut self, partition: i32, error: ClientError) {
+        if self.is_before_failure(partition) {
+            self.failure = Some((partition, error));
+        }
+    }
+
+    /// True if a reader at these offsets has records ahead that the export lacks.
+    fn skips_records(&self, offset: &dyn Fn(&TopicPartition) -> Option<i64>) -> bool {
+        self.partitions.iter().any(|PartitionCopy { plan, records, .. }| {
+            offset(&plan.name).is_some_and(|offset| plan.skips_records_from(offset, *records))
+        })
+    }
+
+    /// Returns the number of records. The file is closed again, since topics can outnumber descriptors.
+    fn append(&mut self, mut fetched: Fetched, files: &mut Staging) -> Result<usize, Failure> {
+        let name = &fetched.name.clone();
+        let copy = &mut self.partitions[name.partition as usize];
+        debug_assert_eq!(copy.plan.name, *name);
+        let before = copy.records;
+        let start = self.sections.last().map_or(0, |last| last.bytes.end);
+        let mut section = Section {
+            partition: name.partition,
+            offset: fetched.position.offset,
+            bytes: start..start,
+        };
+        let mut file: Option<StagedFile> = None;
+        let mut line = Vec::new();
+        let read = fetched.read(|record, _| {
+            let contents = NewRecord {
+                key: record.key,
+                value: record.value,
+                headers: record.headers.iter().collect(),
+            };
+            if is_of_connect(&contents) {
+                copy.secrets += 1;
+                return Ok(true);
+            }
+            line.clear();
+            // Some clients write times before 1970, which count as none in Kafka.
+            json_lines::append(
+                name,
+                record.offset.0,
+                record.timestamp.0.max(-1),
+                &contents,
+                &mut line,
+            );
+            if line.len() > MAX_LINE_BYTES {
+                let text = format!(
+                    "offset {} of {name} exceeds {MAX_LINE_BYTES} bytes as JSON.",
+                    record.offset
+                );
+                return Err(ClientError::refused(ErrorCode::MessageTooLarge, text).into());
+            }
+            let file = match &mut file {
+                Some(file) => file,
+                none => none.insert(files.append_to(&self.path)?),
+            };
+            copy.records += 1;
+            section.bytes.end += line.len() as u64;
+            file.write(&line).map(|()| true)
+        });
+        if let Some(file) = file {
+            file.close()?;
+            self.sections.push(section);
+        }
+        read.map(|()| copy.records - before)
+    }
+
+    fn finish(&mut self, files: &mut Staging) -> Result<(), Failure> {
+        let has_file = !self.sections.is_empty();
+        // The gap names one error, so nothing after it may look complete.
+        if let Some((failed, _)) = &self.failure {
+            self.partitions.retain(|it| it.plan.name.partition <= *failed);
+            self.sections.retain(|it| it.partition <= *failed);
+        }
+        self.sections.order_by_key(|it| (it.partition, it.offset));
+        let order = Vec::from_iter(self.sections.iter().map(|it| it.bytes.clone()));
+        if has_file { files.rearrange(&self.path, &order) } else { Ok(()) }
+    }
+}
+
+impl PartitionCopy {
+    fn missing_tail(&self) -> Option<(TopicPartition, Tail)> {
+        let PartitionPlan { name, log, range, count } = &self.plan;
+        let missing = count.checked_sub(u32::try_from(self.records + self.secrets).ok()?)?;
+        let before = log.start..range.start;
+        (missing > 0 && !before.is_empty()).then(|| (name.clone(), Tail::sparse(before, missing)))
     }
 }
 

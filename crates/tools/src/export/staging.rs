@@ -6,7 +6,8 @@
 //! killed. Meanwhile `topics.txt` is missing, so that no mixture can be loaded.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
 use crate::Failure;
@@ -17,6 +18,7 @@ use crate::types::SortedSet;
 const MANIFEST: &str = ".exported";
 const WORK: &str = ".export";
 const NEW: &str = ".export/new";
+const UNORDERED: &str = ".export/new/.unordered";
 const READY: &str = ".export/ready";
 /// It also hides from git what a killed export has left.
 const LOCK: &str = ".export/.gitignore";
@@ -88,6 +90,40 @@ impl Staging {
         StagedFile::create(self.folder.join(NEW).join(name))
     }
 
+    /// Creates the file, or continues it. [`Self::rearrange`] finishes it.
+    pub fn append_to(&mut self, name: &str) -> Result<StagedFile, Failure> {
+        if !self.written.contains(name) {
+            return self.create(name);
+        }
+        StagedFile::open(self.folder.join(NEW).join(name), File::options().append(true))
+    }
+
+    /// Makes a file consist of these parts of it. Without any, it is removed.
+    pub fn rearrange(&mut self, name: &str, parts: &[Range<u64>]) -> Result<(), Failure> {
+        let path = &self.folder.join(NEW).join(name);
+        if parts.is_empty() {
+            self.written.remove(name);
+            return at(path, fs::remove_file(path));
+        }
+        let ordered_len = parts.iter().try_fold(0, |end, it| (it.start == end).then_some(it.end));
+        if ordered_len == Some(at(path, path.metadata())?.len()) {
+            return self.append_to(name)?.finish();
+        }
+        let unordered = &self.folder.join(UNORDERED);
+        at(path, fs::rename(path, unordered))?;
+        let mut source = at(path, File::open(unordered))?;
+        let mut target = StagedFile::create(path.clone())?;
+        for part in parts {
+            at(path, source.seek(SeekFrom::Start(part.start)))?;
+            let len = part.end - part.start;
+            let copied = at(path, io::copy(&mut (&source).take(len), &mut target.file))?;
+            debug_assert_eq!(copied, len);
+        }
+        drop(source);
+        at(unordered, fs::remove_file(unordered))?;
+        target.finish()
+    }
+
     pub fn write(&mut self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let mut file = self.create(name)?;
         file.write(bytes)?;
@@ -132,14 +168,23 @@ impl Drop for Staging {
 impl StagedFile {
     fn create(path: PathBuf) -> Result<Self, Failure> {
         create_parent(&path)?;
+        Self::open(path, File::options().write(true).create_new(true))
+    }
+
+    fn open(path: PathBuf, options: &fs::OpenOptions) -> Result<Self, Failure> {
         Ok(Self {
-            file: BufWriter::with_capacity(256 << 10, at(&path, File::create_new(&path))?),
+            file: BufWriter::with_capacity(256 << 10, at(&path, options.open(&path))?),
             path,
         })
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         at(&self.path, self.file.write_all(bytes))
+    }
+
+    /// For a file that is continued later.
+    pub fn close(mut self) -> Result<(), Failure> {
+        at(&self.path, self.file.flush())
     }
 
     pub fn finish(mut self) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::{Export, listed, pattern};
 use crate::Failure;
 use crate::client::{ClientError, check};
-use crate::cluster::configs::{Entry, Resource, describe};
+use crate::cluster::configs::{Entry, Resource, describe_each};
 use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
 use crate::text_file::read_text;
@@ -20,7 +20,8 @@ const REGISTRY_TOPIC: &str = "_schemas";
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 /// The source of a setting in DescribeConfigs.
 const OWN: i8 = 1;
-const TOPICS_PER_REQUEST: usize = 100;
+/// Their settings are more than 1 MB in a response, and 10 MB in memory.
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// The number of partitions of each topic.
 pub type Partitions = SortedMap<String, usize>;
@@ -143,18 +144,16 @@ impl Export<'_> {
     /// A topic whose settings cannot be read has none.
     fn settings(&mut self, names: &[&String]) -> Result<Vec<Vec<Entry>>, Failure> {
         let resources = names.iter().map(|name| Resource::Topic(name.as_str().into()));
-        match (describe(&mut self.client, resources.collect(), false), names) {
-            (Ok(all), _) => Ok(all),
-            (Err(error), [name]) => {
-                self.unless_refused(&format!("the settings of {name} (DescribeConfigs)"), error)?;
-                Ok(vec![Vec::new()])
+        let results = describe_each(&mut self.client, resources.collect(), false)
+            .map_err(|error| self.fatal("the settings of topics", &error))?;
+        let mut all = Vec::new();
+        for (name, result) in names.iter().zip(results) {
+            if let Err(error) = &result {
+                self.gap(&format!("the settings of {name} (DescribeConfigs)"), error);
             }
-            (Err(ClientError::Refused(_)), _) => {
-                let each = names.chunks(1).map(|one| self.settings(one));
-                Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
-            }
-            (Err(error), _) => Err(error.into()),
+            all.push(result.unwrap_or_default());
         }
+        Ok(all)
     }
 }
 

@@ -11,11 +11,15 @@ use super::group_options::{
 use super::groups_delete_offsets;
 use super::groups_describe;
 use super::groups_reset;
-use super::groups_reset::{Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
+use super::groups_reset::{Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
 use super::json_output;
-use crate::client::groups::{GroupType, commit, delete, describe};
+use super::shared_lookups::SharedLookups;
+use crate::client::groups::{
+    GroupType, commit_each, committed_by_each, delete_each, describe_each,
+};
 use crate::client::{Client, ClientError};
 use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::types::{SortedMap, SortedSet};
 use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// This tool helps to list, describe, delete and manage the offsets of consumer groups.
@@ -147,7 +151,8 @@ impl Options {
             let group = groups.first().map_or("", String::as_str);
             groups_delete_offsets::of_topics(client, group, &self.topic, console)
         } else {
-            let results = groups.iter().map(|group| (group, delete(client, group))).collect();
+            let names = Vec::from_iter(groups.iter().map(String::as_str));
+            let results = groups.iter().zip(delete_each(client, &names)).collect();
             options.report_deletions(client, GroupType::Consumer, results, console)
         }
     }
@@ -159,30 +164,68 @@ impl Options {
         groups: &[String],
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let (mut plans, is_only) = (Plans::new(), self.groups.group.len() == 1);
-        for group in groups {
+        let mut plans = Plans::new();
+        let names = Vec::from_iter(groups.iter().map(String::as_str));
+        let planned = self.plan_resets(client, &names, &mut plans, console);
+        // As with Kafka's tool, the groups before one that cannot be planned are reset.
+        if self.reset.execute {
+            let changed = plans.iter().filter(|(_, offsets)| !offsets.is_empty());
+            let commits = Vec::from_iter(changed.map(|(group, offsets)| (*group, offsets)));
+            commit_each(client, &commits).into_iter().collect::<Result<(), _>>()?;
+        }
+        planned?;
+        self.reset.print(&plans, self.groups.group.len() == 1, GroupType::Consumer, console)
+    }
+
+    fn plan_resets<'g>(
+        &self,
+        client: &mut Client,
+        groups: &[&'g str],
+        plans: &mut Plans<'g>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let described = describe_each(client, groups);
+        // Each further call would wait for its timeout, too.
+        if let Some(Err(error)) = described.first()
+            && !matches!(error, ClientError::Refused(_))
+        {
+            return Err(error.clone().into());
+        }
+        let committed: SortedMap<_, _> =
+            groups.iter().map(ToString::to_string).zip(committed_by_each(client, groups)).collect();
+        let current = &|_: &mut Client, group: &str| -> Result<Offsets, ClientError> {
+            Ok(committed[group].clone()?.into_iter().map(|(name, it)| (name, it.offset)).collect())
+        };
+        // An error is left to the first group that needs these partitions.
+        let named = groups_reset::all_partitions(client, &self.topic).unwrap_or_default();
+        let expected: SortedSet<_> = match self.topic.is_empty() {
+            true if self.reset.from_file.is_some() && groups.len() == 1 => SortedSet::new(),
+            true => committed.values().flatten().flat_map(SortedMap::keys).cloned().collect(),
+            false => named.iter().cloned().collect(),
+        };
+        let lookups = &SharedLookups::new(client, &expected)?;
+        for (group, described) in groups.iter().copied().zip(described) {
             let offsets = plans.entry(group).or_default();
-            if !groups_reset::is_inactive(group, describe(client, group), console)? {
+            if !groups_reset::is_inactive(group, described, console)? {
                 continue;
             }
-            let current = groups_reset::committed_offsets;
-            let plan = Plan { options: &self.reset, relative: &self.relative, group, current };
+            let plan =
+                Plan { options: &self.reset, relative: &self.relative, group, current, lookups };
             *offsets = if self.reset.from_file.is_some() {
-                plan.of_file(client, is_only, console)?
+                plan.of_file(client, self.groups.group.len() == 1, console)?
             } else if self.all_topics {
                 let names = Vec::from_iter(current(client, group)?.into_keys());
                 plan.of_partitions(client, &names, console)?
             } else if self.topic.is_empty() {
                 return usage("One of the reset scopes should be defined: --all-topics, --topic.");
-            } else {
+            } else if named.is_empty() {
                 let names = groups_reset::all_partitions(client, &self.topic)?;
                 plan.of_partitions(client, &names, console)?
+            } else {
+                plan.of_partitions(client, &named, console)?
             };
-            if self.reset.execute && !offsets.is_empty() {
-                commit(client, group, offsets)?;
-            }
         }
-        self.reset.print(&plans, is_only, GroupType::Consumer, console)
+        Ok(())
     }
 
     fn print_list(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {

@@ -2,8 +2,10 @@
 
 use super::group_options::{MISSING, cell, escape_members, print_error};
 use super::layout::{Layout, print_narrow};
-use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
-use crate::client::leaders::without_leader;
+use crate::client::groups::{
+    Committed, Group, GroupMember, GroupResults, committed_by_each, describe_each,
+};
+use crate::client::leaders::{Results, without_leader};
 use crate::client::offsets::{LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
@@ -16,8 +18,9 @@ fn described(
     console: &Console<'_>,
 ) -> Result<SortedMap<String, Group>, ClientError> {
     let mut groups = SortedMap::new();
-    for name in names {
-        let mut group = describe(client, name)?;
+    let all = describe_each(client, &Vec::from_iter(names.iter().map(String::as_str)));
+    for (name, group) in names.iter().zip(all) {
+        let mut group = group?;
         escape_members(&mut group, console);
         groups.insert(name.clone(), group);
     }
@@ -92,8 +95,10 @@ pub fn offsets(
     verbose: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for (name, group) in described(client, groups, console)? {
-        let rows = rows(client, &name, &group)?;
+    let groups = described(client, groups, console)?;
+    let all = rows_of_each(client, &Vec::from_iter(groups.iter().map(|(name, it)| (&**name, it))));
+    for ((name, group), rows) in groups.into_iter().zip(all) {
+        let rows = rows?;
         let name = console.name(&name);
         if !comment(&name, &group, rows.len(), console)? {
             continue;
@@ -140,19 +145,31 @@ fn explain_missing_lag(rows: &[Row], console: &mut Console<'_>) -> Result<(), Fa
     Ok(())
 }
 
+/// The table of each group. The ends of all their partitions are looked up together.
+pub fn rows_of_each(client: &mut Client, groups: &[(&str, &Group)]) -> GroupResults<Vec<Row>> {
+    let committed =
+        committed_by_each(client, &Vec::from_iter(groups.iter().map(|(name, _)| *name)));
+    let members = groups.iter().flat_map(|(_, group)| &group.members);
+    let assigned = members.flat_map(|member| &member.assigned);
+    let names =
+        committed.iter().flatten().flat_map(SortedMap::keys).chain(assigned).cloned().collect();
+    let ends = without_leader(client, &names).and_then(|offline| {
+        list_offsets(client, &names.difference(&offline).map(|it| (it.clone(), LATEST)).collect())
+    });
+    let tables = groups.iter().zip(committed).map(|((_, group), committed)| {
+        Ok(rows(group, &committed?, ends.as_ref().map_err(Clone::clone)?))
+    });
+    tables.collect()
+}
+
 /// First the partitions of members, beginning with the member that has most, then other partitions
 /// with committed offsets.
-pub fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
-    let committed = committed(client, name)?;
+fn rows(
+    group: &Group,
+    committed: &SortedMap<TopicPartition, Committed>,
+    ends: &Results<i64>,
+) -> Vec<Row> {
     let assigned: SortedSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
-    let names = committed.keys().chain(assigned.iter().copied()).cloned().collect();
-    let offline = without_leader(client, &names)?;
-    let wanted: SortedMap<_, _> =
-        names.difference(&offline).map(|it| (it.clone(), LATEST)).collect();
-    let ends = match wanted.is_empty() {
-        true => SortedMap::new(),
-        false => list_offsets(client, &wanted)?,
-    };
     let row = |name: &TopicPartition, member: [String; 3]| Row {
         name: name.clone(),
         committed: committed.get(name).copied(),
@@ -168,7 +185,7 @@ pub fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, 
     }
     let others = committed.keys().filter(|name| !assigned.contains(name));
     rows.extend(others.map(|name| row(name, [MISSING; 3].map(str::to_owned))));
-    Ok(rows)
+    rows
 }
 
 /// Prints the members, with their partitions if `--verbose` is given.

@@ -6,9 +6,10 @@ use clap::Args;
 
 use super::group_options::print_error;
 use super::offsets_file::{self, export};
+use super::shared_lookups::SharedLookups;
 use crate::client::groups::{Group, GroupType, committed};
 use crate::client::leaders::without_leader;
-use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
+use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::{Client, ClientError};
 use crate::dates::{duration_millis, timestamp_millis};
 use crate::protocol::ErrorCode;
@@ -187,7 +188,8 @@ pub struct Plan<'o> {
     pub relative: &'o RelativeOptions,
     pub group: &'o str,
     /// Gets the offsets that the group has now.
-    pub current: fn(&mut Client, &str) -> Result<Offsets, ClientError>,
+    pub current: &'o dyn Fn(&mut Client, &str) -> Result<Offsets, ClientError>,
+    pub lookups: &'o SharedLookups,
 }
 
 impl Plan<'_> {
@@ -205,8 +207,10 @@ impl Plan<'_> {
             print_error(console, &format!("No reset plan for group {} found.", self.group))?;
             return Ok(offsets);
         }
-        check_leaders(client, offsets.keys())?;
-        within_log(client, offsets, console)
+        if !self.lookups.covers(offsets.keys()) {
+            check_leaders(client, offsets.keys())?;
+        }
+        within_log(self.lookups, client, offsets, console)
     }
 
     /// The new offsets of these partitions.
@@ -220,7 +224,9 @@ impl Plan<'_> {
             let group = console.name(self.group);
             print_error(console, &format!("Group '{group}' has no offsets, so name a topic."))?;
         }
-        check_partitions(client, names)?;
+        if !self.lookups.covers(names) {
+            check_partitions(client, names)?;
+        }
         new_offsets(self, client, names, console)
     }
 }
@@ -237,13 +243,13 @@ fn new_offsets(
     names: &[TopicPartition],
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
-    let Plan { options, relative, group, current } = *plan;
+    let Plan { options, relative, group, current, lookups } = *plan;
     let all = |time: i64| names.iter().map(|name| (name.clone(), time)).collect::<Offsets>();
     match () {
-        () if options.to_earliest => at(client, &all(EARLIEST)),
-        () if options.to_latest => at(client, &all(LATEST)),
+        () if options.to_earliest => Ok(lookups.at(client, &all(EARLIEST))?),
+        () if options.to_latest => Ok(lookups.at(client, &all(LATEST))?),
         () if options.to_offset.is_some() => {
-            within_log(client, all(options.to_offset.unwrap_or_default()), console)
+            within_log(lookups, client, all(options.to_offset.unwrap_or_default()), console)
         }
         () if relative.shift_by.is_some() => {
             let by = relative.shift_by.unwrap_or_default();
@@ -255,13 +261,14 @@ fn new_offsets(
                      offset"
                 ))),
             });
-            within_log(client, shifted.collect::<Result<_, _>>()?, console)
+            within_log(lookups, client, shifted.collect::<Result<_, _>>()?, console)
         }
         () if options.to_current => {
             let now = current(client, group)?;
             let (known, new): (Vec<_>, Vec<_>) =
                 names.iter().cloned().partition(|name| now.contains_key(name));
-            let mut offsets = at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
+            let mut offsets =
+                lookups.at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
             let known = known.into_iter().filter_map(|name| Some((*now.get(&name)?, name)));
             offsets.extend(known.map(|(offset, name)| (name, offset)));
             Ok(offsets)
@@ -274,15 +281,15 @@ fn new_offsets(
                 let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
                 Failure::Client(unparseable(format!("Unparseable date: \"{text}{zone}\"")))
             })?;
-            from_time(client, &all(time.max(0)), console)
+            from_time(lookups, client, &all(time.max(0)), console)
         }
         () if relative.by_duration.is_some() => {
             let text = relative.by_duration.as_deref().unwrap_or_default();
             let length = duration_millis(text).ok_or_else(|| {
                 Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
             })?;
-            let time = client.clock().wall().0.saturating_sub(length);
-            from_time(client, &all(time.max(0)), console)
+            let time = lookups.now(client).0.saturating_sub(length);
+            from_time(lookups, client, &all(time.max(0)), console)
         }
         () => Err(Failure::Usage(
             "Option '[reset-offsets]' requires one of the following scenarios: [to-offset], \
@@ -338,25 +345,14 @@ fn check_leaders<'n>(
     Err(ClientError::refused(ErrorCode::LeaderNotAvailable, text))
 }
 
-/// The offsets at these timestamps. Negative ones stand for the start or the end.
-fn at(client: &mut Client, times: &Offsets) -> Result<Offsets, Failure> {
-    if times.is_empty() {
-        return Ok(Offsets::new());
-    }
-    let found = list_offsets(client, times)?;
-    Ok(found
-        .into_iter()
-        .map(|(name, offset)| Ok((name, offset?)))
-        .collect::<Result<_, ClientError>>()?)
-}
-
 /// The offsets at these timestamps, or the end of partitions without a later record.
 fn from_time(
+    lookups: &SharedLookups,
     client: &mut Client,
     times: &Offsets,
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
-    let mut offsets = at(client, times)?;
+    let mut offsets = lookups.at(client, times)?;
     let late: Offsets = offsets
         .iter()
         .filter(|(_, offset)| **offset < 0)
@@ -369,19 +365,20 @@ fn from_time(
             name.partition, name.topic
         )?;
     }
-    offsets.extend(at(client, &late)?);
+    offsets.extend(lookups.at(client, &late)?);
     Ok(offsets)
 }
 
 /// Replaces offsets outside of a partition by its start or end.
 fn within_log(
+    lookups: &SharedLookups,
     client: &mut Client,
     mut offsets: Offsets,
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
     let all = |time| offsets.keys().map(|name| (name.clone(), time)).collect::<Offsets>();
     let (first, last) = (all(EARLIEST), all(LATEST));
-    let (first, last) = (at(client, &first)?, at(client, &last)?);
+    let (first, last) = (lookups.at(client, &first)?, lookups.at(client, &last)?);
     for (name, offset) in &mut offsets {
         let (relation, limit) = match (first.get(name), last.get(name)) {
             (_, Some(last)) if *offset > *last => ("higher than latest", *last),

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::group_options::GroupOptions;
-use super::groups_describe;
-use crate::client::groups::{Group, GroupMember, GroupType, describe_as};
+use super::groups_describe::{Row, rows_of_each};
+use crate::client::groups::{GroupMember, GroupType, describe_as, describe_each};
 use crate::client::share_groups::start_offsets;
 use crate::client::streams_groups::Tasks;
 use crate::client::{Client, ClientError};
@@ -42,16 +42,30 @@ pub fn describe(
     let shows_all = !options.members && !options.offsets && options.state.is_none();
     let mut progress = Progress::new(true);
     let mut all = Vec::new();
-    for name in names {
-        progress.show(format_args!("{} of {} groups", all.len(), names.len()));
-        let failed = |error| Failure::Told(format!("Cannot describe group '{name}': {error}"));
-        let group = describe_as(client, name, kind).map_err(failed)?;
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let mut described = match kind {
+        GroupType::Classic | GroupType::Consumer => describe_each(client, &names),
+        GroupType::Share | GroupType::Streams => Vec::new(),
+    }
+    .into_iter();
+    let failed = |name, error| Failure::Told(format!("Cannot describe group '{name}': {error}"));
+    let mut groups = Vec::new();
+    for name in &names {
+        progress.show(format_args!("{} of {} groups", groups.len(), names.len()));
+        let group = described.next().unwrap_or_else(|| describe_as(client, name, kind));
+        let group = group.map_err(|error| failed(*name, error))?;
         // Brokers before Kafka 4.0 report a missing group so.
         if group.state == "Dead" {
             return Err(Failure::Told(format!("Group '{name}' does not exist.")));
         }
+        groups.push(group);
+    }
+    let groups = Vec::from_iter(names.into_iter().zip(&groups));
+    let has_rows = (shows_all || options.offsets) && kind != GroupType::Share;
+    let mut tables = rows_of_each(client, if has_rows { &groups } else { &[] }).into_iter();
+    for (name, group) in groups {
         let mut fields = vec![
-            ("name", name.as_str().into()),
+            ("name", name.into()),
             ("type", group.kind.name().into()),
             ("state", known(&group.state)),
             ("coordinator", group.coordinator.into()),
@@ -65,7 +79,8 @@ pub fn describe(
                 .push(("members", group.members.iter().map(|it| member(it, group.kind)).collect()));
         }
         if shows_all || options.offsets {
-            fields.push(("offsets", offsets(client, name, &group).map_err(failed)?.into()));
+            let offsets = tables.next().transpose().and_then(|rows| offsets(client, name, rows));
+            fields.push(("offsets", offsets.map_err(|error| failed(name, error))?.into()));
         }
         all.push(object(fields));
     }
@@ -107,7 +122,12 @@ fn tasks(tasks: &Tasks) -> Value {
     ])
 }
 
-fn offsets(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Value>, ClientError> {
+/// A share group has no `rows`.
+fn offsets(
+    client: &mut Client,
+    name: &str,
+    rows: Option<Vec<Row>>,
+) -> Result<Vec<Value>, ClientError> {
     let entry =
         |name: &TopicPartition, epoch: Option<i32>, [offset, end, lag]: [Option<i64>; 3]| {
             let mut fields = partition_fields(name);
@@ -120,15 +140,14 @@ fn offsets(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Value>,
             object(fields)
         };
     let mut all = Vec::new();
-    if group.kind == GroupType::Share {
+    let Some(mut rows) = rows else {
         for (partition, start) in start_offsets(client, name)? {
             let start = start?;
             let numbers = [start.map(|it| it.offset), None, start.and_then(|it| it.lag)];
             all.push(entry(&partition, start.and_then(|it| it.leader_epoch), numbers));
         }
         return Ok(all);
-    }
-    let mut rows = groups_describe::rows(client, name, group)?;
+    };
     rows.order_by(|a, b| a.name.cmp(&b.name));
     for row in rows {
         let offset = row.committed.map(|it| it.offset);

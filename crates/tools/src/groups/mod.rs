@@ -10,5 +10,6 @@ mod layout;
 pub mod list;
 pub mod offsets_file;
 pub mod share_groups;
+mod shared_lookups;
 pub mod streams_describe;
 pub mod streams_groups;

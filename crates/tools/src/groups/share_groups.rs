@@ -13,6 +13,7 @@ use super::groups_describe;
 use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
 use super::json_output;
 use super::layout::Layout;
+use super::shared_lookups::SharedLookups;
 use crate::client::groups::{Group, GroupType, delete};
 use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
 use crate::client::{Client, ClientError};
@@ -167,7 +168,9 @@ impl Options {
             Err(error) => return Err(Failure::Told(error.to_string())),
         }
         let relative = &RelativeOptions::default();
-        let plan = Plan { options: &self.reset, relative, group, current: current_offsets };
+        let lookups = &SharedLookups::default();
+        let plan =
+            Plan { options: &self.reset, relative, group, current: &current_offsets, lookups };
         let offsets = if self.reset.from_file.is_some() {
             plan.of_file(client, true, console)?
         } else {

@@ -15,6 +15,7 @@ use super::groups_reset::{
     self, Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS, committed_offsets,
 };
 use super::json_output;
+use super::shared_lookups::SharedLookups;
 use super::streams_describe;
 use crate::client::groups::{GroupType, commit, delete, describe_as};
 use crate::client::leaders::Results;
@@ -187,8 +188,9 @@ impl Options {
         is_only: bool,
         console: &mut Console<'_>,
     ) -> Result<Option<Offsets>, Failure> {
-        let current = committed_offsets;
-        let plan = Plan { options: &self.reset, relative: &self.relative, group, current };
+        let current = &committed_offsets;
+        let lookups = &SharedLookups::default();
+        let plan = Plan { options: &self.reset, relative: &self.relative, group, current, lookups };
         if self.reset.from_file.is_some() {
             return Ok(Some(plan.of_file(client, is_only, console)?).filter(|it| !it.is_empty()));
         }

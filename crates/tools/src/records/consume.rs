@@ -27,7 +27,7 @@ use crate::schemas::options::{FileOptions, RegistryOption};
 use crate::schemas::{Decoder, Notation};
 use crate::sys::clock::wall_now;
 use crate::sys::thread::{Priority, spawn};
-use crate::types::{SortedSet, TopicPartition};
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.
@@ -257,8 +257,7 @@ impl Options {
         if topics.is_empty() && self.stop_at_end {
             return Err(Failure::told("No topic matches. `ottla topics --list` shows all."));
         }
-        let names = topics.iter().map(|topic| self.partitions(&mut client, topic));
-        let names = names.collect::<Result<Vec<_>, _>>()?.concat();
+        let names = self.all_partitions(&mut client, &topics)?;
         let mut bounds =
             Bounds::look_up(&mut client, &names, settings.read_committed, console.err)?;
         if let Some(group) = &group {
@@ -290,8 +289,33 @@ impl Options {
         }
     }
 
-    fn partitions(&self, client: &mut Client, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
-        let count = look_up(client, topic, true)?.ok_or_else(|| {
+    fn all_partitions(
+        &self,
+        client: &mut Client,
+        topics: &SortedSet<String>,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let topics = Vec::from_iter(topics.iter().map(String::as_str));
+        let [first, others @ ..] = &topics[..] else { return Ok(Vec::new()) };
+        // `look_up` waits for a broker or topic that is just starting, and explains errors.
+        let mut names = self.partitions(first, look_up(client, first, true)?)?;
+        if others.is_empty() {
+            return Ok(names);
+        }
+        let found = client.retry(|client| client.metadata(Some(others)))?.topics;
+        let counts: SortedMap<_, _> =
+            found.iter().map(|it| (it.name.as_deref(), it.partitions.len())).collect();
+        for topic in others {
+            let count = match counts.get(&Some(*topic)).copied() {
+                Some(count @ 1..) => i32::try_from(count).ok(),
+                _ => look_up(client, topic, true)?,
+            };
+            names.extend(self.partitions(topic, count)?);
+        }
+        Ok(names)
+    }
+
+    fn partitions(&self, topic: &str, count: Option<i32>) -> Result<Vec<TopicPartition>, Failure> {
+        let count = count.ok_or_else(|| {
             Failure::Told(format!(
                 "Topic '{topic}' does not exist. `ottla topics --list` shows all."
             ))
@@ -314,9 +338,7 @@ impl Options {
         match settings.reset {
             _ if let Some(offset) = self.exact_offset() => bounds.at(offset, console.err),
             _ if let Some(millis) = self.since => bounds.since(client, millis),
-            _ if let Some(count) = self.last => {
-                Ok(bounds.last(client, self.ranges(), settings, count)?)
-            }
+            _ if let Some(count) = self.last => Ok(bounds.last(client, settings, count)?),
             Reset::Earliest => Ok(bounds.nearest(0)),
             Reset::Latest => Ok(bounds.ends.clone()),
             Reset::ByDuration(millis) => bounds.since(client, (wall_now().0 - millis).max(0)),

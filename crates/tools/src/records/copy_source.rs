@@ -14,7 +14,7 @@ use super::produce::warn;
 use super::range::Bounds;
 use super::topic_options::{ClusterName, look_up};
 use crate::Failure;
-use crate::client::consumer::{Consumer, FetchSettings, Source};
+use crate::client::consumer::{FetchSettings, RangeReader};
 use crate::client::producer::NewRecord;
 use crate::client::{Client, ClientError};
 use crate::reader::JsonRecord;
@@ -52,6 +52,7 @@ impl Destination<'_> {
         if copier.is_none() && (origin != *topic || cluster.variable.is_none()) {
             return Ok(());
         }
+        let client = &mut client.fork();
         let found = match is_stored(client, origin, sample) {
             Some(false) if origin != *topic => is_stored(client, topic, sample),
             found => found,
@@ -107,7 +108,7 @@ impl Destination<'_> {
 }
 
 /// Whether the topic has this record where the input says that it was; `None` if that is not known.
-fn is_stored(client: &Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
+fn is_stored(client: &mut Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
     let mut logs = logs_with_records(client, topic, sample.partition)?;
     logs.retain(|(_, offsets)| sample.offset.is_none_or(|it| it < offsets.end));
     let [(name, offsets)] = &logs[..] else { return logs.is_empty().then_some(false) };
@@ -123,7 +124,7 @@ fn is_stored(client: &Client, topic: &str, sample: &JsonRecord) -> Option<bool> 
 }
 
 /// Judges by one of the topic's oldest records with a schema.
-fn has_source_ids(client: &Client, topic: &str, copier: &Copier) -> Option<bool> {
+fn has_source_ids(client: &mut Client, topic: &str, copier: &Copier) -> Option<bool> {
     let logs = logs_with_records(client, topic, None)?;
     logs.iter().take(SEARCHED_PARTITIONS).find_map(|(name, offsets)| {
         find(client, name, offsets.start, &|_, record| {
@@ -134,18 +135,17 @@ fn has_source_ids(client: &Client, topic: &str, copier: &Copier) -> Option<bool>
 
 /// Of this partition, or of all.
 fn logs_with_records(
-    client: &Client,
+    client: &mut Client,
     topic: &str,
     partition: Option<i32>,
 ) -> Option<Vec<(TopicPartition, Range<i64>)>> {
-    let mut client = client.fork();
-    let count = look_up(&mut client, topic, false).ok()?.unwrap_or(0);
+    let count = look_up(client, topic, false).ok()?.unwrap_or(0);
     let partitions = (0..count).filter(|it| partition.is_none_or(|own| own == *it));
     let names = Vec::from_iter(partitions.map(|partition| TopicPartition::new(topic, partition)));
     if names.is_empty() {
         return Some(Vec::new());
     }
-    let bounds = Bounds::look_up(&mut client, &names, false, &mut io::sink()).ok()?;
+    let bounds = Bounds::look_up(client, &names, false, &mut io::sink()).ok()?;
     let logs = bounds
         .nearest(0)
         .into_iter()
@@ -155,19 +155,19 @@ fn logs_with_records(
 
 /// The first verdict on the records of one fetch.
 fn find(
-    client: &Client,
+    client: &mut Client,
     name: &TopicPartition,
     offset: i64,
     judge: &dyn Fn(&Record<'_>, &NewRecord<'_>) -> Option<bool>,
 ) -> Option<bool> {
-    let settings = FetchSettings { creates_topics: false, ..FetchSettings::default() };
-    let source = Source::Ranges(name.topic.to_string());
-    let mut reader = Consumer::new(client.fork(), source, settings, None).ok()?;
+    let topics = vec![name.topic.to_string()];
+    let mut reader = RangeReader::new(client, topics, FetchSettings::default()).ok()?;
     let mut verdict = None;
-    let read = reader.fetch_at(name, offset, false).ok()?.read(|stored, _| {
+    let read = reader.sample(name, offset, false).ok()?.read(|stored, _| {
         let headers = stored.headers.iter().collect();
         verdict = judge(stored, &NewRecord { key: stored.key, value: stored.value, headers });
         Ok::<_, ClientError>(verdict.is_none())
     });
+    reader.close(client);
     read.ok().and(verdict)
 }

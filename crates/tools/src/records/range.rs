@@ -1,11 +1,11 @@
-//! Finds the offsets at which `ottla consume` and `ottla export` begin and end.
+//! Finds the offsets at which `ottla consume` begins and ends.
 
-use std::collections::VecDeque;
 use std::io::Write;
 
 use crate::Failure;
-use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
-use crate::client::offsets::{EARLIEST, LATEST, list_visible_offsets};
+use crate::client::consumer::{FetchSettings, RangeReader, Reset, Tail};
+use crate::client::leaders::{Results, by_topic};
+use crate::client::offsets::{LogOffsets, list_offsets, log_offsets};
 use crate::client::{Client, ClientError};
 use crate::types::{SortedMap, TopicPartition};
 
@@ -18,22 +18,17 @@ pub struct Bounds {
     pub ends: Offsets,
 }
 
-/// The offset for a time in each partition. It is an error if one is missing.
-fn offsets_at(
-    client: &mut Client,
-    names: &[TopicPartition],
-    time: i64,
-    read_committed: bool,
-) -> Result<Offsets, Failure> {
-    let wanted = names.iter().map(|name| (name.clone(), time)).collect();
-    let mut found = list_visible_offsets(client, &wanted, read_committed)?;
-    let mut offsets = Offsets::new();
-    for name in names {
-        let offset = found.remove(name).unwrap_or(Err(ClientError::NotKafka));
-        let offset = offset.map_err(|it| Failure::Told(format!("Cannot read {name}: {it}")))?;
-        offsets.insert(name.clone(), offset);
+/// It is an error if the partition's result is missing.
+pub fn result_of<T: Copy>(results: &Results<T>, name: &TopicPartition) -> Result<T, String> {
+    let result = results.get(name).cloned().unwrap_or(Err(ClientError::NotKafka));
+    result.map_err(|error| format!("Cannot read {name}: {error}"))
+}
+
+pub fn warn_of_open_transaction(name: &TopicPartition, log: LogOffsets, err: &mut dyn Write) {
+    let LogOffsets { end, high_watermark, .. } = log;
+    if end < high_watermark {
+        let _ = writeln!(err, "Warning: an open transaction holds back {name} from offset {end}.");
     }
-    Ok(offsets)
 }
 
 impl Bounds {
@@ -44,15 +39,13 @@ impl Bounds {
         read_committed: bool,
         err: &mut dyn Write,
     ) -> Result<Self, Failure> {
-        let starts = offsets_at(client, names, EARLIEST, false)?;
-        let written = offsets_at(client, names, LATEST, false)?;
-        if !read_committed {
-            return Ok(Self { starts, ends: written });
-        }
-        let ends = offsets_at(client, names, LATEST, true)?;
-        for (name, end) in ends.iter().filter(|(name, end)| **end < written[*name]) {
-            let _ =
-                writeln!(err, "Warning: an open transaction holds back {name} from offset {end}.");
+        let logs = log_offsets(client, &names.iter().cloned().collect(), read_committed)?;
+        let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
+        for name in names {
+            let log = result_of(&logs, name).map_err(Failure::Told)?;
+            warn_of_open_transaction(name, log, err);
+            starts.insert(name.clone(), log.start);
+            ends.insert(name.clone(), log.end);
         }
         Ok(Self { starts, ends })
     }
@@ -86,62 +79,32 @@ impl Bounds {
 
     /// The first record from that time on, or else the end.
     pub fn since(&self, client: &mut Client, millis: i64) -> Result<Offsets, Failure> {
-        let names = Vec::from_iter(self.ends.keys().cloned());
-        let mut offsets = offsets_at(client, &names, millis, false)?;
-        for (name, offset) in offsets.iter_mut().filter(|(_, offset)| **offset < 0) {
-            *offset = self.ends[name];
-        }
-        Ok(offsets)
-    }
-
-    /// Where the last `count` records of each partition begin. Markers, aborted transactions and
-    /// compaction leave offsets without records, so it reads backwards in windows that double.
-    pub fn last(
-        &self,
-        client: &Client,
-        source: Source,
-        settings: &FetchSettings,
-        count: u32,
-    ) -> Result<Offsets, ClientError> {
-        let own = FetchSettings { reset: Reset::Earliest, ..settings.clone() };
-        let mut reader = Consumer::new(client.fork(), source, own, None)?;
-        self.last_with(&mut reader, settings.read_committed, count)
-    }
-
-    /// The same with a consumer that exists.
-    pub fn last_with(
-        &self,
-        reader: &mut Consumer,
-        read_committed: bool,
-        count: u32,
-    ) -> Result<Offsets, ClientError> {
+        let wanted = self.ends.keys().map(|name| (name.clone(), millis)).collect();
+        let found = list_offsets(client, &wanted)?;
         let mut offsets = self.ends.clone();
-        for (name, first) in &mut offsets {
-            let mut missing = count as usize;
-            let mut window = i64::from(count);
-            let mut end = *first;
-            while missing > 0 && end > self.starts[name] {
-                let start = end.saturating_sub(window).max(self.starts[name]);
-                let mut found = VecDeque::new();
-                let mut next = start;
-                while next < end {
-                    let mut fetched = reader.fetch_at(name, next, read_committed)?;
-                    fetched.stop_at(end);
-                    fetched.read(|record, _| {
-                        if found.len() == missing {
-                            found.pop_front();
-                        }
-                        found.push_back(record.offset.0);
-                        Ok::<_, ClientError>(true)
-                    })?;
-                    next = fetched.end.offset;
-                }
-                *first = found.front().copied().unwrap_or(*first);
-                missing -= found.len();
-                window = window.saturating_mul(2);
-                end = start;
+        for (name, offset) in &mut offsets {
+            if let first @ 0.. = result_of(&found, name).map_err(Failure::Told)? {
+                *offset = first;
             }
         }
         Ok(offsets)
+    }
+
+    /// Where the last `count` records of each partition begin.
+    pub fn last(
+        &self,
+        client: &mut Client,
+        settings: &FetchSettings,
+        count: u32,
+    ) -> Result<Offsets, ClientError> {
+        let topics = by_topic(self.ends.keys()).into_keys().map(str::to_owned).collect();
+        let own = FetchSettings { reset: Reset::Earliest, ..settings.clone() };
+        let mut reader = RangeReader::new(client, topics, own)?;
+        let ends = self.ends.iter();
+        let tails =
+            ends.map(|(name, end)| (name.clone(), Tail::new(self.starts[name]..*end, count)));
+        let found = reader.find_tails(tails.collect())?;
+        reader.close(client);
+        found.into_iter().map(|(name, offset)| Ok((name, offset?))).collect()
     }
 }

@@ -131,6 +131,17 @@ fn pages_of_records_are_complete_in_both_directions() {
 }
 
 #[test]
+fn a_search_from_the_newest_takes_a_large_batch_in_one_page() {
+    let node = node();
+    let mut client = node.client();
+    for first in [0, 100, 200] {
+        produce(&mut client, "numbers", batch(Codec::None, first..first + 100, 9000));
+    }
+    let page = data(&node, "records?topic=numbers&from=newest&text=absent");
+    assert_eq!(page["next"], "0:200");
+}
+
+#[test]
 fn a_batch_that_needs_too_much_memory_is_named() {
     let node = node();
     let mut client = node.client();
