@@ -18,7 +18,7 @@ BUDGETS = {
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
-    "crates to compile": 235,
+    "crates to compile": 238,
 }
 
 

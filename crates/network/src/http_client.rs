@@ -1,13 +1,14 @@
-//! HTTP requests, each on a connection of its own. Redirects are not followed, and the caller limits
-//! the time.
+//! A single HTTP request on a connection of its own, as for a health check; `http_pool` is for many.
+//! Redirects are not followed, and the caller limits the time.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::header::USER_AGENT;
+use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -15,6 +16,10 @@ use tokio::net::TcpStream;
 
 use super::client::{connect, encrypt};
 use crate::security::tls::{ClientTls, explain_io};
+
+/// Common web firewalls refuse requests without a `User-Agent`.
+pub(super) const AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("ottla/", env!("CARGO_PKG_VERSION")));
 
 /// Why there is no complete response. The texts quote nothing of it.
 #[derive(Debug, thiserror::Error)]
@@ -49,9 +54,7 @@ pub struct HttpClient<'a> {
 impl HttpClient<'_> {
     /// Sends a request, whose `head` has the path and `Host`. Returns the status and the body.
     pub async fn send(self, head: Builder, body: Bytes) -> Result<(StatusCode, Bytes), HttpError> {
-        // Common web firewalls refuse requests without it.
-        let head = head.header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")));
-        let request = head.body(body)?;
+        let request = head.header(USER_AGENT, AGENT).body(body)?;
         let socket = connect(self.host.trim_matches(['[', ']']), self.port, Duration::MAX).await?;
         let response = self.exchange(socket, request).await?;
         Ok((response.status(), response.into_body()))
@@ -66,18 +69,8 @@ impl HttpClient<'_> {
         let request = request.map(Full::new);
         let socket = encrypt(socket, self.host, self.tls).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
-        let response = async {
-            let (head, mut incoming) = sender.send_request(request).await?.into_parts();
-            let mut body = Vec::new();
-            while let Some(frame) = incoming.frame().await {
-                body.extend_from_slice(&frame?.into_data().unwrap_or_default());
-                if body.len() > self.max_body_bytes {
-                    body.truncate(self.max_body_bytes);
-                    return Err(HttpError::TooLong(head.status, body.into()));
-                }
-            }
-            Ok(Response::from_parts(head, body.into()))
-        };
+        let response =
+            async { read_response(sender.send_request(request).await?, self.max_body_bytes).await };
         let drive = async {
             // Its error also ends the response, which can still have bytes to read.
             let _ = connection.await;
@@ -89,6 +82,23 @@ impl HttpClient<'_> {
             never = drive => never,
         }
     }
+}
+
+/// Reads the whole body of a response.
+pub async fn read_response(
+    response: Response<Incoming>,
+    max_body_bytes: usize,
+) -> Result<Response<Bytes>, HttpError> {
+    let (head, mut incoming) = response.into_parts();
+    let mut body = Vec::new();
+    while let Some(frame) = incoming.frame().await {
+        body.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        if body.len() > max_body_bytes {
+            body.truncate(max_body_bytes);
+            return Err(HttpError::TooLong(head.status, body.into()));
+        }
+    }
+    Ok(Response::from_parts(head, body.into()))
 }
 
 #[cfg(test)]

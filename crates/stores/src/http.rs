@@ -4,61 +4,33 @@
 //! on, because servers repeat keys and signatures in the rest.
 
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{HOST, HeaderValue, RANGE, USER_AGENT};
-use hyper::{Method, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::header::{HOST, HeaderValue, RANGE};
+use hyper::{Method, Response, StatusCode};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use parking_lot::Mutex;
-use tokio::task::AbortHandle;
 
-use crate::network::client::{connect, encrypt};
-use crate::progress::{Progress, WatchedBody};
-use crate::security::tls::{ClientTls, explain_io};
-use crate::sys::clock::{Clock, SystemClock, within};
+use crate::network::{HttpPool, HttpPoolError, HttpPoolSettings};
+use crate::progress::Progress;
+use crate::security::tls::ClientTls;
+use crate::sys::clock::within;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response that is not a range of an object.
 const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 /// How much of an error is searched for its code.
 const MAX_ERROR_BYTES: usize = 16 << 10;
-/// The read buffer of a connection.
-const BUFFER_BYTES: usize = 256 << 10;
 const MAX_IDLE_CONNECTIONS: usize = 16;
-/// S3 closes connections that are idle for 20 s.
-const MAX_IDLE: Duration = Duration::from_secs(15);
-
-#[derive(Debug)]
-struct Connection {
-    /// Scheme, host and port.
-    origin: String,
-    sender: SendRequest<WatchedBody>,
-    task: AbortHandle,
-    idle_since: Duration,
-}
-
-impl Drop for Connection {
-    /// A request that was given up must neither go on nor keep its bytes.
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct Connections {
-    checks_certificate: bool,
+    pool: HttpPool,
     timeout: Option<Duration>,
-    clock: Arc<dyn Clock>,
-    tls: Arc<OnceLock<Result<ClientTls, String>>>,
-    idle: Arc<Mutex<Vec<Connection>>>,
 }
 
 pub fn failure(kind: HttpErrorKind, reason: impl ToString) -> HttpError {
@@ -79,13 +51,18 @@ fn range_len(request: &HttpRequest) -> Option<usize> {
 
 impl Connections {
     pub fn new(checks_certificate: bool, timeout: Option<Duration>) -> Self {
-        Self {
-            checks_certificate,
-            timeout,
-            clock: SystemClock::shared(),
-            tls: Arc::default(),
-            idle: Arc::default(),
-        }
+        // It trusts the system's CAs.
+        let load_tls = Box::new(move || {
+            let tls = ClientTls::new(&|_| None).map_err(|error| error.to_string())?;
+            Ok(if checks_certificate { tls } else { tls.without_verification() })
+        });
+        let pool = HttpPool::new(HttpPoolSettings {
+            load_tls,
+            proxy: None,
+            connect_timeout: CONNECT_TIMEOUT,
+            max_idle_connections: MAX_IDLE_CONNECTIONS,
+        });
+        Self { pool, timeout }
     }
 
     pub async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, HttpError> {
@@ -132,19 +109,16 @@ impl Connections {
         progress: &Progress,
     ) -> Result<Response<Bytes>, HttpError> {
         let wanted = range_len(&request).unwrap_or(MAX_DOCUMENT_BYTES);
-        let uri = std::mem::take(request.uri_mut());
-        let host = uri.authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok());
+        let host = request.uri().authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok());
         let host =
             host.ok_or_else(|| failure(HttpErrorKind::InvalidRequest, "the URL has no host"))?;
-        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
         request.headers_mut().entry(HOST).or_insert(host);
-        let agent = HeaderValue::from_static(concat!("ottla/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().entry(USER_AGENT).or_insert(agent);
-        let mut connection =
-            self.connection(&uri).await.map_err(|it| failure(HttpErrorKind::Connect, it))?;
-        let response = connection.sender.send_request(request.map(|body| progress.of(body))).await;
-        let (head, mut incoming) =
-            response.map_err(|it| failure(HttpErrorKind::Request, it))?.into_parts();
+        let response = self.pool.send(request.map(|body| progress.of(body))).await;
+        let response = response.map_err(|error| match error {
+            HttpPoolError::Unreachable(reason) => failure(HttpErrorKind::Connect, reason),
+            HttpPoolError::Lost(reason) => failure(HttpErrorKind::Request, reason),
+        });
+        let (head, mut incoming) = response?.into_parts();
         let max_bytes = if head.status.is_success() { wanted } else { MAX_ERROR_BYTES };
         let announced = hyper::body::Body::size_hint(&incoming).exact().unwrap_or(u64::MAX);
         let mut body = Vec::with_capacity(announced.min(max_bytes as u64) as usize);
@@ -164,54 +138,7 @@ impl Connections {
             }
             body.extend_from_slice(&data);
         }
-        let mut idle = self.idle.lock();
-        // A server can refuse a request before it has read all of it.
-        if idle.len() < MAX_IDLE_CONNECTIONS && head.status.is_success() {
-            connection.idle_since = self.clock.monotonic();
-            idle.push(connection);
-        }
         Ok(Response::from_parts(head, body.into()))
-    }
-
-    async fn connection(&self, uri: &Uri) -> Result<Connection, String> {
-        let (host, is_secure) = (uri.host().unwrap_or_default(), uri.scheme_str() != Some("http"));
-        let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-        let origin = format!("{}://{host}:{port}", uri.scheme_str().unwrap_or_default());
-        while let Some(mut connection) = self.take_idle(&origin) {
-            if connection.sender.ready().await.is_ok() {
-                return Ok(connection);
-            }
-        }
-        let tls = is_secure.then(|| self.tls()).transpose()?;
-        let socket = async {
-            encrypt(connect(host.trim_matches(['[', ']']), port, CONNECT_TIMEOUT).await?, host, tls)
-                .await
-        };
-        let socket = TokioIo::new(socket.await.map_err(|error| explain_io(&error))?);
-        let opened = http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(socket).await;
-        let (sender, driver) = opened.map_err(|error| error.to_string())?;
-        Ok(Connection {
-            origin,
-            sender,
-            task: tokio::spawn(driver).abort_handle(),
-            idle_since: Duration::ZERO,
-        })
-    }
-
-    fn take_idle(&self, origin: &str) -> Option<Connection> {
-        let (mut idle, now) = (self.idle.lock(), self.clock.monotonic());
-        idle.retain(|connection| now < connection.idle_since + MAX_IDLE);
-        let newest = idle.iter().rposition(|connection| connection.origin == origin)?;
-        Some(idle.remove(newest))
-    }
-
-    /// Trusts the system's CAs, which are read at the first use.
-    fn tls(&self) -> Result<&ClientTls, &String> {
-        let load = || {
-            let tls = ClientTls::new(&|_| None).map_err(|error| error.to_string())?;
-            Ok(if self.checks_certificate { tls } else { tls.without_verification() })
-        };
-        self.tls.get_or_init(load).as_ref()
     }
 }
 
