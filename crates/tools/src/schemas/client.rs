@@ -1,5 +1,7 @@
 //! Calls of a registry's REST API.
 
+use std::time::Duration;
+
 use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use ottla_schemas::{Format, Reference, Schema};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -7,13 +9,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::SchemaId;
+use super::{RemoteRegistry, SchemaId};
 use crate::types::SortedSet;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// A registry's message can quote whole schemas.
 const MAX_MESSAGE_BYTES: usize = 4096;
 const NOT_FOUND: u16 = 404;
+/// The subjects in Apicurio's own API. This path does not count from the end of the registry's URL.
+pub(crate) const APICURIO_ARTIFACTS: &str = "/apis/registry/v2/groups/default/artifacts";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
@@ -67,14 +71,22 @@ pub struct SchemaReference {
     pub version: i32,
 }
 
-/// Sends a method, a path with its query, and a body. Returns status and body, or why there are none.
-type Transport<'t> = dyn Fn(&str, &str, &[u8]) -> Result<(u16, Vec<u8>), String> + 't;
+/// Status and body, or why there are none.
+pub(super) type RawResponse = Result<(u16, Vec<u8>), String>;
+
+/// Sends a method, a path with its query, and a body.
+type SendRequest<'t> = dyn Fn(&str, &str, &[u8]) -> RawResponse + 't;
+
+enum Transport<'t> {
+    Function(Box<SendRequest<'t>>),
+    Remote { registry: Box<RemoteRegistry>, timeout: Duration },
+}
 
 type MayRead<'t> = dyn Fn(&str) -> bool + 't;
 
 /// Its calls block.
 pub struct RegistryClient<'t> {
-    transport: Box<Transport<'t>>,
+    transport: Transport<'t>,
     may_read: Option<Box<MayRead<'t>>>,
 }
 
@@ -88,8 +100,17 @@ struct Resolved {
 }
 
 impl<'t> RegistryClient<'t> {
-    pub fn new(transport: Box<Transport<'t>>) -> Self {
-        Self { transport, may_read: None }
+    pub fn new(send: Box<SendRequest<'t>>) -> Self {
+        Self { transport: Transport::Function(send), may_read: None }
+    }
+
+    /// `timeout` is for each call.
+    pub(super) fn remote(registry: RemoteRegistry, timeout: Duration) -> Self {
+        Self { transport: Transport::Remote { registry: registry.into(), timeout }, may_read: None }
+    }
+
+    pub(crate) fn is_apicurio(&self) -> bool {
+        matches!(&self.transport, Transport::Remote { registry, .. } if registry.is_apicurio())
     }
 
     /// Hides other subjects and their schemas, for a user whom the registry does not know.
@@ -311,30 +332,60 @@ impl<'t> RegistryClient<'t> {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
-        serde_json::from_slice(&self.call("GET", path, &[])?).map_err(|_| malformed())
+        parse(&self.call("GET", path, &[])?)
+    }
+
+    /// The bodies, in the order of the paths.
+    pub(super) fn get_each(
+        &self,
+        paths: &[String],
+        is_stopping: &dyn Fn() -> bool,
+    ) -> Vec<Result<Vec<u8>, RegistryError>> {
+        debug_assert!(self.may_read.is_none(), "these responses are not filtered");
+        let responses = match &self.transport {
+            Transport::Function(send) => paths.iter().map(|path| send("GET", path, &[])).collect(),
+            Transport::Remote { registry, timeout } => {
+                registry.get_each(paths, *timeout, is_stopping)
+            }
+        };
+        responses.into_iter().map(body_of).collect()
     }
 
     pub(super) fn post(&self, path: &str, schema: &impl Serialize) -> Result<Value, RegistryError> {
         let body = serde_json::to_vec(schema).map_err(|error| invalid(&error.to_string()))?;
-        serde_json::from_slice(&self.call("POST", path, &body)?).map_err(|_| malformed())
+        parse(&self.call("POST", path, &body)?)
     }
 
     fn call(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, RegistryError> {
-        let (status, body) =
-            (self.transport)(method, path, body).map_err(RegistryError::Unavailable)?;
-        if (200..300).contains(&status) {
-            return Ok(body);
-        }
-        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
-        Err(match (error["message"].as_str(), status) {
-            (Some(message), _) => RegistryError::Refused { status, message: shortened(message) },
-            (None, 401 | 403) => RegistryError::Refused { status, message: "Access denied".into() },
-            (None, _) => RegistryError::Unavailable(format!("{} (status {status})", malformed())),
+        body_of(match &self.transport {
+            Transport::Function(send) => send(method, path, body),
+            Transport::Remote { registry, timeout } => registry.send(method, path, body, *timeout),
         })
     }
 }
 
-fn malformed() -> RegistryError {
+fn body_of(response: RawResponse) -> Result<Vec<u8>, RegistryError> {
+    let (status, body) = response.map_err(RegistryError::Unavailable)?;
+    if (200..300).contains(&status) {
+        return Ok(body);
+    }
+    let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+    Err(match (error["message"].as_str(), status) {
+        (Some(message), _) => RegistryError::Refused { status, message: shortened(message) },
+        (None, 401 | 403) => RegistryError::Refused { status, message: "Access denied".into() },
+        (None, 407) => RegistryError::Unavailable(
+            "the proxy needs a login: set proxy=http://USER:PASSWORD@HOST:PORT".into(),
+        ),
+        (None, 429) => RegistryError::Refused { status, message: "Too many requests".into() },
+        (None, _) => RegistryError::Unavailable(format!("{} (status {status})", malformed())),
+    })
+}
+
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, RegistryError> {
+    serde_json::from_slice(body).map_err(|_| malformed())
+}
+
+pub(super) fn malformed() -> RegistryError {
     RegistryError::Unavailable("the response is not that of a schema registry".into())
 }
 

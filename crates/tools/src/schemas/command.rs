@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand, value_parser};
 use ottla_schemas::Format;
+use serde::Deserialize as _;
 
-use super::client::SchemaReference;
+use super::client::{SchemaReference, malformed, segment};
+use super::listing::{Listing, Versions};
 use super::loader::text_of;
 use super::options::{ImportOption, RegistryOption};
 use super::{Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion};
@@ -216,7 +218,7 @@ impl Tool for Options {
         }
         match self.action {
             Action::List { subject, json, .. } => {
-                let versions = list(&registry, subject.as_deref())?;
+                let versions = list(&registry, subject.as_deref(), console)?;
                 if json { print_json(&versions, console) } else { print_table(&versions, console) }
             }
             Action::Show { subject, version, id, json, .. } => {
@@ -246,17 +248,37 @@ impl Tool for Options {
 fn list(
     registry: &RegistryClient<'_>,
     subject: Option<&str>,
+    console: &mut Console<'_>,
 ) -> Result<Vec<SchemaVersion>, Failure> {
-    let wanted: Vec<_> = match subject {
-        Some(name) => registry.versions(name)?.iter().map(|it| (name.into(), Some(*it))).collect(),
-        None => registry.subjects()?.into_iter().map(|name| (name, None)).collect(),
+    let listing = Listing { registry, is_stopping: &|| false };
+    let mut listed = Versions::new();
+    let wanted: Vec<(String, String)> = match subject {
+        Some(name) => registry
+            .versions(name)?
+            .iter()
+            .map(|number| (name.into(), number.to_string()))
+            .collect(),
+        None => {
+            let subjects = listing.subjects(false)?;
+            if let Some(warning) = subjects.warning {
+                writeln!(console.err, "Warning: {warning}.")?;
+            }
+            listed = listing.versions("latestOnly=true").unwrap_or_default();
+            subjects.names.into_iter().map(|name| (name, "latest".into())).collect()
+        }
     };
+    let mut paths = Vec::new();
+    for (subject, version) in wanted.iter().filter(|(subject, _)| !listed.contains_key(subject)) {
+        paths.push(format!("/subjects/{}/versions/{version}", segment(subject)?));
+    }
+    let mut fetched = listing.get_each(&paths).into_iter();
     let mut versions = Vec::new();
-    for (subject, version) in wanted {
-        match registry.version(&subject, version) {
+    for (subject, _) in &wanted {
+        let known = listed.get(subject).and_then(|versions| versions.last()).cloned();
+        match known.map(Ok).or_else(|| fetched.next()).ok_or_else(malformed)? {
             // It was deleted meanwhile.
             Err(RegistryError::Refused { status: 404, .. }) => {}
-            found => versions.push(found?),
+            found => versions.push(SchemaVersion::deserialize(&found?).map_err(|_| malformed())?),
         }
     }
     Ok(versions)

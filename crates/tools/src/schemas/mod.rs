@@ -12,10 +12,13 @@ mod encoder;
 mod encoding;
 mod file;
 pub(crate) mod given_schema;
+pub(crate) mod listing;
 mod loader;
+mod login;
 pub(crate) mod options;
 mod registration;
 mod remote;
+mod retries;
 pub(crate) mod serializer;
 #[cfg(test)]
 mod tests;

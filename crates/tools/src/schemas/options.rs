@@ -39,12 +39,8 @@ impl RegistryOption {
 
     pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
         let urls = self.urls(config).unwrap_or_else(|| DEFAULT_URL.into());
-        Ok(client_of(RemoteRegistry::new(&urls, config)?, TIMEOUT))
+        Ok(Registry::remote(RemoteRegistry::new(&urls, config)?, TIMEOUT))
     }
-}
-
-fn client_of(registry: RemoteRegistry, timeout: Duration) -> Registry {
-    RegistryClient::new(Box::new(move |verb, path, body| registry.send(verb, path, body, timeout)))
 }
 
 impl From<RegistryError> for Failure {
@@ -160,7 +156,7 @@ impl EncodingOptions {
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
         let urls = self.registry.urls(config).or_else(|| is_local.then(|| DEFAULT_URL.into()))?;
-        Some(client_of(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
+        Some(Registry::remote(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
     }
 
     /// `None` if the records get no schema ids.
@@ -188,7 +184,7 @@ impl EncodingOptions {
         let (source, warnings) = RemoteRegistry::from_file(urls, file).map_err(Failure::Told)?;
         config.warnings.extend(warnings);
         let target = self.registry.client(config)?;
-        Ok(Some(Copier::new(client_of(source, TIMEOUT), target, to, self.raw.clone())))
+        Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw.clone())))
     }
 
     /// One for keys, one for values, both or none.

@@ -1,39 +1,82 @@
 //! A registry that is reached over HTTP, with the settings of Confluent's serializers.
 
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Request, Uri};
+use futures_util::{StreamExt as _, stream};
+use http_body_util::Full;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER};
+use hyper::{Request, Response, Uri};
 use ottla_security::tls::ClientTls;
 use percent_encoding::percent_decode_str;
+use tokio::runtime::{Builder, Runtime};
 
+use super::client::{APICURIO_ARTIFACTS, RawResponse};
+use super::login::{Login, PREFIX, basic, setting};
+use super::retries::{Attempt, Retries, retry_after};
 use crate::client_config::ClientConfig;
-use crate::network::{HttpClient, HttpError};
-use crate::sys::clock::within;
+use crate::network::{
+    HttpError, HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy, read_response,
+};
+use crate::sys::clock::{SystemClock, sleep, wall_now, within};
 use crate::{Failure, read_properties};
 
-/// Settings of TLS need it, since those without it are for Kafka. Those of logins can have it.
-const PREFIX: &str = "schema.registry.";
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
+/// Requests at a time, each on a connection of its own.
+const MAX_IN_FLIGHT: usize = 32;
+/// For one of many reads, with its retries. It covers a quota that is counted by the minute.
+const BULK_TIMEOUT: Duration = Duration::from_secs(75);
+/// How soon many reads notice a signal.
+const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The servers of one registry.
 pub struct RemoteRegistry {
     servers: Vec<Server>,
     /// The index of the server to ask first.
     current: AtomicUsize,
-    tls: Option<ClientTls>,
+    /// For the servers whose URLs have none.
+    login: Login,
+    /// Host and port, for messages.
+    proxy: Option<String>,
+    pool: HttpPool,
+    /// It has the pool's connections, and runs only during calls.
+    runtime: OnceLock<Runtime>,
+}
+
+impl Drop for RemoteRegistry {
+    /// A name lookup that hangs must not keep the caller.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Call<'c> {
+    method: &'c str,
+    path: &'c str,
+    body: &'c [u8],
+}
+
+struct NoResponse {
+    reason: String,
+    /// An open connection has ended.
+    is_lost: bool,
+}
+
+impl From<String> for NoResponse {
+    fn from(reason: String) -> Self {
+        Self { reason, is_lost: false }
+    }
 }
 
 struct Server {
     is_https: bool,
-    host: String,
-    port: u16,
     /// Host and port as the URL has them.
     authority: String,
     /// What paths begin with, such as `/contexts/.test`.
@@ -48,44 +91,49 @@ impl Server {
         let host = url.host().filter(|host| !host.is_empty())?;
         let authority = url.authority()?.as_str();
         let (user, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let default_port = if is_https { 443 } else { 80 };
+        if authority != host {
+            url.port_u16()?;
+        }
         Some(Self {
             is_https,
-            host: host.to_owned(),
-            port: if authority == host { default_port } else { url.port_u16()? },
             authority: authority.to_owned(),
             base: url.path().trim_end_matches('/').to_owned(),
             authorization: (!user.is_empty())
                 .then(|| basic(&percent_decode_str(user).decode_utf8_lossy())),
         })
     }
+
+    /// What precedes the APIs of Apicurio, if this is its imitation of Confluent's.
+    fn apicurio_base(&self) -> Option<&str> {
+        self.base.rsplit_once("/apis/ccompat/").map(|(base, _)| base)
+    }
+
+    fn url(&self, path: &str) -> String {
+        let base = self.apicurio_base().filter(|_| path.starts_with(APICURIO_ARTIFACTS));
+        let scheme = if self.is_https { "https" } else { "http" };
+        format!("{scheme}://{}{}{path}", self.authority, base.unwrap_or(&self.base))
+    }
 }
 
-fn basic(user_and_password: &str) -> String {
-    format!("Basic {}", STANDARD.encode(user_and_password))
-}
-
-/// The header for the login in the settings. Errors quote no values.
-fn authorization(config: &ClientConfig) -> Result<Option<String>, Failure> {
-    let setting = |key: &str| {
-        let value = config.text(&format!("{PREFIX}{key}")).or_else(|| config.text(key));
-        value.filter(|value| !value.is_empty())
+/// Java's serializers have a host and a port, and Python's a URL.
+fn proxy(config: &ClientConfig) -> Result<Option<HttpProxy>, Failure> {
+    let port = || setting(config, "proxy.port").filter(|port| *port != "-1");
+    // As in Java, one of the two alone names no proxy.
+    let of_java =
+        setting(config, "proxy.host").and_then(|host| Some(format!("http://{host}:{}", port()?)));
+    let Some(url) = of_java.as_deref().or_else(|| setting(config, "proxy")) else {
+        return Ok(None);
     };
-    for (key, supported) in [
-        ("basic.auth.credentials.source", &["USER_INFO", "URL"][..]),
-        ("bearer.auth.credentials.source", &["STATIC_TOKEN"]),
-    ] {
-        if setting(key).is_some_and(|source| !supported.contains(&source)) {
-            return Err(Failure::Told(format!("{key} must be {}.", supported.join(" or "))));
-        }
-    }
-    match (setting("basic.auth.user.info"), setting("bearer.auth.token")) {
-        (None, None) => Ok(None),
-        (None, Some(token)) => Ok(Some(format!("Bearer {token}"))),
-        (Some(user), None) if user.contains(':') => Ok(Some(basic(user))),
-        (Some(_), None) => Err(Failure::told("basic.auth.user.info must be USER:PASSWORD.")),
-        _ => Err(Failure::told("Set basic.auth.user.info or bearer.auth.token, not both.")),
-    }
+    let proxy = Server::parse(url)
+        .filter(|server| !server.is_https && server.base.is_empty())
+        .and_then(|server| {
+            let authorization =
+                server.authorization.as_deref().and_then(|login| login.parse().ok());
+            Some(HttpProxy { url: server.url("").parse().ok()?, authorization })
+        });
+    proxy.map(Some).ok_or_else(|| {
+        Failure::told("The registry's proxy must be proxy.host=HOST with proxy.port=PORT, or proxy=http://[USER:PASSWORD@]HOST:PORT.")
+    })
 }
 
 impl RemoteRegistry {
@@ -100,73 +148,183 @@ impl RemoteRegistry {
     pub(super) fn new(urls: &str, config: &mut ClientConfig) -> Result<Self, Failure> {
         config.check_providers()?;
         let servers: Option<Vec<_>> = urls.split(',').map(Server::parse).collect();
-        let mut servers = servers.ok_or_else(|| {
+        let servers = servers.ok_or_else(|| {
             Failure::told("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
         })?;
-        for server in servers.iter_mut().filter(|server| server.authorization.is_none()) {
-            server.authorization = authorization(config)?;
-        }
+        let needs_login = servers.iter().any(|server| server.authorization.is_none());
+        let login = if needs_login { Login::new(config)? } else { Login::default() };
         let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
         let tls = tls.transpose().map_err(|it| Failure::Told(format!("{PREFIX}ssl.*: {it}")))?;
         config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
-        Ok(Self { servers, current: AtomicUsize::new(0), tls })
+        let proxy = proxy(config)?;
+        if proxy.is_none() && setting(config, "proxy.host").is_some() {
+            config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
+        }
+        Ok(Self {
+            servers,
+            current: AtomicUsize::new(0),
+            login,
+            proxy: proxy.as_ref().and_then(|proxy| proxy.url.authority()).map(ToString::to_string),
+            pool: HttpPool::new(HttpPoolSettings {
+                load_tls: Box::new(move || tls.ok_or_else(|| "no URL has https".to_owned())),
+                proxy,
+                connect_timeout: Duration::MAX,
+                max_idle_connections: MAX_IN_FLIGHT,
+            }),
+            runtime: OnceLock::new(),
+        })
     }
 
-    /// Blocks until a server responds; each gets its share of `timeout`. Redirects are not followed.
-    pub fn send(
+    pub(super) fn is_apicurio(&self) -> bool {
+        self.servers.iter().all(|server| server.apicurio_base().is_some())
+    }
+
+    fn runtime(&self) -> Result<&Runtime, String> {
+        if let Some(runtime) = self.runtime.get() {
+            return Ok(runtime);
+        }
+        let new = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| error.to_string())?;
+        Ok(self.runtime.get_or_init(|| new))
+    }
+
+    /// Blocks until a server responds. `timeout` includes the retries. Redirects are not followed.
+    pub fn send(&self, method: &str, path: &str, body: &[u8], timeout: Duration) -> RawResponse {
+        self.runtime()?.block_on(self.retry(Call { method, path, body }, timeout, timeout))
+    }
+
+    /// The responses in the order of the paths. `timeout` is for each attempt.
+    pub(super) fn get_each(
         &self,
-        method: &str,
-        path: &str,
-        body: &[u8],
+        paths: &[String],
         timeout: Duration,
-    ) -> Result<(u16, Vec<u8>), String> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
+        is_stopping: &dyn Fn() -> bool,
+    ) -> Vec<RawResponse> {
+        let calls = paths.iter().map(|path| Call { method: "GET", path, body: &[] });
+        // In order: a throttled request holds back new ones, which would use up the quota before it.
+        let mut pending = stream::iter(calls)
+            .map(|call| self.retry(call, timeout, BULK_TIMEOUT))
+            .buffered(MAX_IN_FLIGHT);
+        let mut responses = Vec::new();
+        let read_all = async {
+            while !is_stopping() {
+                match within(STOP_INTERVAL, pending.next()).await {
+                    None => {}
+                    Some(None) => break,
+                    // Each further request would wait for its own timeout.
+                    Some(Some(failure @ (Err(_) | Ok((429, _))))) => return failure,
+                    Some(Some(response)) => responses.push(response),
+                }
+            }
+            Err("interrupted".to_owned())
+        };
+        let for_the_rest = self.runtime().and_then(|runtime| runtime.block_on(read_all));
+        responses.resize(paths.len(), for_the_rest);
+        responses
+    }
+
+    async fn retry(
+        &self,
+        call: Call<'_>,
+        attempt_timeout: Duration,
+        timeout: Duration,
+    ) -> RawResponse {
+        let clock = SystemClock::shared();
+        let deadline = clock.monotonic() + timeout;
+        let time_left = || deadline.saturating_sub(clock.monotonic());
+        let mut retries = Retries::new(call.method, call.path);
+        let mut result = self.ask_any(call, attempt_timeout).await;
+        loop {
+            let attempt = match &result {
+                Ok(response) => {
+                    let header = response.headers().get(RETRY_AFTER);
+                    let wait = header.and_then(|value| retry_after(value.as_bytes(), wall_now().0));
+                    Attempt::Responded {
+                        status: response.status().as_u16(),
+                        retry_after: wait.unwrap_or_default(),
+                    }
+                }
+                Err(failure) if failure.is_lost => Attempt::Lost,
+                Err(_) => break,
+            };
+            let Some(pause) = retries.next_pause(attempt, time_left()) else { break };
+            sleep(pause).await;
+            // If the time ends now, the last result says more than a timeout would.
+            let Some(next) = within(time_left(), self.ask_any(call, attempt_timeout)).await else {
+                break;
+            };
+            result = next;
+        }
+        let response = result.map_err(|failure| failure.reason)?;
+        Ok((response.status().as_u16(), response.into_body().into()))
+    }
+
+    /// Each server gets its share of `timeout`.
+    async fn ask_any(
+        &self,
+        call: Call<'_>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, NoResponse> {
         let timeout = timeout / self.servers.len() as u32;
         let first = self.current.load(Ordering::Relaxed);
-        let mut result = Err(String::new());
+        let mut result = Err(NoResponse::from(String::new()));
+        let mut is_lost = false;
         // All calls of the client can be repeated, registrations too.
         let servers = self.servers.iter().enumerate().cycle().skip(first);
         for (index, server) in servers.take(self.servers.len()) {
-            let failed = |cause| format!("the schema registry at {} {cause}", server.authority);
-            result = match runtime.block_on(within(timeout, self.ask(server, method, path, body))) {
-                Some(response) => response.map_err(|it| failed(format!("cannot be used: {it}"))),
-                None => Err(failed(format!("has not responded within {timeout:.1?}"))),
+            let cause = match within(timeout, Box::pin(self.ask(server, call))).await {
+                Some(Ok(response)) if response.status().as_u16() < 500 => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok(response);
+                }
+                Some(Ok(response)) => {
+                    result = Ok(response);
+                    continue;
+                }
+                Some(Err(failure)) => {
+                    is_lost |= failure.is_lost;
+                    format!("cannot be used: {}", failure.reason)
+                }
+                None => format!("has not responded within {timeout:.1?}"),
             };
-            if matches!(result, Ok((..500, _))) {
-                self.current.store(index, Ordering::Relaxed);
-                break;
+            // A server that is down must not hide another that is worth a retry.
+            if result.is_err() {
+                let proxy =
+                    self.proxy.as_ref().map(|proxy| format!(", through the proxy {proxy},"));
+                let reason = format!(
+                    "the schema registry at {}{} {cause}",
+                    server.authority,
+                    proxy.unwrap_or_default()
+                );
+                result = Err(NoResponse { reason, is_lost });
             }
         }
-        // A name lookup that hangs must not keep the caller.
-        runtime.shutdown_background();
         result
     }
 
-    async fn ask(
-        &self,
-        server: &Server,
-        method: &str,
-        path: &str,
-        body: &[u8],
-    ) -> Result<(u16, Vec<u8>), HttpError> {
-        let mut head = Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", server.base))
+    async fn ask(&self, server: &Server, call: Call<'_>) -> Result<Response<Bytes>, NoResponse> {
+        let head = Request::builder()
+            .method(call.method)
+            .uri(server.url(call.path))
             .header(HOST, &server.authority)
             .header(ACCEPT, format!("{MEDIA_TYPE}, application/json"))
             .header(CONTENT_TYPE, MEDIA_TYPE);
-        if let Some(authorization) = &server.authorization {
-            head = head.header(AUTHORIZATION, authorization);
-        }
-        let client = HttpClient {
-            host: &server.host,
-            port: server.port,
-            tls: self.tls.as_ref().filter(|_| server.is_https),
-            max_body_bytes: MAX_RESPONSE_BYTES,
+        let head = match &server.authorization {
+            Some(authorization) => head.header(AUTHORIZATION, authorization),
+            None => self.login.add_headers(head).await?,
         };
-        let (status, body) = client.send(head, Bytes::copy_from_slice(body)).await?;
-        Ok((status.as_u16(), body.into()))
+        let request = head.body(Full::new(Bytes::copy_from_slice(call.body)));
+        let response = self.pool.send(request.map_err(|error| error.to_string())?).await;
+        let response = response.map_err(|error| NoResponse {
+            is_lost: matches!(error, HttpPoolError::Lost(_)),
+            reason: error.to_string(),
+        })?;
+        read_response(response, MAX_RESPONSE_BYTES).await.map_err(|error| NoResponse {
+            is_lost: matches!(error, HttpError::Lost(_)),
+            reason: error.to_string(),
+        })
     }
 }
 
@@ -178,10 +336,7 @@ mod tests {
     fn a_url_has_a_port_a_path_and_a_login_that_messages_leave_out() {
         let url = "https://a:b%40c@[::1]/contexts/.x/";
         let server = Server::parse(url).unwrap();
-        assert_eq!(
-            (&*server.authority, server.port, &*server.base),
-            ("[::1]", 443, "/contexts/.x")
-        );
+        assert_eq!(server.url("/config"), "https://[::1]/contexts/.x/config");
         assert_eq!(server.authorization, Some(basic("a:b@c")));
         for url in ["", "host:8081", "ftp://host", "http://:1", "http://host:99999", "http://h/?a"]
         {

@@ -1,37 +1,86 @@
 //! Writes the subjects of a registry, with requests that only read.
 
-use std::time::Duration;
+mod reader;
+
+use std::sync::atomic::Ordering;
 
 use serde_json::{Map, Value};
 
+use self::reader::{Lines, items};
 use super::Export;
 use crate::Failure;
 use crate::client::partitioner::partition_of;
 use crate::folder::names::FileNames;
 use crate::folder::subjects::{Line, as_file};
 use crate::folder::{SCHEMAS, SUBJECTS};
-use crate::schemas::client::{context_of, segment};
+use crate::schemas::client::context_of;
+use crate::schemas::listing::{Listing, Versions};
 use crate::schemas::options::Registry;
-use crate::schemas::{Format, RegistryError, SchemaVersion};
+use crate::schemas::{Format, RegistryError};
 use crate::types::SortedSet;
 
-/// Records outlive the versions that they were written with, so those count too.
-const ALL_SUBJECTS: &str = "/subjects?deleted=true";
 /// Its settings apply to all contexts.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
 /// Of a subject's directory. Git on Windows limits a whole path to 260.
 const MAX_NAME_BYTES: usize = 120;
-/// Hosted registries limit the requests in each second.
-const THROTTLED_PAUSES: [Duration; 10] = [Duration::from_secs(1); 10];
+/// Subjects that are read together, and are in memory until they are written.
+const SUBJECTS_AT_ONCE: usize = 256;
 /// Parts of the names under which the rules for encryption have their logins.
 const SECRET_WORDS: [&str; 4] = ["secret", "password", "token", "private.key"];
 
 type Fields = Map<String, Value>;
 
+/// The subjects whose copies may not behave as the source does.
+#[derive(Default)]
+struct Doubts {
+    unknown_levels: SortedSet<String>,
+    json_schemas: SortedSet<String>,
+    lost_maps: SortedSet<String>,
+}
+
+impl Doubts {
+    fn note(&mut self, line: &Line) {
+        let Some(text) = line.schema.as_deref().filter(|_| !line.deleted) else { return };
+        let subjects = match line.schema_type.as_deref().and_then(Format::from_name) {
+            Some(Format::Json) => &mut self.json_schemas,
+            // What protoc makes of a map, without the option that says so.
+            Some(Format::Protobuf)
+                if text.contains("Entry {")
+                    && text.contains(" key = 1")
+                    && !text.contains("map_entry") =>
+            {
+                &mut self.lost_maps
+            }
+            _ => return,
+        };
+        subjects.insert(line.subject.clone());
+    }
+
+    fn warnings(&self, is_karapace: bool) -> Vec<String> {
+        const LEVELS: &str = "Apicurio's own API has not told whether these subjects inherit their \
+                              compatibility level, so they get NONE";
+        const KEYS: &str = "Karapace has sorted the keys of these JSON Schemas, so serializers find \
+                            their copies only with normalize.schemas=true or use.latest.version=true";
+        const MAPS: &str = "Karapace has turned the maps of these Protobuf schemas into lists, so \
+                            serializers need auto.register.schemas=false and use.latest.version=true \
+                            for their copies";
+        let mut kinds = vec![(LEVELS, &self.unknown_levels)];
+        if is_karapace {
+            kinds.extend([(KEYS, &self.json_schemas), (MAPS, &self.lost_maps)]);
+        }
+        kinds.retain(|(_, subjects)| !subjects.is_empty());
+        let names =
+            |subjects: &SortedSet<String>| Vec::from_iter(subjects.iter().cloned()).join(", ");
+        kinds.into_iter().map(|(text, subjects)| format!("{text}: {}", names(subjects))).collect()
+    }
+}
+
 impl Export<'_> {
     /// A registry that does not list its subjects is a gap.
     pub(super) fn reaches(&mut self, registry: &Registry) -> Result<bool, Failure> {
-        let Err(error) = self.get(registry, ALL_SUBJECTS) else { return Ok(true) };
+        let listing = Listing { registry, is_stopping: &|| self.client.is_stopping() };
+        let Err(error) = listing.get("/subjects?deleted=true") else { return Ok(true) };
+        self.check_signal()?;
         if self.options.partial {
             self.gap("the schemas", &error);
             return Ok(false);
@@ -46,51 +95,85 @@ impl Export<'_> {
 
     /// Returns their number.
     pub(super) fn subjects(&mut self, registry: &Registry) -> Result<usize, Failure> {
-        let listed = self.get(registry, ALL_SUBJECTS)?;
-        if !listed.is_array() {
-            self.gap("the schemas", &"the response is not that of a schema registry.");
-        }
-        let subjects: SortedSet<_> =
-            items(&listed).filter_map(Value::as_str).map(str::to_owned).collect();
+        let stop = self.client.stop_flag();
+        let listing = &Listing { registry, is_stopping: &|| stop.load(Ordering::Relaxed) != 0 };
+        // Records outlive the versions that they were written with, so deleted ones count too.
+        let found = listing.subjects(true);
+        self.check_signal()?;
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => {
+                self.gap("the schemas", &error);
+                return Ok(0);
+            }
+        };
+        found.warning.inspect(|warning| self.warn(warning));
+        let subjects = SortedSet::from_iter(found.names);
         let names = FileNames::new(&mut subjects.iter());
         let mut scopes = subjects.clone();
         scopes.extend(subjects.iter().map(|it| context_of(it).to_owned()));
         if scopes.iter().any(|it| !context_of(it).is_empty()) {
             scopes.insert(GLOBAL_CONTEXT.to_owned());
         }
-        scopes.insert(String::new());
+        let scopes =
+            Vec::from_iter(scopes.iter().map(String::as_str).filter(|scope| !scope.is_empty()));
+        let listed = listing.versions("deleted=true").unwrap_or_default();
+        let global = reader::config("", listing.get("/config"));
+        let hides_inheritance = registry.is_apicurio() && !reader::is_level_none(&global);
+        let global = self.or_gap("the compatibility level of the registry", global)?;
         let mut index = self.files.create(SUBJECTS)?;
-        for (done, scope) in scopes.iter().enumerate() {
-            self.check_signal()?;
-            self.progress.show(format_args!("Reading subject {done} of {}", scopes.len()));
-            let title = if scope.is_empty() { "the registry" } else { scope };
-            let config = self.config(registry, scope);
-            let mut lines = self.or_gap(&format!("the compatibility level of {title}"), config)?;
-            if subjects.contains(scope) {
-                let versions = self.versions(registry, scope);
-                lines.extend(self.or_gap(&format!("the subject {scope}"), versions)?);
+        index.write(&self.store(global, &names)?)?;
+        let mut doubts = Doubts::default();
+        for (at, chunk) in scopes.chunks(SUBJECTS_AT_ONCE).enumerate() {
+            self.progress.show(format_args!(
+                "Reading subject {} of {}",
+                at * SUBJECTS_AT_ONCE,
+                scopes.len()
+            ));
+            let mut configs = reader::configs(listing, chunk);
+            if hides_inheritance {
+                doubts.unknown_levels.extend(reader::remove_inherited_levels(
+                    listing,
+                    chunk,
+                    &mut configs,
+                ));
             }
-            for mut line in lines {
-                let parts = [&mut line.metadata, &mut line.rule_set, &mut line.config]
-                    .into_iter()
-                    .flatten();
-                for name in Vec::from_iter(parts.flat_map(remove_secrets)) {
-                    self.warn(&format!("{name} of {title} is left out, since it is a secret"));
-                }
-                self.move_to_file(&mut line, &names)?;
-                index.write(&serde_json::to_vec(&line).map_err(std::io::Error::from)?)?;
-                index.write(b"\n")?;
+            let versions = versions(listing, chunk, &subjects, &listed);
+            for ((scope, config), versions) in chunk.iter().zip(configs).zip(versions) {
+                let mut lines =
+                    self.or_gap(&format!("the compatibility level of {scope}"), config)?;
+                lines.extend(self.or_gap(&format!("the subject {scope}"), versions)?);
+                lines.iter().for_each(|line| doubts.note(line));
+                index.write(&self.store(lines, &names)?)?;
             }
         }
         index.finish()?;
+        let is_karapace = listed.is_empty()
+            && !(doubts.json_schemas.is_empty() && doubts.lost_maps.is_empty())
+            && listing.get("/_health").is_ok_and(|health| health.get("karapace_version").is_some());
+        doubts.warnings(is_karapace).iter().for_each(|warning| self.warn(warning));
         Ok(subjects.len())
     }
 
-    fn or_gap(
-        &mut self,
-        what: &str,
-        lines: Result<Vec<Line>, RegistryError>,
-    ) -> Result<Vec<Line>, Failure> {
+    /// Writes the schemas to their files, and returns the text for `subjects.jsonl`.
+    fn store(&mut self, lines: Vec<Line>, names: &FileNames) -> Result<Vec<u8>, Failure> {
+        let mut text = Vec::new();
+        for mut line in lines {
+            let title = if line.subject.is_empty() { "the registry" } else { &line.subject };
+            let parts =
+                [&mut line.metadata, &mut line.rule_set, &mut line.config].into_iter().flatten();
+            for name in Vec::from_iter(parts.flat_map(remove_secrets)) {
+                self.warn(&format!("{name} of {title} is left out, since it is a secret"));
+            }
+            self.move_to_file(&mut line, names)?;
+            text.extend(serde_json::to_vec(&line).map_err(std::io::Error::from)?);
+            text.push(b'\n');
+        }
+        Ok(text)
+    }
+
+    fn or_gap(&mut self, what: &str, lines: Lines) -> Result<Vec<Line>, Failure> {
+        self.check_signal()?;
         lines.or_else(|error| {
             if let RegistryError::Unavailable(reason) = error {
                 return Err(Failure::Told(format!(
@@ -120,79 +203,27 @@ impl Export<'_> {
         *line = Line { file: Some(path), schema: None, schema_type: None, ..std::mem::take(line) };
         Ok(())
     }
-
-    /// No line if the scope has no settings of its own.
-    fn config(&self, registry: &Registry, scope: &str) -> Result<Vec<Line>, RegistryError> {
-        let path = if scope.is_empty() {
-            "/config".to_owned()
-        } else {
-            format!("/config/{}", segment(scope)?)
-        };
-        let Value::Object(mut config) = or_null(self.get(registry, &path))? else {
-            return Ok(Vec::new());
-        };
-        config.retain(|_, value| !value.is_null());
-        // Some registries respond with the name that PUT has.
-        if let Some(level) = config.remove("compatibility") {
-            config.entry("compatibilityLevel").or_insert(level);
-        }
-        Ok(vec![Line { subject: scope.to_owned(), config: Some(config), ..Line::default() }])
-    }
-
-    fn versions(&self, registry: &Registry, subject: &str) -> Result<Vec<Line>, RegistryError> {
-        let path = format!("/subjects/{}/versions", segment(subject)?);
-        let numbers = |list: Value| {
-            SortedSet::from_iter(items(&list).filter_map(|it| i32::try_from(it.as_i64()?).ok()))
-        };
-        let all = numbers(self.get(registry, &format!("{path}?deleted=true"))?);
-        let live = numbers(or_null(self.get(registry, &path))?);
-        let mut lines = Vec::new();
-        for number in all {
-            let invalid =
-                |reason: &str| RegistryError::Invalid(format!("version {number} {reason}"));
-            let found = self.get(registry, &format!("{path}/{number}?deleted=true"))?;
-            let version: SchemaVersion = serde_json::from_slice(found.to_string().as_bytes())
-                .map_err(|_| invalid("is malformed"))?;
-            Format::from_name(&version.schema_type)
-                .ok_or_else(|| invalid("is neither Avro, JSON Schema nor Protobuf"))?;
-            lines.push(Line {
-                subject: subject.to_owned(),
-                version: Some(number),
-                id: Some(version.id.ok_or_else(|| invalid("has no id"))?),
-                deleted: !live.contains(&number),
-                schema_type: Some(version.schema_type),
-                schema: Some(version.schema),
-                references: version.references.unwrap_or_default(),
-                metadata: found["metadata"].as_object().cloned(),
-                rule_set: found["ruleSet"].as_object().cloned(),
-                ..Line::default()
-            });
-        }
-        Ok(lines)
-    }
-
-    fn get(&self, registry: &Registry, path: &str) -> Result<Value, RegistryError> {
-        for pause in THROTTLED_PAUSES {
-            match registry.get(path) {
-                Err(RegistryError::Refused { status: 429, .. }) if !self.client.is_stopping() => {
-                    self.client.pause(pause)
-                }
-                response => return response,
-            }
-        }
-        registry.get(path)
-    }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn or_null(response: Result<Value, RegistryError>) -> Result<Value, RegistryError> {
-    match response {
-        Err(RegistryError::Refused { status: 404, .. }) => Ok(Value::Null),
-        response => response,
-    }
+/// For each scope, in their order. Only subjects that `listed` lacks cost requests.
+fn versions(
+    listing: &Listing<'_>,
+    scopes: &[&str],
+    subjects: &SortedSet<String>,
+    listed: &Versions,
+) -> Vec<Lines> {
+    let is_unlisted = |scope: &&str| subjects.contains(*scope) && !listed.contains_key(*scope);
+    let unlisted = Vec::from_iter(scopes.iter().copied().filter(is_unlisted));
+    let mut fetched = reader::versions(listing, &unlisted).into_iter();
+    let lines = scopes.iter().filter_map(|scope| match is_unlisted(scope) {
+        true => fetched.next(),
+        false => {
+            Some(reader::listed_versions(scope, listed.get(*scope).map_or(&[], Vec::as_slice)))
+        }
+    });
+    let lines = Vec::from_iter(lines);
+    debug_assert_eq!(lines.len(), scopes.len());
+    lines
 }
 
 /// Removes the properties that metadata mark as sensitive, and logins in the parameters of rules.

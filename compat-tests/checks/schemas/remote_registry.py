@@ -1,0 +1,219 @@
+"""Runs the export and `ottla schemas` on a registry that is far away, throttles, fails, or needs a proxy and a token.
+
+A gateway in front of Ottla's registry does all that. It also imitates what Apicurio 2.3 and Karapace 6.2 were seen to do."""
+
+import argparse
+import json
+import re
+import shutil
+import signal
+import ssl
+import subprocess
+import tempfile
+import time
+from email.utils import formatdate
+from pathlib import Path
+
+from rig import add_option, certificates
+from rig.broker import Broker, free_ports
+from rig.registry import Registry, listener
+from rig.registry_gateway import Gateway, Request, Response, forward
+from rig.steps import require, run_steps, select_steps, until
+from rig.values import same
+
+NOT_FOUND = Response(404, {"message": "no such route"})
+# USER:PASSWORD
+BASIC = "Basic VVNFUjpQQVNTV09SRA=="
+LOST_MAP = 'syntax = "proto3"; message M { repeated .M.AEntry a = 1; message AEntry { string key = 1; int32 value = 2; } }'
+
+
+class Source:
+    def __init__(self, broker: Broker, port: int) -> None:
+        self.broker = broker
+        self.port = port
+        self.url = f"http://127.0.0.1:{port}"
+        self.export_line = f"export copy -b {broker.address}"
+        self.registry = Registry(port).wait_until_ready()
+        subprocess.run([broker.binary, "topics", "create", "t", "-b", broker.address], check=True, capture_output=True)
+        for subject, kind, text in (("a", "AVRO", '"int"'), ("a", "AVRO", '"long"'), ("gone", "AVRO", '"int"'), (":.eu:a", "AVRO", '"int"'),
+                                    ("json", "JSON", "{}"), ("map", "PROTOBUF", LOST_MAP)):
+            self.registry.require("POST", f"/subjects/{subject}/versions", {"schemaType": kind, "schema": text})
+        for path in ("a/versions/1", "gone"):
+            self.registry.require("DELETE", f"/subjects/{path}")
+        for path, level in (("/config", "FULL"), ("/config/a", "NONE")):
+            self.registry.require("PUT", path, {"compatibility": level})
+
+    def subjects(self) -> list[str]:
+        return list(self.registry.require("GET", "/subjects?deleted=true"))
+
+    def grow_to(self, count: int) -> None:
+        for number in range(len(self.subjects()), count):
+            self.registry.require("POST", f"/subjects/s{number}/versions", {"schema": '"string"'})
+
+    def ottla(self, line: str, url: str, *settings: str, code: int = 0) -> str:
+        """Both outputs."""
+        command = [self.broker.binary, *line.split(), "--schema-registry", url, *(f"-X{each}" for each in settings)]
+        done = subprocess.run(command, cwd=self.broker.directory, input='"long"', capture_output=True, text=True, timeout=120, check=False)
+        same(done.returncode, code, f"{line}: {done.stderr}")
+        return done.stdout + done.stderr
+
+    def export(self, url: str) -> tuple[str, dict[str, str]]:
+        """The messages and the files."""
+        folder = Path(self.broker.directory, "copy")
+        shutil.rmtree(folder, ignore_errors=True)
+        messages = self.ottla(self.export_line, url)
+        return messages, {str(path): path.read_text() for path in folder.rglob("*") if path.is_file()}
+
+    def failing(self, *responses: Response) -> Gateway:
+        script = iter(responses)
+        return Gateway(self.port, lambda _: next(script, None))
+
+
+def reads_are_retried_within_limits(source: Source) -> None:
+    show = "schemas show a"
+    for line, responses, code, requests in (
+        (show, [Response(status) for status in (429, 500, 0, 429, 502, 503)], 0, 7),
+        ("schemas check a - -t avro", [Response(503)], 0, 3),
+        (show, [Response(503)] * 9, 1, 5),
+        (show, [Response(429, retry_after="soon")], 0, 2),
+        (show, [Response(429, retry_after=str(2**64 - 1))], 1, 1),
+        (show, [Response(503, retry_after=formatdate(time.time() + 3600, usegmt=True))], 1, 1),
+        (show, [Response(401)], 1, 1),
+        ("schemas register a - -t avro", [Response(503)], 1, 1),
+    ):
+        with source.failing(*responses) as gateway:
+            source.ottla(line, gateway.url, code=code)
+            same(len(gateway.requests), requests, f"{line} after {responses}")
+    with source.failing(Response(429, retry_after="2")) as gateway:
+        start = time.monotonic()
+        source.ottla(show, gateway.url)
+        require(time.monotonic() - start >= 2, "the retry came before Retry-After")
+
+
+def a_signal_ends_a_throttled_export(source: Source) -> None:
+    with source.failing(Response(429, retry_after="60")) as gateway:
+        command = [source.broker.binary, *source.export_line.split(), "--schema-registry", gateway.url]
+        with subprocess.Popen(command, cwd=source.broker.directory, stderr=subprocess.PIPE, text=True) as export:
+            until("the first request", lambda: gateway.requests, 60)
+            export.send_signal(signal.SIGTERM)
+            same(("was interrupted" in export.communicate()[1], len(gateway.requests)), (True, 1))
+
+
+def requests_pass_a_proxy(source: Source) -> None:
+    with Gateway(source.port) as proxy:
+        same(source.ottla("schemas show a", source.url, "proxy.host=127.0.0.1", f"schema.registry.proxy.port={proxy.server_port}"), '"long"\n')
+        same([request.target for request in proxy.requests], [f"{source.url}/subjects/a/versions/latest"])
+        login = "proxy=" + proxy.url.replace("//", "//USER:PASSWORD@")
+        source.ottla("schemas show a", source.url, login)
+        same(proxy.requests[-1].headers["proxy-authorization"], BASIC)
+        files = source.broker.directory
+        certificates.make_pem(files)
+        secured = (source.url.replace("http", "https"), login, f"schema.registry.ssl.truststore.location={files}/ca.pem", "bearer.auth.token=t")
+        refusal = source.ottla("schemas show a", *secured, code=1)
+        require("proxy authorization required" in refusal and "PASSWORD" not in refusal, refusal)
+        proxy.tunnel_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        proxy.tunnel_tls.load_cert_chain(files / "broker.both.pem")
+        same(source.ottla("schemas show a", *secured), '"long"\n')
+        logins = [(each.method, each.headers.get("proxy-authorization"), each.headers.get("authorization")) for each in proxy.requests[-2:]]
+        same(logins, [("CONNECT", BASIC, None), ("GET", None, "Bearer t")])
+
+
+def tokens_come_with_cluster_and_pool(source: Source) -> None:
+    def logins(*settings: str) -> set[tuple[str | None, ...]]:
+        with Gateway(source.port) as gateway:
+            same(source.ottla("schemas list", gateway.url, *settings), source.ottla("schemas list", source.url))
+            return {tuple(map(each.headers.get, ("authorization", "target-sr-cluster", "confluent-identity-pool-id"))) for each in gateway.requests}
+
+    cloud = ["bearer.auth.logical.cluster=lsrc-1", "bearer.auth.identity.pool.id=pool-1"]
+    same(logins("bearer.auth.token=t", *cloud), {("Bearer t", "lsrc-1", "pool-1")})
+    with source.failing(Response(200, {"access_token": "issued", "expires_in": 3600}), Response(401)) as issuer:
+        oauth = [f"bearer.auth.{each}" for each in ("credentials.source=OAUTHBEARER", f"issuer.endpoint.url={issuer.url}/token", "client.id=USER",
+                                                    "client.secret=PASSWORD", "scope=schemas")]
+        same(logins(*oauth, *cloud), {("Bearer issued", "lsrc-1", "pool-1")})
+        same([(each.headers["authorization"], each.body) for each in issuer.requests], [(BASIC, "grant_type=client_credentials&scope=schemas")])
+        refusal = source.ottla("schemas list", source.url, *oauth, code=1)
+        require("refused the client id" in refusal and "PASSWORD" not in refusal, refusal)
+    entry = ("sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=ann "
+             'unsecuredLoginExtension_logicalCluster="lkc-2" unsecuredLoginExtension_identityPoolId="pool-2";')
+    inherited = logins("bearer.auth.credentials.source=SASL_OAUTHBEARER_INHERIT", "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER",
+                       entry, cloud[0])
+    same({(str(token)[:10], *rest) for token, *rest in inherited}, {("Bearer eyJ", "lsrc-1", "pool-2")})
+
+
+def what_karapace_has_rewritten_is_named(source: Source) -> None:
+    def karapace(request: Request) -> Response | None:
+        if request.target.startswith("/schemas?"):
+            live = forward(source.port, request._replace(target="/schemas")).body
+            return Response(200, [{key: value for key, value in version.items() if key != "deleted"} for version in live])
+        return Response(200, {"karapace_version": "6.2.0"}) if request.target == "/_health" else None
+
+    with Gateway(source.port, karapace) as gateway:
+        messages, files = source.export(gateway.url)
+    same(files, source.export(source.url)[1])
+    same(re.findall(r"Warning: Karapace .*: (.*)\.", messages), ["json", "map"])
+
+
+def a_refused_version_is_the_only_gap(source: Source) -> None:
+    whole = source.export(source.url)[1]
+    with Gateway(source.port, lambda request: Response(403) if request.target.startswith(("/schemas?", "/subjects/a/versions/1")) else None) as gateway:
+        same(re.findall("Cannot read (.*?):", source.ottla(f"{source.export_line} --partial", gateway.url)), ["the subject a"])
+    index = Path(source.broker.directory, "copy/subjects.jsonl")
+    same(index.read_text(), re.sub(r'.*"subject":"a","version".*\n', "", whole[str(index)]))
+
+
+def round_trips_hardly_grow(source: Source) -> None:
+    for subjects, has_list, for_export, for_list in ((50, True, 10, 4), (50, False, 16, 6), (621, True, 32, 4), (621, False, 95, 26)):
+        source.grow_to(subjects)
+        with Gateway(source.port, counts=True) as gateway:
+            if not has_list:
+                gateway.change = lambda request: NOT_FOUND if request.target.startswith("/schemas?") else None
+            same(source.export(gateway.url), source.export(source.url))
+            exported, connections = gateway.round_trips, len(gateway.clients)
+            same(source.ottla("schemas list --json", gateway.url), source.ottla("schemas list --json", source.url))
+            listed = gateway.round_trips - exported
+            print(f"      {subjects} subjects, {'with' if has_list else 'without'} /schemas: export {exported} on {connections} connections, list {listed}")
+            require(exported <= for_export and listed <= for_list and connections <= 64, "too many round trips or connections")
+
+
+def lists_that_are_cut_are_completed(source: Source) -> None:
+    source.grow_to(1051)
+    whole, subjects = source.export(source.url), source.subjects()
+
+    def paged(request: Request) -> Response | None:
+        return Response(200, forward(source.port, request).body[:1000]) if request.target.startswith("/subjects?") else None
+
+    def without_offsets(request: Request) -> Response:
+        request = request._replace(target=re.sub(r"&offset=\d+", "", request.target))
+        return paged(request) or forward(source.port, request)
+
+    def apicurio(request: Request) -> Response:
+        path = request.target.removeprefix("/apis/ccompat/v6")
+        if path.startswith("/apis/registry/v2/groups/default/artifacts?"):
+            artifacts = [{"id": "api", "type": "OPENAPI"}, *({"id": name, "type": "AVRO"} for name in subjects)]
+            return Response(200, {"artifacts": artifacts, "count": len(artifacts)})
+        if path.endswith("/rules"):
+            return Response(200, ["COMPATIBILITY"] if path.endswith("/a/rules") else [])
+        if path.startswith("/config/"):
+            return Response(200, {"compatibilityLevel": "NONE"})
+        return NOT_FOUND if path.startswith("/schemas?") else without_offsets(request._replace(target=path))
+
+    for change, base in ((paged, ""), (apicurio, "/apis/ccompat/v6")):
+        with Gateway(source.port, change) as gateway:
+            same(source.export(gateway.url + base), whole, change.__name__)
+            same(len(json.loads(source.ottla("schemas list --json", gateway.url + base))), 1050)
+    with Gateway(source.port, without_offsets) as gateway:
+        require("some may be missing" in source.export(gateway.url)[0], "a cut list has no warning")
+
+
+STEPS = [reads_are_retried_within_limits, a_signal_ends_a_throttled_export, requests_pass_a_proxy, tokens_come_with_cluster_and_pool,
+         what_karapace_has_rewritten_is_named, a_refused_version_is_the_only_gap, round_trips_hardly_grow, lists_that_are_cut_are_completed]
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    add_option.step(parser)
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
+    *ports, port = free_ports(3)
+    with tempfile.TemporaryDirectory() as directory, Broker(directory, ports=ports, settings=[listener(port)]).format().start() as broker:
+        return run_steps(select_steps(STEPS, arguments.step), Source(broker, port))

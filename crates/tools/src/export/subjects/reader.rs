@@ -1,0 +1,154 @@
+//! Reads the settings and versions of many subjects together.
+
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::folder::subjects::Line;
+use crate::schemas::client::{APICURIO_ARTIFACTS, segment};
+use crate::schemas::listing::Listing;
+use crate::schemas::{Format, RegistryError, SchemaVersion};
+use crate::types::{SortedMap, SortedSet};
+
+pub(super) type Lines = Result<Vec<Line>, RegistryError>;
+type Response = Result<Value, RegistryError>;
+
+/// The response for each subject, from the path that has its name between `before` and `after`.
+fn get_for_each(
+    listing: &Listing<'_>,
+    subjects: &[&str],
+    before: &str,
+    after: &str,
+) -> Vec<Response> {
+    let segments = Vec::from_iter(subjects.iter().map(|subject| segment(subject)));
+    let paths = segments.iter().flatten().map(|name| format!("{before}/{name}{after}"));
+    let mut responses = listing.get_each(&Vec::from_iter(paths)).into_iter();
+    let all = segments.into_iter().filter_map(|name| match name {
+        Ok(_) => responses.next(),
+        Err(error) => Some(Err(error)),
+    });
+    let all = Vec::from_iter(all);
+    debug_assert_eq!(all.len(), subjects.len());
+    all
+}
+
+/// For each subject or context, in their order.
+pub(super) fn configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
+    let responses = get_for_each(listing, scopes, "/config", "");
+    scopes.iter().zip(responses).map(|(scope, response)| config(scope, response)).collect()
+}
+
+/// No line if the scope has no settings of its own.
+pub(super) fn config(scope: &str, response: Response) -> Lines {
+    let Value::Object(mut config) = or_null(response)? else { return Ok(Vec::new()) };
+    config.retain(|_, value| !value.is_null());
+    // Some registries respond with the name that PUT has.
+    if let Some(level) = config.remove("compatibility") {
+        config.entry("compatibilityLevel").or_insert(level);
+    }
+    Ok(vec![Line { subject: scope.to_owned(), config: Some(config), ..Line::default() }])
+}
+
+pub(super) fn is_level_none(lines: &Lines) -> bool {
+    let mut configs = lines.iter().flatten().filter_map(|line| line.config.as_ref());
+    configs.any(|config| config.get("compatibilityLevel").is_some_and(|level| level == "NONE"))
+}
+
+/// Apicurio also reports NONE for a subject that inherits its level. Only its own API tells the two
+/// apart. Returns the subjects for which it has not told.
+pub(super) fn remove_inherited_levels(
+    listing: &Listing<'_>,
+    scopes: &[&str],
+    configs: &mut [Lines],
+) -> Vec<String> {
+    let (subjects, configs): (Vec<&str>, Vec<&mut Lines>) =
+        scopes.iter().copied().zip(configs).filter(|(_, config)| is_level_none(config)).unzip();
+    let responses = get_for_each(listing, &subjects, APICURIO_ARTIFACTS, "/rules");
+    let mut unknown = Vec::new();
+    for ((subject, config), response) in subjects.into_iter().zip(configs).zip(responses) {
+        match response {
+            Ok(Value::Array(rules)) if rules.iter().any(|rule| rule == "COMPATIBILITY") => {}
+            Ok(Value::Array(_)) => *config = Ok(Vec::new()),
+            _ => unknown.push(subject.to_owned()),
+        }
+    }
+    unknown
+}
+
+/// A subject's versions from the registry's list of all.
+pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
+    let by_number =
+        SortedMap::from_iter(versions.iter().map(|found| (number(&found["version"]), found)));
+    let lines = by_number.into_iter().map(|(number, found)| {
+        let number =
+            number.ok_or_else(|| RegistryError::Invalid("a version has no number".into()))?;
+        version(subject, number, found["deleted"] == true, found)
+    });
+    lines.collect()
+}
+
+/// For each subject, in their order, with a request for each version.
+pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
+    let all = get_for_each(listing, subjects, "/subjects", "/versions?deleted=true");
+    let live = get_for_each(listing, subjects, "/subjects", "/versions");
+    let numbers = |list: Value| SortedSet::from_iter(items(&list).filter_map(number));
+    let mut paths = Vec::new();
+    let mut plan = |subject: &str, all: Response, live: Response| -> Result<_, RegistryError> {
+        let (name, all, live) = (segment(subject)?, numbers(all?), numbers(or_null(live)?));
+        paths.extend(
+            all.iter().map(|number| format!("/subjects/{name}/versions/{number}?deleted=true")),
+        );
+        Ok((all, live))
+    };
+    let lists = subjects.iter().zip(all).zip(live);
+    let plans = Vec::from_iter(lists.map(|((subject, all), live)| plan(subject, all, live)));
+    let mut responses = listing.get_each(&paths).into_iter();
+    let lines = subjects.iter().zip(plans).map(|(subject, plan)| -> Lines {
+        let (all, live) = plan?;
+        // All are taken first, so that an error leaves none to the next subject.
+        let own = Vec::from_iter(responses.by_ref().take(all.len()));
+        let found = all.into_iter().zip(own);
+        found
+            .map(|(number, found)| version(subject, number, !live.contains(&number), &found?))
+            .collect()
+    });
+    lines.collect()
+}
+
+fn version(
+    subject: &str,
+    number: i32,
+    deleted: bool,
+    found: &Value,
+) -> Result<Line, RegistryError> {
+    let invalid = |reason: &str| RegistryError::Invalid(format!("version {number} {reason}"));
+    let version = SchemaVersion::deserialize(found).map_err(|_| invalid("is malformed"))?;
+    Format::from_name(&version.schema_type)
+        .ok_or_else(|| invalid("is neither Avro, JSON Schema nor Protobuf"))?;
+    Ok(Line {
+        subject: subject.to_owned(),
+        version: Some(number),
+        id: Some(version.id.ok_or_else(|| invalid("has no id"))?),
+        deleted,
+        schema_type: Some(version.schema_type),
+        schema: Some(version.schema),
+        references: version.references.unwrap_or_default(),
+        metadata: found["metadata"].as_object().cloned(),
+        rule_set: found["ruleSet"].as_object().cloned(),
+        ..Line::default()
+    })
+}
+
+fn number(value: &Value) -> Option<i32> {
+    value.as_i64()?.try_into().ok()
+}
+
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn or_null(response: Response) -> Response {
+    match response {
+        Err(RegistryError::Refused { status: 404, .. }) => Ok(Value::Null),
+        response => response,
+    }
+}
