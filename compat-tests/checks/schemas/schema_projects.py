@@ -16,7 +16,7 @@ from rig import add_option, software
 from rig.broker import Broker, free_ports
 from rig.browser import Browser, Page, wait
 from rig.registry import listener
-from rig.steps import run_steps, select_steps
+from rig.steps import require, run_steps, select_steps
 from rig.values import same
 from rig.view_records import post
 
@@ -81,6 +81,20 @@ class Project:
     def ottla(self, line: str, value: Any = None) -> str:
         return self.run([self.broker.binary, *line.split()], json.dumps(value))
 
+    def refusal(self, line: str, value: Any = None) -> str:
+        try:
+            output = self.ottla(line, value)
+        except RuntimeError as error:
+            return str(error)
+        raise RuntimeError(f"{line} has succeeded: {output}")
+
+    def write_json_schemas(self, files: dict[str, str | list[str]]) -> None:
+        """Each file has a type, or the $refs of its properties a and b."""
+        for name, kind in files.items():
+            schema = {"type": kind} if isinstance(kind, str) else {"type": "object", "properties": {key: {"$ref": ref} for key, ref in zip("ab", kind)}}
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(json.dumps({"$schema": "http://json-schema.org/draft-07/schema#", **schema}))
+
     def client(self, topic: str, **plan: Any) -> Any:
         """The topic's last value."""
         plan = {"broker": self.broker.address, "url": self.url, "topic": topic, **plan}
@@ -136,6 +150,41 @@ def serializers_find_what_was_registered(project: Project) -> None:
     same(project.ottla("schemas list"), subjects)
 
 
+def a_draft_tells_the_format(project: Project) -> None:
+    project.write_json_schemas({"drafts/order.json": "string"})
+    same(len({project.ottla(f"schemas register draft {words}") for words in ("drafts/order.json", "drafts", "drafts/order.json -t json")}), 1)
+    require("add --type" in project.refusal("schemas register draft json/common/numbers.json"), "a format was guessed")
+
+
+def json_references_lead_out_of_their_folder(project: Project) -> None:
+    project.write_json_schemas({"up/events/e.json": ["../common/money.json"], "up/common/money.json": ["currency.json"], "up/common/currency.json": "string"})
+    project.ottla("schemas register up-value up/events/e.json -t json")
+    project.ottla("produce up -s up-value", {"a": {"a": "EUR"}})
+    same(project.client("up"), {"a": {"a": "EUR"}})
+
+
+def json_references_can_be_namesakes(project: Project) -> None:
+    project.write_json_schemas({
+        "ids/orders/id.json": "integer", "ids/orders/order.json": ["id.json"], "ids/users/id.json": "string", "ids/users/user.json": ["id.json"],
+        "ids/both.json": ["orders/order.json", "users/user.json"], "ids/orders/mixed.json": ["id.json", "../users/user.json"],
+        "ids/key.json": "string", "ids/orders/key.json": "integer", "ids/orders/keys.json": ["key.json", "../key.json"]})
+    for file, subjects, valid, invalid in (
+        ("orders/order", ["id.json"], {"a": 1}, {"a": "x"}),
+        ("users/user", ["users/id.json"], {"a": "x"}, {"a": 1}),
+        ("orders/keys", ["orders/key.json", "key.json"], {"a": 1, "b": "x"}, {"b": 1}),
+        ("both", ["orders/order.json", "users/user.json", "users/id.json", "orders/id.json"], {"a": {"a": 1}, "b": {"a": "x"}}, {"b": {"a": 1}}),
+    ):
+        topic = Path(file).name
+        same(*(project.ottla(f"schemas register {topic}-value ids/{file}.json -t json") for _ in range(2)))
+        same([each["subject"] for each in json.loads(project.ottla(f"schemas show {topic}-value --json"))["references"]], subjects)
+        project.ottla(f"produce {topic} -s {topic}-value", valid)
+        project.refusal(f"produce {topic} -s {topic}-value", invalid)
+        same(project.client(topic), valid)
+    require("would know both" in project.refusal("schemas register mixed ids/orders/mixed.json"), "one name stands for two files")
+    project.write_json_schemas({"ids/users/id.json": "boolean"})
+    require("users/id.json would refuse" in project.refusal("schemas register new ids/users/user.json"), "an incompatible change was taken")
+
+
 def the_page_reads_with_a_project(project: Project) -> None:
     page = project.page
     project.client("shown", url=None, write=PROTOBUF_ORDER, **PROTOBUF)
@@ -183,7 +232,8 @@ def the_broker_limits_the_files(project: Project) -> None:
 
 
 STEPS = [records_without_a_registry, serializers_find_what_was_registered, the_page_reads_with_a_project, the_page_writes_the_message_of_the_topic,
-         deserializers_read_the_samples, the_broker_limits_the_files]
+         deserializers_read_the_samples, the_broker_limits_the_files, a_draft_tells_the_format, json_references_lead_out_of_their_folder,
+         json_references_can_be_namesakes]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 
 use super::client::{SchemaReference, malformed, segment};
 use super::listing::{Listing, Versions};
-use super::loader::text_of;
+use super::loader::{declares_json_schema, text_of};
 use super::options::{ImportOption, RegistryOption};
 use super::{Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion};
 use crate::client_config::ClientConfig;
@@ -101,7 +101,7 @@ struct NewSchema {
     message: Option<String>,
     #[command(flatten)]
     imports: ImportOption,
-    /// avro, protobuf or json; needed unless the file ends in .avsc, .proto or .schema.json.
+    /// avro, protobuf or json; needed unless the file ends in .avsc, .proto or .schema.json, or has a $schema.
     #[arg(short = 't', long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
     /// A schema that it uses, by Avro's full name, the import path or the $ref; may be repeated.
@@ -149,8 +149,11 @@ impl NewSchema {
         let is_pipe =
             name == "-" || self.file.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
         let mut registration = match is_pipe || !self.reference.is_empty() {
-            true => self.read_alone(format.ok_or_else(needs_type)?)?,
-            false => self.load(format)?.without_refused_references(registry),
+            true => self.read_alone(format)?,
+            false => self
+                .load(format)?
+                .apart_from_namesakes(registry)
+                .without_refused_references(registry),
         };
         registration.normalize = self.normalize;
         for warning in &registration.warnings {
@@ -164,7 +167,12 @@ impl NewSchema {
         let loader =
             Loader::on_disk(std::slice::from_ref(&self.file), &self.imports.proto_path, format);
         let loader = match loader {
-            Ok(loader) if format.is_none() && !loader.knows_format() => return Err(needs_type()),
+            Ok(loader) if format.is_none() && !loader.knows_format() => {
+                return match loader.declares_json_schema() {
+                    true => self.load(Some(Format::Json)),
+                    false => Err(needs_type()),
+                };
+            }
             Err(reason) if format.is_none() => {
                 return Err(Failure::Usage(format!(
                     "{}; for other text, {NEEDS_TYPE}",
@@ -176,7 +184,11 @@ impl NewSchema {
         Registration::load(&self.subject, loader, self.message.as_deref()).map_err(told)
     }
 
-    fn read_alone(&self, format: Format) -> Result<Registration, Failure> {
+    fn read_alone(&self, format: Option<Format>) -> Result<Registration, Failure> {
+        // The error must not wait for the end of a pipe.
+        if format.is_none() && !self.file.is_file() {
+            return Err(needs_type());
+        }
         if self.message.is_some() || !self.imports.proto_path.is_empty() {
             return Err(Failure::Usage("--message and -I need a file, and no --reference".into()));
         }
@@ -186,6 +198,9 @@ impl NewSchema {
             true => _ = io::stdin().read_to_end(&mut bytes)?,
             false => bytes = std::fs::read(&self.file).map_err(|error| told(&error.to_string()))?,
         }
+        let is_json =
+            || text_of(Format::Json, &bytes).is_ok_and(|text| declares_json_schema(&text));
+        let format = format.or_else(|| is_json().then_some(Format::Json)).ok_or_else(needs_type)?;
         let text = text_of(format, &bytes).map_err(|reason| told(&reason))?;
         // A registry takes an empty text for the subject's latest schema.
         if text.trim().is_empty() {

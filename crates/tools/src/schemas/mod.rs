@@ -15,6 +15,7 @@ pub(crate) mod given_schema;
 pub(crate) mod listing;
 mod loader;
 mod login;
+mod namesakes;
 pub(crate) mod options;
 mod registration;
 mod remote;

@@ -1,9 +1,12 @@
 //! Registers a schema with the files that it uses, or tells whether a registry would take them.
 
+use std::path::PathBuf;
+
 use ottla_schemas::project::{Unit, is_builtin_import, outline};
 use ottla_schemas::{Budget, Format, Policy, Reference, Schema, SchemaError};
 
 use super::client::{SchemaReference, context_of, invalid};
+use super::namesakes::longer_subject;
 use super::{Loader, Project, RegistryClient, RegistryError, SchemaVersion};
 use crate::types::SortedSet;
 
@@ -13,6 +16,8 @@ pub struct Registration {
     units: Vec<Unit>,
     /// The texts of the units as their files have them.
     written: Vec<String>,
+    /// The usual subject and the path of each JSON Schema.
+    json_files: Vec<(String, PathBuf)>,
     /// The schema is also valid without its references, which only serve its options.
     stands_alone: bool,
     pub(super) subject: String,
@@ -34,6 +39,7 @@ impl Registration {
             format,
             units: vec![Unit { name: subject.into(), text, references: Vec::new() }],
             written: Vec::new(),
+            json_files: Vec::new(),
             stands_alone: false,
             subject: subject.into(),
             named_references: references,
@@ -65,6 +71,23 @@ impl Registration {
         Self { warnings: vec![warning], ..Self::of_text(subject, format, text, Vec::new()) }
     }
 
+    /// If the registry would refuse, references whose subjects belong to other files get their own.
+    pub(crate) fn apart_from_namesakes(mut self, registry: &RegistryClient<'_>) -> Self {
+        if self.json_files.len() < 2 || !matches!(self.incompatibilities(registry), Ok(Some(_))) {
+            return self;
+        }
+        let (context, last) = (context_of(&self.subject), self.units.len() - 1);
+        for (subject, file) in &self.json_files {
+            if let Some(at) = self.units[..last].iter().position(|unit| unit.name == *subject)
+                && let Some(longer) = longer_subject(registry, context, subject, file)
+                && !self.subjects().contains(&[context, &longer].concat())
+            {
+                self.units[at].name = longer;
+            }
+        }
+        self
+    }
+
     /// Leaves out the references if the schema does not need them, and only they would be refused.
     pub(super) fn without_refused_references(self, registry: &RegistryClient<'_>) -> Self {
         if let (true, [_, .., text]) = (self.stands_alone, &self.written[..])
@@ -81,6 +104,7 @@ impl Registration {
     fn of_project(subject: &str, project: &Project) -> Result<Self, String> {
         let mut this = Self::of_text(subject, project.format(), String::new(), Vec::new());
         this.units = project.units()?;
+        this.json_files = project.json_files_on_disk();
         this.written = this.units.iter().map(|unit| unit.text.clone()).collect();
         this.warnings = [&project.warnings[..], &project.gaps].concat();
         if !project.gaps.is_empty() {

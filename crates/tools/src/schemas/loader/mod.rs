@@ -21,8 +21,9 @@ use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES};
 use self::choice::{Choice, choices};
 use self::project::Member;
 pub use self::project::Project;
-pub(super) use self::source::text_of;
+pub(super) use self::project::subject_of_path;
 use self::source::{Source, ending, format_of, is_descriptor_set, short_name};
+pub(super) use self::source::{declares_json_schema, text_of};
 use self::store::Store;
 use crate::types::SortedSet;
 
@@ -191,6 +192,10 @@ impl Loader {
         !self.candidates.iter().any(|it| it.format == Format::Avro && ending(&it.path) == "json")
     }
 
+    pub(super) fn declares_json_schema(&self) -> bool {
+        self.candidates.iter().any(|file| declares_json_schema(&file.text))
+    }
+
     /// The format and text of the schema, unless it is to be chosen from several files.
     pub(super) fn single_file(&self) -> Option<(Format, String)> {
         let file =
@@ -201,7 +206,7 @@ impl Loader {
     /// `type_name` is the full or short name of a type, or the path of one of the files.
     pub fn load(mut self, type_name: Option<&str>) -> Result<Project, String> {
         let candidates = self.candidates.clone();
-        let mut project = Project::default();
+        let mut project = Project { is_on_disk: self.store.uses_disk, ..Project::default() };
         let (main, type_name) = match type_name {
             Some(name) => self.choose_anywhere(name, &mut project)?,
             None if self.is_single_file => (Rc::clone(&candidates[0]), None),

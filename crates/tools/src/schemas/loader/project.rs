@@ -1,6 +1,6 @@
 //! The files that belong to a schema, as one parsed schema or as the schemas for a registry.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use ottla_schemas::project::{Unit, is_builtin_import, join_uri, outline};
@@ -8,7 +8,7 @@ use ottla_schemas::{Format, Reference, Schema};
 
 use super::source::Source;
 use super::store::simplified;
-use crate::types::{SortedMap, SortedSet};
+use crate::types::SortedMap;
 
 /// A longer `$id` is not copied into the name of each reference.
 const MAX_URI_BYTES: usize = 1000;
@@ -33,6 +33,7 @@ pub struct Project {
     pub(super) main: usize,
     /// Files whose types a record may have in an `Any` or as extensions.
     pub(super) unused: Vec<Rc<Source>>,
+    pub(super) is_on_disk: bool,
 }
 
 impl Project {
@@ -82,26 +83,61 @@ impl Project {
             let names: Vec<_> = outer.map(|it| it.name.as_str()).collect();
             return self.schema()?.avro_units(&names).map_err(|error| self.error(&error));
         }
-        let mut units = Units { project: self, all: Vec::new(), by_name: SortedMap::new() };
+        let mut units = Units {
+            project: self,
+            json_subjects: self.json_subjects(),
+            all: Vec::new(),
+            by_name: SortedMap::new(),
+        };
         units.add(self.name.clone(), self.main)?;
         if self.format() == Format::Json {
-            add_resolved_names(&mut units.all);
+            add_resolved_names(&mut units.all)?;
         }
         Ok(units.all)
     }
 
-    /// The import path; for a `$ref`, the path from the folder that the file shares with the main one.
-    fn subject(&self, import: &str, file: &Source) -> String {
-        let shared = self.main().path.ancestors().find_map(|it| file.path.strip_prefix(it).ok());
-        let path =
-            shared.filter(|_| file.format == Format::Json).unwrap_or_else(|| Path::new(import));
-        simplified(path).to_string_lossy().replace('\\', "/")
+    /// The subject and the path of each JSON Schema. None for uploads, whose paths must not be opened.
+    pub fn json_files_on_disk(&self) -> Vec<(String, PathBuf)> {
+        let paths = self.members.iter().map(|member| member.file.path.clone());
+        self.json_subjects().into_iter().zip(paths).filter(|_| self.is_on_disk).collect()
     }
+
+    /// For each member, its path from the folder that it shares with the main file. Where that is the
+    /// same for different files, the path counts from the folder that all members share.
+    fn json_subjects(&self) -> Vec<String> {
+        if self.format() != Format::Json {
+            return Vec::new();
+        }
+        let files = || self.members.iter().map(|member| &*member.file);
+        let folders = || self.main().path.ancestors();
+        let name =
+            |file: &Source, folder: &Path| file.path.strip_prefix(folder).ok().map(subject_of_path);
+        let short =
+            Vec::from_iter(files().map(|file| folders().find_map(|folder| name(file, folder))));
+        let root = folders().find(|folder| files().all(|file| file.path.starts_with(folder)));
+        let subjects = files().zip(&short).map(|(file, own)| {
+            let clashes =
+                files().zip(&short).any(|(other, name)| name == own && other.text != file.text);
+            let subject =
+                if clashes { root.and_then(|root| name(file, root)) } else { own.clone() };
+            // On Windows, the file can be on another drive.
+            subject.unwrap_or_default()
+        });
+        subjects.collect()
+    }
+}
+
+pub fn subject_of_path(path: &Path) -> String {
+    simplified(path).to_string_lossy().replace('\\', "/")
+}
+
+fn ambiguous(name: &str, first: &str, second: &str) -> String {
+    format!("a registry would know both {first} and {second} as {name:.200}")
 }
 
 /// Deserializers resolve a `$ref` within a reference against that one's URI, and look the result up
 /// among the names of all references. So the main schema also gets those names.
-fn add_resolved_names(units: &mut [Unit]) {
+fn add_resolved_names(units: &mut [Unit]) -> Result<(), String> {
     let id_of = |unit: &Unit| {
         let ids = outline(Format::Json, &unit.text).map(|it| it.types).unwrap_or_default();
         ids.into_iter()
@@ -112,20 +148,45 @@ fn add_resolved_names(units: &mut [Unit]) {
     let ids: Vec<_> = units.iter().map(id_of).collect();
     let resolved = |base: &str, uri: &str| join_uri(base, uri).trim_start_matches('/').to_owned();
     let last = units.len() - 1;
-    let mut names: SortedSet<_> =
-        units.iter().flat_map(|it| &it.references).map(|it| it.0.clone()).collect();
+    // The units that each name stands for. Files in two folders can both refer to their `id.json`.
+    let mut names = SortedMap::<String, Vec<usize>>::new();
+    for (name, used) in units.iter().flat_map(|unit| &unit.references) {
+        names.entry(name.clone()).or_default().push(*used);
+    }
+    let has_namesakes =
+        names.values().any(|all| all.iter().any(|at| units[*at].text != units[all[0]].text));
+    let mut for_python = Vec::new();
     let mut uris = vec![String::new(); units.len()];
     for at in (0..=last).rev() {
         let base = ids[at].as_ref().map_or_else(|| uris[at].clone(), |id| resolved(&uris[at], id));
         for (name, used) in units[at].references.clone() {
             let uri = resolved(&base, &name);
             let is_known = at == last || ids[used].as_ref() == Some(&uri);
-            if !is_known && names.insert(uri.clone()) {
-                units[last].references.push((uri.clone(), used));
+            // A registry keeps one schema for each name, so namesakes need URIs that are theirs alone.
+            let looked_up = [&uri, if at == last { &name } else { &uri }];
+            let mut owners = looked_up.iter().filter_map(|name| names.get(*name)).flatten();
+            if has_namesakes
+                && let Some(other) = owners.find(|other| units[**other].text != units[used].text)
+            {
+                return Err(ambiguous(&uri, &units[*other].name, &units[used].name));
+            }
+            if !is_known {
+                if !names.contains_key(&uri) {
+                    names.insert(uri.clone(), vec![used]);
+                    units[last].references.push((uri.clone(), used));
+                }
+                // Python drops the steps that lead above a relative base.
+                for_python.push((uri.trim_start_matches("../").to_owned(), used));
             }
             uris[used] = uri;
         }
     }
+    for (uri, used) in for_python {
+        if names.insert(uri.clone(), vec![used]).is_none() {
+            units[last].references.push((uri, used));
+        }
+    }
+    Ok(())
 }
 
 fn reference<'a>(name: &'a str, file: &'a Source) -> Reference<'a> {
@@ -134,6 +195,8 @@ fn reference<'a>(name: &'a str, file: &'a Source) -> Reference<'a> {
 
 struct Units<'a> {
     project: &'a Project,
+    /// For each member; empty in other formats.
+    json_subjects: Vec<String>,
     all: Vec<Unit>,
     /// The member that each name of a reference or subject stands for.
     by_name: SortedMap<String, usize>,
@@ -150,13 +213,16 @@ impl Units<'_> {
             let used = used.ok_or_else(|| file.error(&cycle()))?;
             debug_assert!(used < member);
             let other = &members[used].file;
-            let subject = self.project.subject(import, other);
+            let of_json =
+                self.json_subjects.get(used).filter(|subject| !subject.is_empty()).cloned();
+            // The name of a `$ref` is checked when it is resolved.
+            let import_name = of_json.is_none().then_some(import);
+            let subject = of_json.unwrap_or_else(|| subject_of_path(Path::new(import)));
             // A registry keeps one schema for each name, also across the references of references.
-            for name in [import, &subject] {
+            for name in import_name.into_iter().chain([&subject]) {
                 let first = &members[*self.by_name.entry(name.clone()).or_insert(used)].file;
                 if first.text != other.text {
-                    let both = format!("{} and {}", first.name, other.name);
-                    return Err(format!("a registry would know both {both} as {name:.200}"));
+                    return Err(ambiguous(name, &first.name, &other.name));
                 }
             }
             let known = self.all.iter().position(|unit| unit.name == subject);

@@ -95,6 +95,12 @@ pub fn format_of(path: &Path) -> Option<Format> {
     }
 }
 
+/// True if the text's `$schema` names a draft. Editors also read that key in other files.
+pub fn declares_json_schema(text: &str) -> bool {
+    let root: serde_json::Value = serde_json::from_slice(text.as_bytes()).unwrap_or_default();
+    root["$schema"].as_str().is_some_and(|uri| uri.contains("://json-schema.org/"))
+}
+
 /// By its name. A file that the user names is known by its content.
 pub fn is_descriptor_set(path: &Path) -> bool {
     let endings = ["desc", "dsc", "pb", "binpb", "protoset", "protobin", "fds", "descriptor"];

@@ -26,7 +26,7 @@ const SCHEMA_FOLDERS: &str = "avro avsc proto protos protobuf schema schemas res
 
 #[derive(Default)]
 pub struct Store {
-    uses_disk: bool,
+    pub uses_disk: bool,
     /// What was sent, and the texts of a descriptor set, which counts as their folder.
     memory: SortedMap<PathBuf, Vec<u8>>,
     sources: SortedMap<PathBuf, Rc<Source>>,
