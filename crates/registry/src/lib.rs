@@ -12,6 +12,7 @@
 //! written first; `store` explains how the log decides that. The HTTP server is the caller's.
 
 mod content;
+mod difference;
 mod draft;
 mod error;
 mod record;

@@ -127,6 +127,29 @@ fn link(number: u32, subject: Option<&str>) -> Value {
 }
 
 #[test]
+fn a_failed_look_up_names_the_first_difference() {
+    let proto = |kind: &str| {
+        let text = format!("syntax = 'proto3'; message M {{ {kind} next = 1; }}");
+        json!({ "schemaType": "PROTOBUF", "schema": text })
+    };
+    let of_java = json!({ "schema": r#"{"type": "string", "avro.java.string": "String"}"# });
+    let titled = |end: &str| json!({ "schemaType": "JSON", "schema": json!({ "title": "€".repeat(20) + &end.repeat(20) }).to_string() });
+    for (stored, sent, words) in [
+        (proto("M"), proto(".M"), "`.M next = 1;` where the latest version, 1, has `M next = 1;`"),
+        (avro("string"), of_java, "avro.java.string"),
+        (titled("€"), titled("₤"), "use.latest.version=true"),
+        (avro("string"), proto("M"), "PROTOBUF where the latest version, 1, has AVRO"),
+    ] {
+        let mut node = Node::default();
+        node.register("s", &stored);
+        assert_eq!(node.send("POST /subjects/s", &sent), 40403);
+        let body = node.decide("POST /subjects/s", sent.to_string().into()).response.body;
+        let body = String::from_utf8(body).unwrap();
+        assert!(body.contains("\"Schema not found") && body.contains(words), "{body}");
+    }
+}
+
+#[test]
 fn equal_schemas_have_one_id_in_each_context() {
     let mut node = Node::default();
     for (subject, name, id) in

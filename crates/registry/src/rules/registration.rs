@@ -11,6 +11,7 @@ use super::reading::Description;
 use super::settings::IMPORT;
 use super::{Call, Decided, Decision, Stop, commit, no_schema, no_version, parse_version, respond};
 use crate::content::{Content, Metadata, Reference, RuleSet, VERSION_PROPERTY};
+use crate::difference;
 use crate::error::{Code, Error};
 use crate::record::{Entry, Record};
 use crate::request::{Fields, Right};
@@ -120,7 +121,19 @@ impl<'a> Call<'a> {
             }
         }
         self.existing(subject, with_deleted)?;
-        Err(no_schema().into())
+        let mut error = no_schema();
+        if let Some(hint) = self.hint(subject, submission) {
+            error.message += &format!(". Hint: {hint}");
+        }
+        Err(error.into())
+    }
+
+    /// It uses the text that the search has printed, and asks for no further task.
+    fn hint(&self, subject: &str, submission: Submission) -> Option<String> {
+        let latest = self.state.latest(subject)?;
+        let sent = self.content(subject, submission, true).ok()?;
+        let (_, _, printed) = self.results.printed.as_ref()?;
+        Some(difference::hint(&sent, &printed.as_ref().ok()?.text, &latest.content, latest.number))
     }
 
     fn look_up_in(
