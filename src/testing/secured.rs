@@ -110,6 +110,7 @@ impl SecuredCluster {
     pub fn client(&self) -> Client {
         let settings = ClientSettings {
             bootstrap_servers: vec![(self.address().ip().to_string(), self.address().port())],
+            address_map: Default::default(),
             controllers: false,
             client_id: "test".to_owned(),
             request_timeout: Duration::from_secs(60),

@@ -66,7 +66,9 @@ impl Client {
             let request = request.clone();
             Box::new(move |exchange| encode_up_to(exchange, i16::MAX, &request))
         };
+        self.route.is_quiet.set(true);
         self.poll_peers(broker, &encoder, &|reply| Ok(is_visible(&decode(reply)?)));
+        self.route.is_quiet.set(false);
     }
 
     /// Not generic, so that it is compiled once.

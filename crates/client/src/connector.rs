@@ -1,21 +1,29 @@
 //! Connects to a broker and logs in. Finds out why, if the broker closes a connection without a word.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Address, ClientError, ClientSettings};
+use super::route::{Route, address_text, advice};
+use super::{Address, ClientError, ClientSettings, metadata_request};
 use crate::network::client::{
     CallError, Channel as _, Framed, FramingError, Security, connect, encrypt, handshake,
 };
 use crate::network::exchange::{Exchange, Handshake, HandshakeError};
+use crate::protocol::Message as _;
+use crate::protocol::messages::metadata_request::MetadataRequest;
+use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::security::tls::explain_io;
 use crate::sys::clock::{wall_now, within};
 
 const WITHOUT_TLS: &str = "the listener does not use TLS; check security.protocol";
+/// A private address often drops packets, so the advice about tunnels does not wait for the timeout.
+const ADVICE_DELAY: Duration = Duration::from_secs(2);
+/// First version of Metadata with the cluster's id.
+const CLUSTER_ID_FROM: i16 = 2;
 
 /// A connection that is authenticated, and for which the API versions are known.
 type Opened = Result<(Framed, Exchange), ClientError>;
@@ -28,6 +36,7 @@ pub type Opening = Pin<Box<dyn Future<Output = Opened>>>;
 pub struct Connector {
     pub address: Address,
     pub settings: Rc<ClientSettings>,
+    pub route: Rc<Route>,
     /// Limits each step and not their sum, because a step begins only when the caller polls.
     pub timeout: Duration,
 }
@@ -35,7 +44,85 @@ pub struct Connector {
 impl Connector {
     /// Opens a connection with the client's TLS and SASL.
     pub fn open(&self) -> Opening {
-        self.clone().open_with(self.settings.security.clone())
+        let opening = self.clone().open_with(self.settings.security.clone());
+        if !self.is_advertised() {
+            return opening;
+        }
+        let this = self.clone();
+        Box::pin(async move {
+            let opened = opening
+                .await
+                .inspect_err(|_| this.route.note_trouble(&this.address, &this.settings));
+            let (mut channel, mut exchange) = opened?;
+            // Controllers do not serve Metadata.
+            if !this.settings.controllers {
+                let id = this.cluster_id(&mut channel, &mut exchange).await?;
+                this.compare_cluster(id).await?;
+            }
+            this.route.note_reached(&this.address);
+            Ok((channel, exchange))
+        })
+    }
+
+    /// False if the user has named the address, or the client runs in a node.
+    fn is_advertised(&self) -> bool {
+        self.settings.local.is_none() && !self.route.given.contains(&self.address)
+    }
+
+    fn target(&self) -> &Address {
+        self.settings.address_map.get(&self.address).unwrap_or(&self.address)
+    }
+
+    async fn cluster_id(
+        &self,
+        channel: &mut Framed,
+        exchange: &mut Exchange,
+    ) -> Result<Option<String>, ClientError> {
+        let Some(version @ CLUSTER_ID_FROM..) = exchange.version::<MetadataRequest>() else {
+            return Ok(None);
+        };
+        // Without topics it creates none, and old versions cannot forbid that.
+        let request = exchange.request(version, &metadata_request(Some(&[]), true));
+        let frame =
+            within(self.timeout, channel.exchange(request.map_err(ClientError::Request)?)).await;
+        let frame = frame.ok_or_else(|| self.unreachable(io::ErrorKind::TimedOut.into()))?;
+        let mut body =
+            exchange.response::<MetadataRequest>(version, frame.map_err(channel_error)?)?;
+        let response = MetadataResponse::decode(&mut body, version).map_err(ClientError::Answer)?;
+        Ok(response.cluster_id.as_ref().map(ToString::to_string))
+    }
+
+    /// Fails unless the bootstrap servers have this id.
+    async fn compare_cluster(&self, id: Option<String>) -> Result<(), ClientError> {
+        let Some(id) = id.filter(|id| self.route.cluster_id.borrow().as_ref() != Some(id)) else {
+            return Ok(());
+        };
+        // They are asked again, since a temporary broker has a new id after each start.
+        let mut expected = Err(ClientError::NoServers);
+        for address in self.route.given.iter().cloned() {
+            let server = Self { address, ..self.clone() };
+            expected = match server.open().await {
+                Ok((mut channel, mut exchange)) => {
+                    server.cluster_id(&mut channel, &mut exchange).await
+                }
+                Err(error) => Err(error),
+            };
+            if expected.is_ok() {
+                break;
+            }
+        }
+        match expected? {
+            Some(expected) if expected != id => Err(ClientError::OtherCluster(format!(
+                "Cluster {expected:?} advertises {}, but the broker at {} belongs to another cluster, {id:?}. {}",
+                address_text(&self.address),
+                address_text(self.target()),
+                advice(&self.address)
+            ))),
+            _ => {
+                self.route.cluster_id.replace(Some(id));
+                Ok(())
+            }
+        }
     }
 
     fn open_with(self, mut security: Security) -> Opening {
@@ -55,8 +142,19 @@ impl Connector {
     }
 
     async fn connect(&self, security: &Security) -> Result<Framed, ClientError> {
-        let (host, port) = &self.address;
-        let socket = connect(host, *port, self.timeout).await.map_err(|it| self.unreachable(it))?;
+        let (host, port) = self.target();
+        let mut connecting = pin!(connect(host, *port, self.timeout));
+        let socket = match within(ADVICE_DELAY, &mut connecting).await {
+            Some(socket) => socket,
+            None => {
+                if self.is_advertised() {
+                    self.route.note_trouble(&self.address, &self.settings);
+                }
+                connecting.await
+            }
+        };
+        let socket = socket.map_err(|it| self.unreachable(it))?;
+        let (host, _) = &self.address;
         let cause = match within(self.timeout, encrypt(socket, host, security.tls.as_deref())).await
         {
             Some(Ok(socket)) => return Ok(Framed::new(socket)),
@@ -139,7 +237,7 @@ impl Connector {
     }
 
     fn unreachable(&self, source: io::Error) -> ClientError {
-        let (host, port) = self.address.clone();
+        let (host, port) = self.target().clone();
         ClientError::Unreachable { host, port, source }
     }
 

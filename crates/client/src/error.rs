@@ -24,6 +24,9 @@ pub enum ClientError {
     /// TLS or the login has failed, and would again. The text has the address and the cause.
     #[error("{0}")]
     Authentication(String),
+    /// An advertised address leads to a broker of another cluster.
+    #[error("{0}")]
+    OtherCluster(String),
     /// The connection was lost.
     #[error("The connection to the broker failed: {0}")]
     Io(#[from] io::Error),
@@ -63,6 +66,7 @@ impl Clone for ClientError {
                 Self::Unreachable { host: host.clone(), port: *port, source: copy(source) }
             }
             Self::Authentication(text) => Self::Authentication(text.clone()),
+            Self::OtherCluster(text) => Self::OtherCluster(text.clone()),
             Self::Io(error) => Self::Io(copy(error)),
             Self::NotKafka => Self::NotKafka,
             Self::NoServers => Self::NoServers,

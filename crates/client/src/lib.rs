@@ -28,6 +28,7 @@ pub mod offsets;
 pub mod partitioner;
 mod pipeline;
 pub mod producer;
+mod route;
 mod runtime;
 mod session;
 pub mod share_consumer;
@@ -58,6 +59,7 @@ pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
 use self::link::{decode, encode_up_to};
 use self::metadata::Metadata;
+use self::route::Route;
 use self::runtime::Runtime;
 use crate::network::client::Security;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
@@ -93,6 +95,8 @@ const TRANSACTION: i8 = 1;
 pub struct ClientSettings {
     /// Hosts and ports of some brokers.
     pub bootstrap_servers: Vec<(String, u16)>,
+    /// Where to connect in place of an address. TLS still checks the original host.
+    pub address_map: SortedMap<Address, Address>,
     /// The bootstrap servers are controllers, and so are all nodes that the client finds.
     pub controllers: bool,
     /// The client id in requests.
@@ -145,8 +149,9 @@ pub struct Client {
     first_server: usize,
     /// Those that have not shown a change in time. A tool with many changes loses that time once.
     skipped_peers: SortedSet<Peer>,
-    /// Called with warnings, such as that a broker cannot be reached.
-    report: Box<dyn FnMut(&str)>,
+    route: Rc<Route>,
+    /// A fork does not repeat that a broker cannot be reached.
+    is_fork: bool,
     /// Not 0 after a request to stop.
     stop: Arc<AtomicUsize>,
 }
@@ -160,6 +165,7 @@ impl Client {
         report: Box<dyn FnMut(&str)>,
     ) -> Self {
         Self {
+            route: Rc::new(Route::new(&settings, report)),
             settings: Rc::new(settings),
             clock,
             runtime: Rc::default(),
@@ -172,7 +178,7 @@ impl Client {
             first: None,
             first_server: 0,
             skipped_peers: SortedSet::new(),
-            report,
+            is_fork: false,
             stop: Arc::default(),
         }
     }
@@ -182,6 +188,7 @@ impl Client {
     pub fn of(address: std::net::SocketAddr) -> Self {
         let settings = ClientSettings {
             bootstrap_servers: vec![(address.ip().to_string(), address.port())],
+            address_map: SortedMap::new(),
             controllers: false,
             client_id: "test".to_owned(),
             request_timeout: Duration::from_secs(60),
@@ -198,6 +205,8 @@ impl Client {
             runtime: Rc::clone(&self.runtime),
             own_addresses: self.own_addresses.clone(),
             stop: self.stop_flag(),
+            route: Rc::clone(&self.route),
+            is_fork: true,
             ..Self::new((*self.settings).clone(), Arc::clone(&self.clock), Box::new(|_| {}))
         }
     }
@@ -213,7 +222,9 @@ impl Client {
     }
 
     fn report(&mut self, warning: &str) {
-        (self.report)(warning);
+        if !self.is_fork {
+            self.route.report(warning);
+        }
     }
 
     /// Connects to a broker at this address instead of the one that the cluster advertises.
@@ -350,6 +361,7 @@ impl Client {
         };
         self.brokers = metadata.brokers.iter().map(address).collect();
         self.controller = metadata.controller_id;
+        self.route.learn(&metadata);
         Ok(metadata)
     }
 

@@ -117,7 +117,12 @@ impl Link {
     /// A link that connects when it is polled. `timeout` limits each step of that.
     pub fn new(client: &Client, address: &Address, timeout: Duration) -> Self {
         let settings = Rc::clone(&client.settings);
-        let connector = Connector { address: address.clone(), settings, timeout };
+        let connector = Connector {
+            address: address.clone(),
+            settings,
+            route: Rc::clone(&client.route),
+            timeout,
+        };
         Self {
             exchange: Exchange::new(String::new()),
             responses: VecDeque::new(),

@@ -35,7 +35,7 @@ pub struct Session<K> {
     changes_any: bool,
     /// Since when addresses are unreachable; `None` after the report.
     unreachable: SortedMap<Address, Option<Duration>>,
-    /// A failed authentication, which ends the session.
+    /// A failed authentication or another cluster, which ends the session.
     failure: Option<ClientError>,
 }
 
@@ -230,7 +230,10 @@ impl<K> Session<K> {
     fn update_metadata(&mut self, reply: Reply) -> Result<(), ClientError> {
         (self.refresh.is_in_flight, self.refresh.last) = (false, self.now());
         match decode::<MetadataResponse>(reply) {
-            Ok(response) if !response.brokers.is_empty() => self.metadata.update(&response),
+            Ok(response) if !response.brokers.is_empty() => {
+                self.client.route.learn(&response);
+                self.metadata.update(&response);
+            }
             Err(error) if !error.may_pass() && self.metadata.version == 0 => return Err(error),
             _ => (self.refresh.is_urgent, self.changes_any) = (true, true),
         }
@@ -238,7 +241,7 @@ impl<K> Session<K> {
     }
 
     fn report(&mut self, error: &ClientError) {
-        if let ClientError::Authentication(_) = error {
+        if let ClientError::Authentication(_) | ClientError::OtherCluster(_) = error {
             self.failure = Some(error.clone());
         }
         let ClientError::Unreachable { host, port, .. } = error else { return };

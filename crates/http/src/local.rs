@@ -50,6 +50,7 @@ impl LocalConnections {
         let connect = Arc::new(move || self.open(&parts, &session, &runtime));
         ClientSettings {
             bootstrap_servers: vec![own.clone()],
+            address_map: Default::default(),
             controllers: false,
             client_id: "ottla-view".to_owned(),
             request_timeout: timeout,

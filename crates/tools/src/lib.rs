@@ -219,6 +219,9 @@ struct Connect {
     /// Property file with settings of the client.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Connect to the second address in place of the first, as for a tunnel.
+    #[arg(long, value_name = "HOST:PORT=HOST:PORT")]
+    map_address: Vec<String>,
 }
 
 /// Settings of a client, from a file and from options.
@@ -239,6 +242,7 @@ fn warn_of_paths(text: &str) {
 }
 
 fn parse_properties(text: &str) -> Properties {
+    let text = &client_config::librdkafka::escape_backslashes(text);
     warn_of_paths(text);
     properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
 }
@@ -255,6 +259,17 @@ fn pairs(texts: &[String]) -> Properties {
 /// Adds a setting if its option has a value. It replaces earlier ones.
 fn set(properties: &mut Properties, key: &str, value: Option<impl ToString>) {
     properties.extend(value.map(|value| (key.to_owned(), value.to_string())));
+}
+
+/// Adds the addresses of `--map-address` to those of the settings.
+fn with_mapped(mut properties: Properties, addresses: &[String]) -> Properties {
+    if !addresses.is_empty() {
+        let key = client_config::ADDRESS_MAP;
+        let known = lookup(&properties, key).unwrap_or_default().split_terminator(',');
+        let all = Vec::from_iter(known.chain(addresses.iter().map(String::as_str))).join(",");
+        set(&mut properties, key, Some(all));
+    }
+    properties
 }
 
 /// Prints a warning for each property that is not among these.
@@ -291,8 +306,12 @@ impl Connect {
     }
 
     fn client_of(&self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
-        let properties = self.command_config.as_deref().map(read_properties).transpose()?;
-        client(servers, client_id, &properties.unwrap_or_default())
+        client(servers, client_id, &self.properties()?)
+    }
+
+    fn properties(&self) -> Result<Properties, Failure> {
+        let file = self.command_config.as_deref().map(read_properties).transpose()?;
+        Ok(with_mapped(file.unwrap_or_default(), &self.map_address))
     }
 }
 

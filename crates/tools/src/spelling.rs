@@ -48,7 +48,8 @@ fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 /// The only option whose name begins so.
 fn abbreviated<'c>(command: &'c Command, start: &str) -> Option<&'c Arg> {
     let begins = |arg: &&Arg| arg.get_long().is_some_and(|name| name.starts_with(start));
-    let mut all = command.get_arguments().filter(begins);
+    // Kafka lacks this option, so it must not make one of Kafka's abbreviations ambiguous.
+    let mut all = command.get_arguments().filter(begins).filter(|it| it.get_id() != "map_address");
     all.next().filter(|_| all.next().is_none())
 }
 

@@ -22,7 +22,11 @@ enum Secret {
     Plain(Arc<[u8]>),
     Scram(Arc<ScramUser>),
     Bearer(Arc<TokenSource>),
+    OwnTokens(Arc<MakeToken>),
 }
+
+/// Makes a bearer token for a time in milliseconds since the epoch.
+type MakeToken = dyn Fn(i64) -> String + Send + Sync;
 
 struct ScramUser {
     hash: ScramHash,
@@ -61,6 +65,11 @@ impl ClientLogin {
         let mechanism =
             Mechanism::from_setting("sasl.mechanism", name.as_deref().unwrap_or(GSSAPI))?;
         Self::new(mechanism, &LoginModules::of_client(settings, java)?, settings, java, false)
+    }
+
+    /// A login with OAUTHBEARER whose tokens the client signs by itself.
+    pub fn with_own_tokens(make: Arc<MakeToken>) -> Self {
+        Self(Secret::OwnTokens(make))
     }
 
     /// The login of a node at `listener` of other nodes. `settings` are those of that listener and
@@ -131,7 +140,7 @@ impl ClientLogin {
         match &self.0 {
             Secret::Plain(_) => Mechanism::Plain,
             Secret::Scram(user) => Mechanism::Scram(user.hash),
-            Secret::Bearer(_) => Mechanism::OAuthBearer,
+            Secret::Bearer(_) | Secret::OwnTokens(_) => Mechanism::OAuthBearer,
         }
     }
 
@@ -170,6 +179,7 @@ impl ClientLogin {
         let (expected, message) = match &self.0 {
             Secret::Plain(message) => (Expected::Nothing, message.to_vec()),
             Secret::Bearer(tokens) => (Expected::Verdict, tokens.message(now_ms)?),
+            Secret::OwnTokens(make) => (Expected::Verdict, bearer::message(&make(now_ms), "")),
             Secret::Scram(user) => {
                 let (attempt, message) =
                     Attempt::new(user.hash, &user.name, user.is_token, random_text());

@@ -3,6 +3,10 @@
 //! Each key that is read has an effect. Those that are left over when the client is made get a
 //! warning, so none is ignored silently.
 
+pub mod librdkafka;
+mod msk;
+mod spring;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -10,6 +14,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::librdkafka::Translated;
 use crate::client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
 use crate::client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
 use crate::client::share_consumer::ShareSettings;
@@ -22,7 +27,7 @@ use crate::dates::duration_millis;
 use crate::network::client::Security;
 use crate::progress::Messages;
 use crate::sys::clock::SystemClock;
-use crate::types::{JavaTrim as _, SortedSet};
+use crate::types::{JavaTrim as _, SortedMap, SortedSet};
 use crate::{Failure, Properties, Servers, variables, zookeeper};
 use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
@@ -32,6 +37,8 @@ use ottla_security::tls::{ClientTls, java_option, java_warnings};
 /// stand for the default, because a script with an unset variable must not reach another cluster.
 pub const UNNAMED_SERVERS: &str = "(default)";
 pub const DEFAULT_SERVERS: &str = "localhost:9092";
+/// The setting behind `--map-address`.
+pub const ADDRESS_MAP: &str = "ottla.address.map";
 
 /// Settings of consumers that Kafka refuses in a share group, where the group's own settings apply.
 const NOT_FOR_SHARE_GROUPS: [&str; 10] = [
@@ -51,6 +58,8 @@ const NOT_FOR_SHARE_GROUPS: [&str; 10] = [
 pub struct ClientConfig {
     /// With the values of config providers.
     properties: BTreeMap<String, String>,
+    /// What librdkafka's settings give for keys that `properties` lacks.
+    translated: SortedMap<String, Translated>,
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
@@ -80,11 +89,26 @@ impl ClientConfig {
         let mut properties = properties.iter().cloned().collect();
         let env = Sources::from_process(None, Vec::new()).env;
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
-        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new(), env }
+        let mut translated = librdkafka::translate(&mut properties);
+        if java_options::property(&env, "java.security.auth.login.config").is_some() {
+            translated.remove(librdkafka::JAAS);
+        }
+        Self {
+            properties,
+            translated,
+            unresolved,
+            read: RefCell::default(),
+            warnings: Vec::new(),
+            env,
+        }
     }
 
     pub fn text(&self, key: &str) -> Option<&str> {
         self.read.borrow_mut().insert(key.to_owned());
+        if let Some(Translated { value, sources }) = self.translated.get(key) {
+            self.read.borrow_mut().extend(sources.iter().cloned());
+            return Some(value.java_trim());
+        }
         self.properties.get(key).map(|value| value.java_trim())
     }
 
@@ -277,9 +301,11 @@ impl ClientConfig {
         let mut assignors = Vec::new();
         for class in classes.split(',').map(simple_name).filter(|class| !class.is_empty()) {
             match class {
-                "RangeAssignor" => assignors.push(Assignor::Range),
-                "RoundRobinAssignor" => assignors.push(Assignor::RoundRobin),
-                "CooperativeStickyAssignor" => assignors.push(Assignor::CooperativeSticky),
+                "RangeAssignor" | "range" => assignors.push(Assignor::Range),
+                "RoundRobinAssignor" | "roundrobin" => assignors.push(Assignor::RoundRobin),
+                "CooperativeStickyAssignor" | "cooperative-sticky" => {
+                    assignors.push(Assignor::CooperativeSticky)
+                }
                 _ => self.warnings.push(format!("{class} is not built in, and has no effect.")),
             }
         }
@@ -307,31 +333,69 @@ impl ClientConfig {
     /// with other tools, and that part gets no warnings.
     pub fn skip_connection(&self) {
         if self.text("bootstrap.servers").is_some() | self.text("security.protocol").is_some() {
-            let is_for_broker = |key: &&String| key.starts_with("ssl.") || key.starts_with("sasl.");
+            let is_for_broker = |key: &&String| {
+                key.starts_with("ssl.") || key.starts_with("sasl.") || *key == ADDRESS_MAP
+            };
             self.read.borrow_mut().extend(self.properties.keys().filter(is_for_broker).cloned());
         }
     }
 
     /// Reads the key stores and credentials that `security.protocol` calls for.
     pub fn security(&self) -> Result<(SecurityProtocol, Security), Failure> {
+        self.security_for(self.properties.get("bootstrap.servers").map_or("", String::as_str))
+    }
+
+    fn security_for(&self, servers: &str) -> Result<(SecurityProtocol, Security), Failure> {
         self.check_providers()?;
         let protocols = [Plaintext, Ssl, SaslPlaintext, SaslSsl].map(|it| (it.name(), it));
         let protocol = self.choice("security.protocol", &protocols)?.unwrap_or(Plaintext);
-        let lookup = |key: &str| self.text(key).map(str::to_owned);
         let mut security = Security::default();
         if matches!(protocol, Ssl | SaslSsl) {
             security.tls = Some(Arc::new(self.tls("")?));
         }
         if matches!(protocol, SaslPlaintext | SaslSsl) {
-            let login =
-                ClientLogin::for_client(&lookup, &|name| java_options::property(&self.env, name));
-            security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
+            security.login = Some(self.login(servers)?);
         }
         Ok((protocol, security))
     }
 
+    fn login(&self, servers: &str) -> Result<ClientLogin, Failure> {
+        if let Some(login) = msk::login(self, servers)? {
+            return Ok(login);
+        }
+        let lookup = |key: &str| self.text(key).map(str::to_owned);
+        let java = |name: &str| match java_options::property(&self.env, name) {
+            // librdkafka has no list of allowed URLs.
+            None if name.ends_with(".allowed.urls") && librdkafka::uses_oidc(&self.properties) => {
+                lookup("sasl.oauthbearer.token.endpoint.url")
+            }
+            value => value,
+        };
+        ClientLogin::for_client(&lookup, &java).map_err(|error| {
+            let keys = ["sasl.username", "sasl.password", "sasl.mechanism"].map(|it| self.text(it).is_some());
+            match keys {
+                [false, false, _] | [true, true, true] => Failure::Told(error.to_string()),
+                _ => Failure::told("A login with a password needs sasl.mechanisms, sasl.username and sasl.password."),
+            }
+        })
+    }
+
+    fn address_map(&self) -> Result<SortedMap<Address, Address>, Failure> {
+        let mut map = SortedMap::new();
+        for entry in self.text(ADDRESS_MAP).unwrap_or_default().split_terminator(',') {
+            let sides = entry.split('=').map(|it| addresses(it).unwrap_or_default());
+            let sides = Vec::from_iter(sides.map(|it| <[Address; 1]>::try_from(it).ok()));
+            let Ok([Some([from]), Some([to])]) = <[_; 2]>::try_from(sides) else {
+                return Err(Failure::Told(format!(
+                    "--map-address and {ADDRESS_MAP} take HOST:PORT=HOST:PORT, such as kafka-0:9092=localhost:19092."
+                )));
+            };
+            map.insert(from, to);
+        }
+        Ok(map)
+    }
+
     fn connection(&self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
-        let (_, security) = self.security()?;
         // As in Kafka, the option replaces the setting.
         let configured = self.text("bootstrap.servers");
         let variable;
@@ -344,9 +408,11 @@ impl ClientConfig {
             Servers::Brokers(servers) => (servers, false),
             Servers::Controllers(servers) => (servers, true),
         };
+        let (_, security) = self.security_for(servers)?;
         let request_timeout = self.millis("request.timeout.ms", Duration::from_secs(30))?;
         Ok(ClientSettings {
             bootstrap_servers: addresses(servers)?,
+            address_map: self.address_map()?,
             controllers,
             client_id: self.text("client.id").unwrap_or(id).to_owned(),
             request_timeout: request_timeout.max(Duration::from_millis(1)),
@@ -373,7 +439,10 @@ impl ClientConfig {
         // So is the rest of a key whose `=` was mistyped.
         let unread =
             unread.map(|key| unless_secret(key.split([':', ' ', '"']).next().unwrap_or(key)));
-        self.warnings.extend(unread.map(|key| format!("the setting {key} has no effect.")));
+        self.warnings.extend(unread.map(|key| match spring::advice(key) {
+            Some(advice) => format!("the setting {key} has no effect. {advice}"),
+            None => format!("the setting {key} has no effect."),
+        }));
         self.warnings
     }
 
@@ -488,6 +557,17 @@ mod tests {
         let unread = ["lingr.ms", "ssl.key.password", "transactional.id"];
         let warnings = unread.map(|key| format!("the setting {key} has no effect."));
         assert_eq!(config.into_warnings(), warnings);
+    }
+
+    #[test]
+    fn the_map_of_addresses_has_pairs() {
+        let map =
+            |text: &str| ClientConfig::new(&vec![(ADDRESS_MAP.into(), text.into())]).address_map();
+        let found = map("a:1=b:2, [::1]:3 = c:4,a:1=d:5").unwrap();
+        assert_eq!((found.len(), found.get(&("a".to_owned(), 1))), (2, Some(&("d".to_owned(), 5))));
+        for wrong in ["a:1", "a=b", "a:1=2", "a:1=b:2=c:3", "a:1 b:2=", "="] {
+            assert!(map(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::types::SortedMap;
-use crate::{Connect, Console, Failure, Given, Servers, Tool, client, read_properties, set};
+use crate::{Connect, Console, Failure, Given, Servers, Tool, client, set};
 
 /// The request timeout of Kafka's tool, which is short enough for a health check.
 const TIMEOUT_MS: u32 = 5000;
@@ -24,9 +24,7 @@ impl Tool for Options {
         given.require(&["bootstrap-server"])?;
         let mut properties = Vec::new();
         set(&mut properties, "request.timeout.ms", Some(TIMEOUT_MS));
-        if let Some(file) = &self.connect.command_config {
-            properties.extend(read_properties(file)?);
-        }
+        properties.extend(self.connect.properties()?);
         let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
         let mut client = client(Servers::Brokers(servers), "admin-1", &properties)?;
         let brokers = client.retry(|client| {

@@ -8,7 +8,7 @@ use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::table::{self, Column};
-use crate::{Connect, Console, Failure, Given, Servers, client, read_properties, set};
+use crate::{Connect, Console, Failure, Given, Servers, client, set};
 
 /// The text of columns without a value.
 pub const MISSING: &str = "-";
@@ -175,8 +175,7 @@ impl GroupOptions {
     }
 
     pub fn client(&self) -> Result<Client, Failure> {
-        let file = self.connect.command_config.as_deref();
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        let mut properties = self.connect.properties()?;
         set(&mut properties, "default.api.timeout.ms", self.timeout);
         let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
         client(Servers::Brokers(servers), "adminclient-1", &properties)

@@ -10,7 +10,9 @@ use crate::client::{Client, ClientError, check};
 use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret};
 use crate::escape::visible;
 use crate::protocol::ErrorCode;
-use crate::{Failure, Properties, Servers, lookup, pairs, read_properties, set, variables};
+use crate::{
+    Failure, Properties, Servers, lookup, pairs, read_properties, set, variables, with_mapped,
+};
 
 /// Enough for a broker or topic that the previous line of a script has asked for.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,6 +25,9 @@ pub struct ClusterOptions {
     /// The servers; by default $OTTLA_BOOTSTRAP_SERVER, or else localhost:9092.
     #[arg(short, long, value_name = "HOST:PORT,...", help_heading = "Connection")]
     bootstrap_server: Option<String>,
+    /// Connect to the second address in place of the first, as for a tunnel.
+    #[arg(long, value_name = "HOST:PORT=HOST:PORT", help_heading = "Connection")]
+    map_address: Vec<String>,
     #[command(flatten)]
     settings: SettingOptions,
 }
@@ -54,7 +59,7 @@ impl ClusterOptions {
         let mut all = Properties::new();
         set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
         all.extend(self.settings.properties()?);
-        Ok(all)
+        Ok(with_mapped(all, &self.map_address))
     }
 
     pub fn client(&self, config: ClientConfig, client_id: &str) -> Result<Client, Failure> {

@@ -1,0 +1,216 @@
+//! Translates librdkafka's settings into Java's.
+//!
+//! A file can be shared by clients of both kinds. Then Java's key wins, and the other gets the warning of
+//! any setting that is not read.
+
+use std::collections::BTreeMap;
+
+use ottla_security::sasl::jaas::quote;
+
+use crate::types::{JavaTrim as _, SortedMap};
+
+type Settings = BTreeMap<String, String>;
+
+pub const SERVERS: &str = "metadata.broker.list";
+pub const JAAS: &str = "sasl.jaas.config";
+const REGISTRY_PREFIX: &str = "schema.registry.";
+const CA_FILE: &str = "ssl.ca.location";
+const TRUSTED: &str = "ssl.truststore.certificates";
+
+/// librdkafka's key, and Java's.
+const KEYS: [(&str, &str); 19] = [
+    (SERVERS, "bootstrap.servers"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
+    (CA_FILE, "ssl.truststore.location"),
+    ("ssl.ca.pem", TRUSTED),
+    ("ssl.certificate.location", "ssl.keystore.location"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.location", "ottla.ssl.key.location"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+    ("request.required.acks", "acks"),
+    ("compression.codec", "compression.type"),
+    ("queue.buffering.max.ms", "linger.ms"),
+    ("message.max.bytes", "max.request.size"),
+    ("message.send.max.retries", "retries"),
+    ("message.timeout.ms", "delivery.timeout.ms"),
+    ("max.in.flight", "max.in.flight.requests.per.connection"),
+    ("fetch.wait.max.ms", "fetch.max.wait.ms"),
+    ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
+];
+
+/// Each row has the ways to give one store. If one of them is given, none is translated.
+const STORES: [&[&str]; 2] = [
+    &["ssl.truststore.location", TRUSTED],
+    &[
+        "ssl.keystore.location",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ottla.ssl.key.location",
+    ],
+];
+
+/// A key of librdkafka, one of its values, and Java's value.
+const VALUES: [(&str, &str, &str); 9] = [
+    ("auto.offset.reset", "smallest", "earliest"),
+    ("auto.offset.reset", "beginning", "earliest"),
+    ("auto.offset.reset", "largest", "latest"),
+    ("auto.offset.reset", "end", "latest"),
+    ("auto.offset.reset", "error", "none"),
+    ("ssl.endpoint.identification.algorithm", "none", ""),
+    // Both mean the system's CAs.
+    (CA_FILE, "probe", ""),
+    ("compression.codec", "inherit", "none"),
+    // Without a limit.
+    ("message.timeout.ms", "0", "2147483647"),
+];
+
+/// The value for one of Java's keys.
+pub struct Translated {
+    pub value: String,
+    /// The keys that it was made from.
+    pub sources: Vec<String>,
+}
+
+/// Rewrites values in place, and returns what stands in for the keys of Java that are missing.
+pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
+    let mut all = SortedMap::new();
+    // `add-controller` takes the file of a node, where `message.max.bytes` has another meaning.
+    if settings.contains_key("process.roles") {
+        return all;
+    }
+    for prefix in ["", REGISTRY_PREFIX] {
+        let named = |key: &str| format!("{prefix}{key}");
+        for (key, theirs, javas) in VALUES {
+            if let Some(value) = settings.get_mut(&named(key)).filter(|it| it.java_trim() == theirs)
+            {
+                javas.clone_into(value);
+            }
+        }
+        for (theirs, javas) in KEYS {
+            let Some(value) = settings.get(&named(theirs)) else { continue };
+            let mut rivals =
+                STORES.iter().filter(|it| it.contains(&javas)).flat_map(|it| it.iter());
+            if rivals.any(|key| settings.contains_key(&named(key))) {
+                continue;
+            }
+            let (key, value) = match (theirs == CA_FILE).then(|| certificates_in(value)).flatten() {
+                Some(certificates) => (TRUSTED, certificates),
+                None => (javas, value.clone()),
+            };
+            all.insert(named(key), Translated { value, sources: vec![named(theirs)] });
+        }
+    }
+    all.extend(login(settings).map(|entry| (JAAS.to_owned(), entry)));
+    all.retain(|key, _| !settings.contains_key(key));
+    all
+}
+
+/// `None` unless the path is a directory. As in OpenSSL, only files count that are named by a hash.
+fn certificates_in(directory: &str) -> Option<String> {
+    let paths = std::fs::read_dir(directory.java_trim()).ok()?.flatten().map(|it| it.path());
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    let hashed =
+        paths.filter(|it| it.extension().and_then(|it| it.to_str()).is_some_and(is_number));
+    let texts = Vec::from_iter(hashed.filter_map(|it| std::fs::read_to_string(it).ok()));
+    // No text would stand for the system's CAs.
+    Some(texts.join("\n")).filter(|it| !it.java_trim().is_empty())
+}
+
+/// The entry of `sasl.jaas.config`.
+fn login(settings: &Settings) -> Option<Translated> {
+    let mut sources = Vec::new();
+    let mut read = |key: &str| {
+        sources.push(key.to_owned());
+        settings.get(key).map(|it| it.java_trim())
+    };
+    let mut options = Vec::new();
+    let module = if uses_oidc(settings) {
+        read("sasl.oauthbearer.method");
+        for extension in
+            read("sasl.oauthbearer.extensions").unwrap_or_default().split_terminator(',')
+        {
+            let (name, value) = extension.split_once('=').unwrap_or((extension, ""));
+            options.push((format!("extension_{}", name.trim()), value.trim()));
+        }
+        let file = read("https.ca.location").filter(|it| *it != "probe");
+        options.extend(file.map(|it| ("ssl.truststore.location".to_owned(), it)));
+        options.extend(read("https.ca.pem").map(|it| (TRUSTED.to_owned(), it)));
+        "oauthbearer.OAuthBearerLoginModule"
+    } else {
+        options.push(("username".to_owned(), read("sasl.username")?));
+        options.push(("password".to_owned(), read("sasl.password")?));
+        // It gives its user to SCRAM, too.
+        "plain.PlainLoginModule"
+    };
+    let options = options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
+    let options = String::from_iter(options);
+    Some(Translated {
+        value: format!("org.apache.kafka.common.security.{module} required{options};"),
+        sources,
+    })
+}
+
+pub fn uses_oidc(settings: &Settings) -> bool {
+    settings
+        .get("sasl.oauthbearer.method")
+        .is_some_and(|it| it.java_trim().eq_ignore_ascii_case("oidc"))
+}
+
+/// Makes a file fit for Java's parser. librdkafka's files have no escapes, so a backslash in one of its
+/// passwords or paths stands for itself.
+pub fn escape_backslashes(text: &str) -> String {
+    let escaped = text.split_inclusive(['\n', '\r']).map(|line| {
+        let key = line.split_once('=').map_or("", |(key, _)| key.trim());
+        let key = key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key);
+        // A certificate fits into one line only with `\n`.
+        let is_literal = ["sasl.username", "sasl.password", "https.ca.location"].contains(&key)
+            || (KEYS.iter().any(|(theirs, _)| *theirs == key) && !key.ends_with(".pem"));
+        if is_literal { line.replace('\\', r"\\") } else { line.to_owned() }
+    });
+    escaped.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_security::sasl::jaas::parse_entries;
+
+    use super::*;
+    use crate::client_config::ClientConfig;
+    use crate::testing::fuzz::fuzz;
+
+    fn config(file: &str) -> ClientConfig {
+        ClientConfig::new(&crate::parse_properties(file))
+    }
+
+    #[test]
+    fn any_password_reaches_the_login() {
+        fuzz(300, &[br#"a\n"b'; c=\u0041#\"#.to_vec()], |bytes| {
+            let password = String::from_utf8_lossy(bytes).replace(['\n', '\r'], "");
+            let config = config(&format!("sasl.password={password}\r\nsasl.username=u"));
+            let options = parse_entries(config.text(JAAS).unwrap()).unwrap().remove(0).options;
+            assert_eq!(options.get("password").unwrap(), password.java_trim());
+            assert_eq!(config.into_warnings(), [""; 0]);
+        });
+    }
+
+    #[test]
+    fn javas_key_wins_and_a_key_that_is_not_read_gets_a_warning() {
+        let config = config(
+            "acks=1\nrequest.required.acks=0\nssl.truststore.certificates=x\nssl.ca.location=a\n\
+             fetch.wait.max.ms=7\nmessage.timeout.ms=1\nauto.offset.reset=smallest",
+        );
+        let keys =
+            ["acks", TRUSTED, "ssl.truststore.location", "fetch.max.wait.ms", "auto.offset.reset"];
+        assert_eq!(
+            keys.map(|it| config.text(it)),
+            [Some("1"), Some("x"), None, Some("7"), Some("earliest")]
+        );
+        let unread = ["message.timeout.ms", "request.required.acks", "ssl.ca.location"];
+        assert_eq!(
+            config.into_warnings(),
+            unread.map(|it| format!("the setting {it} has no effect."))
+        );
+    }
+}
