@@ -119,6 +119,6 @@ impl Recorder {
         self.observations.lock().retain(keep);
         self.findings.lock().retain(keep);
         self.samples.lock().retain(keep);
-        self.auto_created.lock().retain_lasting(keep, |_, _| IN_USE);
+        self.auto_created.lock().retain(&mut |used, bytes| keep(used + IN_USE, bytes));
     }
 }
