@@ -308,7 +308,8 @@ def the_log_and_the_process_look_like_kafkas() -> None:
             until("the last line is there", lambda: "is ready" in docker("logs", BROKER))
             log = docker("logs", BROKER)
             same([line for line in lines if log.count(line) != 1], [], "lines that are not there once")
-            succeed("ps aux | grep '[k]afka.Kafka'", "ps -ef | grep '[k]afka.Kafka'", "[ $(pgrep -f '[k]afka.Kafka') = $(pidof ottla) ]",
+            # pidof also finds a health check that is watching.
+            succeed("ps aux | grep '[k]afka.Kafka'", "ps -ef | grep '[k]afka.Kafka'", "pidof ottla | grep -w $(pgrep -f '[k]afka.Kafka')",
                     "! pgrep java")
             attempt("exec", BROKER, "kafka-server-stop.sh")
             until("the broker has stopped", lambda: "shut down completed" in docker("logs", BROKER))
