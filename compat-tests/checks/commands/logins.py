@@ -23,15 +23,14 @@ IAM = "software.amazon.msk.auth.iam"
 
 
 class Recorder(Proxy):
-    """Keeps the bytes of both directions."""
+    """Keeps what clients send."""
 
     seen = b""
 
-    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 16):
-                self.seen += data
-                sink.sendall(data)
+    def _requests(self, client: socket.socket) -> Iterator[bytes]:
+        for data in super()._requests(client):
+            self.seen += data
+            yield data
 
 
 class IssuerServer(ThreadingHTTPServer):
