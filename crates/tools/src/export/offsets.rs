@@ -19,10 +19,11 @@ impl Export<'_> {
         if !self.options.groups && named.is_empty() {
             return Ok(all);
         }
-        if self.options.groups && topics.hides_groups {
+        let mut groups = self.client.groups(&[], &[])?;
+        // The listing waits until a broker that has just died is fenced, and then lacks its groups.
+        if self.options.groups && (topics.hides_groups || self.hides_groups_now(topics)?) {
             self.gap("all groups", &"a partition of __consumer_offsets has no leader.");
         }
-        let mut groups = self.client.groups(&[], &[])?;
         groups.retain(|it| named.is_empty() || named.iter().any(|name| **name == *it.group_id));
         for name in named.iter().filter(|name| groups.iter().all(|it| ***name != *it.group_id)) {
             self.gap(

@@ -8,6 +8,7 @@ use crate::client::{ClientError, check};
 use crate::cluster::configs::{Entry, Resource, describe_each};
 use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
+use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::text_file::read_text;
 use crate::types::{Sort as _, SortedMap, SortedSet};
 
@@ -32,6 +33,7 @@ pub struct Topics {
     pub has_registry: bool,
     /// Some groups have no coordinator, so no broker lists them.
     pub hides_groups: bool,
+    has_group_topic: bool,
     pub compacted: SortedSet<String>,
 }
 
@@ -131,14 +133,22 @@ impl Export<'_> {
         if partitions.is_empty() && self.gaps.is_empty() {
             self.gap("any topic", &"none exists or matches, or you may not describe them.");
         }
-        let of_groups = all.iter().filter(|it| it.name.as_deref() == Some(GROUP_TOPIC));
-        let hides_groups = of_groups.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0);
         Ok(Topics {
             partitions,
             has_registry: exists(REGISTRY_TOPIC),
-            hides_groups,
+            hides_groups: hides_groups(&all),
+            has_group_topic: exists(GROUP_TOPIC),
             compacted: SortedSet::new(),
         })
+    }
+
+    /// [`Topics::hides_groups`] at present.
+    pub(super) fn hides_groups_now(&mut self, topics: &Topics) -> Result<bool, ClientError> {
+        if !topics.has_group_topic {
+            return Ok(false);
+        }
+        let metadata = self.client.retry(|client| client.metadata(Some(&[GROUP_TOPIC])))?;
+        Ok(hides_groups(&metadata.topics))
     }
 
     /// A topic whose settings cannot be read has none.
@@ -155,6 +165,11 @@ impl Export<'_> {
         }
         Ok(all)
     }
+}
+
+fn hides_groups(topics: &[MetadataResponseTopic]) -> bool {
+    let of_groups = topics.iter().filter(|it| it.name.as_deref() == Some(GROUP_TOPIC));
+    of_groups.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0)
 }
 
 /// `[P]` The error says why a topic's own setting is left out.
