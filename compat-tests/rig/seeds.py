@@ -2,7 +2,9 @@
 
 import contextlib
 import json
+import re
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -27,6 +29,23 @@ def tool(*command: object, code: int = 0) -> subprocess.CompletedProcess[str]:
     return done
 
 
+def peak_megabytes(pid: int) -> float:
+    found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) * 1024 / 1e6 if found else 0
+
+
+def run_with_peak(command: list[str | Path]) -> tuple[float, float]:
+    """Returns seconds and megabytes. The figure of wait4 would include this process's memory."""
+    begun = time.monotonic()
+    peak = 0.0
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        while process.poll() is None:
+            peak = max(peak, peak_megabytes(process.pid))
+            time.sleep(0.005)
+    require(process.returncode == 0, f"{command} has failed")
+    return time.monotonic() - begun, peak
+
+
 @contextlib.contextmanager
 def serving(command: Sequence[object], log: Path) -> Iterator[dict[str, Any]]:
     """Runs a node or cluster on free ports; gives its line of JSON."""
@@ -36,3 +55,13 @@ def serving(command: Sequence[object], log: Path) -> Iterator[dict[str, Any]]:
         line = process.stdout.readline()
         require(line, f"it has not started: {log.read_text()[-2000:]}")
         yield json.loads(line)
+
+
+def write_topics(folder: Path, topics: dict[str, int], records: int, size: int = 20) -> Path:
+    """Topics with these numbers of partitions, so many records in each partition, and a group for each topic."""
+    write_folder(folder, {"topics.txt": "".join(f"{name}:{count}\n" for name, count in topics.items()),
+                          "offsets.csv": "".join(f"of-{name},{name},0,1\n" for name in topics)})
+    for name, count in topics.items():
+        lines = (f'{{"partition": {it % count}, "value": "{it:0{size}}"}}\n' for it in range(count * records))
+        write_folder(folder, {f"records/{name}.jsonl": "".join(lines)})
+    return folder
