@@ -24,11 +24,11 @@ def handle(partition: int, value: bytes) -> bool:
 
 
 @contextlib.contextmanager
-def reported_commit() -> Iterator[None]:
+def reported_commit(failure: type[Exception]) -> Iterator[None]:
     try:
         yield
         print("committed", flush=True)
-    except Exception as error:
+    except failure as error:
         print(repr(error), flush=True)
 
 
@@ -42,14 +42,15 @@ def feed(address: str, name: str) -> None:
     producer.flush()
 
 
-def confluent(address: str, name: str, protocol: str = "classic") -> None:
-    from confluent_kafka import Consumer
-    consumer = Consumer({"bootstrap.servers": address, "group.id": name, "group.protocol": protocol, "log_level": 0})
+def confluent(address: str, name: str, protocol: str = "classic", is_static: bool = False) -> None:
+    from confluent_kafka import Consumer, KafkaException
+    identity = {"group.instance.id": "instance"} if is_static else {}
+    consumer = Consumer({"bootstrap.servers": address, "group.id": name, "group.protocol": protocol, "log_level": 0, **identity})
     consumer.subscribe([name])
     while not CLOSING.is_set():
         message = consumer.poll(0.1)
         if message is not None and not message.error() and handle(message.partition(), message.value()):
-            with reported_commit():
+            with reported_commit(KafkaException):
                 consumer.commit(message, asynchronous=False)
     consumer.close()
 
@@ -60,7 +61,7 @@ def kafka_python(address: str, name: str) -> None:
     while not CLOSING.is_set():
         for record in itertools.chain(*consumer.poll(100).values()):
             if handle(record.partition, record.value):
-                with reported_commit():
+                with reported_commit(RuntimeError):
                     consumer.commit()
     consumer.close()
 
@@ -71,7 +72,7 @@ async def aiokafka(address: str, name: str) -> None:
         while not CLOSING.is_set():
             for record in itertools.chain(*(await consumer.getmany(timeout_ms=100)).values()):
                 if handle(record.partition, record.value):
-                    with reported_commit():
+                    with reported_commit(RuntimeError):
                         await consumer.commit()
 
 
@@ -81,6 +82,7 @@ def main() -> None:
         "feed": lambda: feed(address, name),
         "classic": lambda: confluent(address, name),
         "consumer": lambda: confluent(address, name, "consumer"),
+        "static": lambda: confluent(address, name, is_static=True),
         "kafka-python": lambda: kafka_python(address, name),
         "aiokafka": lambda: asyncio.run(aiokafka(address, name)),
     }

@@ -36,7 +36,8 @@ CONSUMERS = {
     **{f"java-{kind}": with_arguments(JAVA, kind) for kind in ("classic", "consumer", "share", "streams-classic", "streams")},
 }
 JAVA_3 = software.java("Defaults.java", "org.apache.kafka:kafka-streams:3.9.2", built_with=STREAMS)
-PROGRAMS = {**CONSUMERS, "java-3": with_arguments(JAVA_3, "classic"), "feed": with_arguments(LIBRDKAFKA, "feed")}
+PROGRAMS = {**CONSUMERS, "java-3": with_arguments(JAVA_3, "classic"), "librdkafka-static": with_arguments(LIBRDKAFKA, "static"),
+            "feed": with_arguments(LIBRDKAFKA, "feed")}
 PARTITIONS = {"0", "1", "2"}
 NUMBERS = itertools.count()
 

@@ -2,6 +2,7 @@
 
 use super::actions::{Rig, UNKNOWN_MEMBER, add, consumer_heartbeat, reset_keeping_topics};
 use crate::diagnostics::Diagnostics;
+use crate::protocol::ErrorCode;
 use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
 use crate::protocol::messages::requests;
@@ -60,6 +61,20 @@ fn a_stopped_classic_member_commits_and_does_not_delay_its_new_self() {
     assert!(attempts().any(|()| is_stopped(&rig, &new.member_id)));
     drop(client);
     assert!(attempts().any(|()| member_count(&rig) == 0));
+}
+
+#[test]
+fn a_static_member_that_was_kept_does_not_fence_its_own_client() {
+    let rig = start(BREAKPOINTS);
+    let mut client = rig.connect();
+    let old = Rig::join_classic_on(&mut client, Some("instance"), SHORT_MS);
+    assert!(attempts().any(|()| is_stopped(&rig, &old.member_id)));
+    for (id, error) in [("", ErrorCode::UnknownMemberId), ("other", ErrorCode::FencedInstanceId)] {
+        let group_instance_id = Some("instance".into());
+        let heartbeat =
+            requests::Heartbeat { member_id: id.into(), group_instance_id, ..old.clone() };
+        assert_eq!(rig.call(3, &heartbeat).error_code, error.code());
+    }
 }
 
 /// Joins the consumer group as `m`, and returns its open connection.

@@ -18,9 +18,9 @@ from rig.default_clients import CONSUMERS, Application, Desk, desk
 from rig.steps import PASSED, Counts, expect, isolated, refute, require, select_steps, total, until
 from rig.values import same
 
-CLIENTS = [*(name for name in CONSUMERS if name != "java-share"), "java-3"]
-# It ends its own session, so its commit can fail.
-JOINS_ANEW = "librdkafka"
+CLIENTS = [*(name for name in CONSUMERS if name != "java-share"), "java-3", "librdkafka-static"]
+# They end their own sessions, so their commits can fail.
+JOIN_ANEW = ("librdkafka", "librdkafka-static")
 
 
 class Debugged:
@@ -68,7 +68,7 @@ class Debugged:
 def it_goes_on_without_an_error_or_a_duplicate(stopped: Debugged) -> None:
     expect("keeps member", stopped.log())
     stopped.deliver(stopped.application, "after")
-    if stopped.client != JOINS_ANEW:
+    if stopped.client not in JOIN_ANEW:
         require("committed" in stopped.application.lines, f"it has printed {stopped.application.lines}")
         same(stopped.application.breakpoints, 1, "deliveries of the record")
         refute("(?i)removed|rebalance|has left", stopped.log().partition("keeps member")[2])
@@ -96,6 +96,11 @@ def run_step(step: Callable[[Debugged], None], binary: Path, arguments: argparse
                 consumers.append(Debugged(site, client))
         time.sleep(arguments.seconds)
         if step is it_goes_on_without_an_error_or_a_duplicate:
+            # Each step lets Java's other threads run for a moment.
+            for pause in (3, 3, 3, 30):
+                for jdb in filter(None, (it.jdb for it in consumers)):
+                    print("stepi", file=jdb.stdin, flush=True)
+                time.sleep(pause)
             for consumer in consumers:
                 consumer.resume()
             # A client learns of its removal only with a heartbeat.

@@ -48,14 +48,7 @@ pub fn parts(
     let partitions = partitions(node_id, settings, store, platform);
     let members = Members::new(&config, platform.clock.clone());
     let diagnostics = Diagnostics::new(settings, &members, &platform.clock);
-    let groups = groups(
-        node_id,
-        settings,
-        controller.watch(),
-        diagnostics.clone(),
-        members.clone(),
-        platform,
-    );
+    let groups = groups(settings, controller.watch(), diagnostics.clone(), &members, platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let listener = config.node().inter_broker_listener.clone();
@@ -76,6 +69,7 @@ pub fn parts(
         other_brokers.clone(),
         platform.clock.clone(),
     ));
+    let remote_store = platform.remote_store.clone();
     BrokerParts {
         node_id,
         cluster_id: store.cluster_id().into(),
@@ -91,10 +85,7 @@ pub fn parts(
         isr_requests: IsrRequests::default(),
         log_store: store.clone(),
         moves,
-        tiering: platform
-            .remote_store
-            .clone()
-            .map(|it| Tiering::new(it, settings, &platform.clock)),
+        tiering: remote_store.map(|it| Tiering::new(it, settings, &platform.clock)),
         fetch_sessions: FetchSessions::new(sessions.max(0) as usize, platform.random.clone()),
         groups,
         members,
@@ -141,13 +132,14 @@ fn partitions(
 }
 
 fn groups(
-    node_id: BrokerId,
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
     observer: Arc<dyn Observer>,
-    members: Arc<Members>,
+    members: &Arc<Members>,
     platform: &Platform,
 ) -> GroupCoordinator {
+    let node_id = BrokerId(settings.current().node().id);
+    let members = Arc::clone(members);
     let observer = Box::new(move |group, event| observer.group(&group, event));
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
     let environment = GroupEnvironment::new(

@@ -59,6 +59,8 @@ pub struct Contact {
     pub was_cut_off: bool,
     /// Connections with its client id were fetching, and all of them have closed with its own.
     pub has_stopped_fetching: bool,
+    /// Its connection has closed, and those that fetch with its client id have all stayed open.
+    pub has_open_fetches: bool,
 }
 
 impl Contact {

@@ -24,6 +24,7 @@ pub struct Link {
 #[derive(Debug, Default)]
 pub struct Fetchers {
     open: usize,
+    /// `None` for a client whose pause in fetching says nothing.
     last_fetch: Option<Timestamp>,
     last_closed: Option<Timestamp>,
 }
@@ -34,6 +35,11 @@ impl Fetchers {
         self.open == 0
             && self.last_fetch.is_some_and(is_near)
             && self.last_closed.is_some_and(is_near)
+    }
+
+    /// The end of a process closes its fetches, too, even if another one has the same client id.
+    fn have_outlasted(&self, time: Timestamp) -> bool {
+        self.open > 0 && self.last_closed.is_none_or(|it| it.0 < time.0 - ENDING_MS)
     }
 }
 
@@ -52,6 +58,7 @@ impl Link {
             membership,
             closed,
             was_cut_off: self.was_cut_off.load(Ordering::Relaxed),
+            has_open_fetches: closed.is_some_and(|it| self.fetchers.lock().have_outlasted(it)),
             has_stopped_fetching: closed.is_some_and(|it| self.fetchers.lock().have_ended_at(it)),
         }
     }
@@ -75,10 +82,10 @@ impl OpenLink {
         connection.members.get()?.downcast_ref()
     }
 
-    pub fn note_fetch(&self) {
+    pub fn note_fetch(&self, reconnects_at_once: bool) {
         let mut fetchers = self.link.fetchers.lock();
         fetchers.open += usize::from(!self.has_fetched.swap(true, Ordering::Relaxed));
-        fetchers.last_fetch = Some(self.clock.wall());
+        fetchers.last_fetch = reconnects_at_once.then(|| self.clock.wall());
     }
 }
 

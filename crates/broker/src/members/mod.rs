@@ -160,11 +160,11 @@ impl Members {
 
     /// Notes that a consumer's fetch has ended.
     pub fn note_fetch(&self, connection: &ConnectionInfo, client_id: &str) {
-        debug_assert!(self.removes_dead(), "others must not pay for this on a hot path");
+        debug_assert!(self.needs_fetches(), "others must not pay for this on a hot path");
         // After a lost connection, Sarama sends nothing for 2 s. So the end of its fetches says nothing.
-        if client_id != "sarama" && connection.software.get().is_none_or(|it| it.name != "sarama") {
-            self.open_link(connection, client_id).note_fetch();
-        }
+        let is_sarama = client_id == "sarama"
+            || connection.software.get().is_some_and(|it| it.name == "sarama");
+        self.open_link(connection, client_id).note_fetch(!is_sarama);
     }
 
     /// Call it when a rule closes the connection. That says nothing about the client's process.
@@ -230,6 +230,11 @@ impl Members {
 
 /// What others ask.
 impl Members {
+    #[inline]
+    pub fn needs_fetches(&self) -> bool {
+        self.removes_dead() || self.allows_breakpoints
+    }
+
     /// True with `--dev`.
     #[inline]
     pub fn removes_dead(&self) -> bool {

@@ -59,6 +59,22 @@ fn a_member_can_reconnect_after_a_breakpoint_and_one_that_was_killed_or_has_left
 }
 
 #[test]
+fn a_member_that_closes_one_connection_in_a_single_step_stays_until_its_process_ends() {
+    let (members, clock) = members("ottla.breakpoints.enable");
+    let [coordinator, fetches, of_namesake] = [connect(), connect(), connect()];
+    beat(&members, &coordinator, "a");
+    members.note_fetch(&fetches, "app");
+    members.note_fetch(&of_namesake, "app");
+    clock.advance(SESSION);
+    assert!(keeps(&members, "a", false));
+    drop(coordinator);
+    clock.advance(10 * SESSION);
+    assert!(keeps(&members, "a", false));
+    drop(fetches);
+    assert!(!keeps(&members, "a", false));
+}
+
+#[test]
 fn only_a_member_that_runs_and_waits_ends_the_stay_of_another() {
     let (members, clock) = members("ottla.breakpoints.enable");
     let connection = connect();

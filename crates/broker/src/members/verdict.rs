@@ -18,7 +18,7 @@
 //! | # | the member | verdict |
 //! |---|---|---|
 //! | 7 | has left, or has been silent for an hour | goes |
-//! | 8 | closed its connection half a session ago | goes |
+//! | 8 | closed its connection half a session ago | goes, unless it has stayed so far, its fetches are still connected, and no other member runs |
 //! | 9 | keeps another waiting that runs: a new one, or any during a rebalance | goes |
 //! | 10 | any other | stays, until another joins |
 //! | 11 | has stayed, sent one more heartbeat, and joins anew on the same connection | goes at that join |
@@ -108,13 +108,17 @@ pub fn may_stay(
     let is_recent = |time: Timestamp| now.0 - time.0 < millis(silent.session_timeout) / 2;
     // When Java goes on, it takes its coordinator for dead and connects again. A process that ends
     // between two heartbeats gains nothing by this time, since its session lasts longer.
-    if contact.closed.is_some_and(|closed| !is_recent(closed)) {
+    let is_disconnected = contact.closed.is_some_and(|closed| !is_recent(closed));
+    // A single step in a debugger is long enough to close that connection, and too short to open one.
+    if is_disconnected && !(member.is_stopped && contact.has_open_fetches) {
         return false;
     }
     !Iterator::any(&mut others, |Contact { membership: other, closed, .. }| {
         // A debugger usually stops all consumers of a process.
         let runs = closed.is_none() && !other.has_left && is_recent(other.last_request);
-        runs && (silent.is_rebalancing || other.first_request >= member.last_request)
+        runs && (is_disconnected
+            || silent.is_rebalancing
+            || other.first_request >= member.last_request)
     })
 }
 
@@ -149,6 +153,7 @@ mod tests {
             membership,
             closed: Some(Timestamp(200)),
             was_cut_off: false,
+            has_open_fetches: false,
             has_stopped_fetching,
         }
     }

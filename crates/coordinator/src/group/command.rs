@@ -123,6 +123,18 @@ impl Command {
         )
     }
 
+    /// True for the heartbeat or commit of a static member that has given up its member id.
+    pub fn has_only_instance_id(&self) -> bool {
+        let sender = match self {
+            Self::Heartbeat(Heartbeat(identity)) => identity,
+            Self::Commit(commit) | Self::CommitInTransaction(CommitInTransaction(_, commit)) => {
+                &commit.identity
+            }
+            _ => return false,
+        };
+        sender.member.is_empty() && sender.instance.is_some()
+    }
+
     /// The group of the command; `None` if it concerns all groups.
     pub fn group(&self) -> Option<&Arc<str>> {
         match self {

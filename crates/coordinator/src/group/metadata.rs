@@ -52,6 +52,11 @@ impl Metadata {
         self.config.get(keys::OTTLA_FAULTS_ENABLE)
     }
 
+    /// True if members can outlast their sessions.
+    pub fn allows_breakpoints(&self) -> bool {
+        self.config.get(keys::OTTLA_BREAKPOINTS_ENABLE)
+    }
+
     /// Follows the changes up to this image and configuration.
     pub fn update(&mut self, image: Arc<ClusterImage>, config: Arc<Config>) {
         let old = std::mem::replace(&mut self.image, image);

@@ -400,7 +400,11 @@ impl Machine for GroupMachine {
         self.staged = None;
         let group = command.group().cloned();
         let is_heartbeat = command.is_modern_heartbeat();
+        let has_only_instance_id = command.has_only_instance_id();
         let mut out = self.carry_out(now, ticket, command);
+        if has_only_instance_id && self.environment.metadata().allows_breakpoints() {
+            let_rejoin_after_breakpoint(&mut out);
+        }
         if let Some(id) = group.as_ref().filter(|_| is_heartbeat) {
             self.let_rejoin_after_reset(id, &mut out);
         }
@@ -521,6 +525,18 @@ impl Machine for GroupMachine {
             }
         }
         out
+    }
+}
+
+/// librdkafka gives up its member id when its session ends, and goes on sending its instance id. In Kafka
+/// the member is gone by then. Here it was kept, and would fence its own client, which is fatal.
+fn let_rejoin_after_breakpoint(out: &mut Out) {
+    for (_, answer) in &mut out.answers {
+        if let Answer::Done(error) | Answer::Offsets(OffsetErrors { error, .. }) = answer
+            && *error == ErrorCode::FencedInstanceId
+        {
+            *answer = failed(answer.clone(), ErrorCode::UnknownMemberId);
+        }
     }
 }
 

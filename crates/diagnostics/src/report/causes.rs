@@ -30,6 +30,13 @@ fn silent(group: &Group) -> Option<String> {
     group.members.iter().filter(|it| it.is_awaited || !is_rebalancing).find_map(|member| {
         let contact = member.contact.filter(|it| it.closed.is_none())?;
         let silence = Some(group.now - contact.last_request).filter(|it| *it >= HEARTBEAT_MS)?;
+        if contact.is_stopped {
+            return Some(format!(
+                "For {}, {} has sent no heartbeat, and --breakpoints keeps it.",
+                seconds(silence),
+                named(member)
+            ));
+        }
         let interval = interval_before(contact, contact.last_request + HEARTBEAT_MS)?;
         Some(format!(
             "For {}, {} has sent no heartbeat and stayed connected, as at a breakpoint. So do some \
@@ -101,14 +108,12 @@ fn expired(departure: &Departure) -> String {
     }
     // Such a consumer sends heartbeats until the interval is over.
     let overrun = match interval_before(contact, contact.last_request + HEARTBEAT_MS) {
-        Some(interval) => {
-            format!(" Otherwise it may have exceeded its max.poll.interval.ms ({interval}).")
-        }
-        None => String::new(),
+        Some(_) => " Otherwise it may have exceeded max.poll.interval.ms.",
+        None => "",
     };
     format!(
-        "its session expired while it stayed connected. If a debugger had stopped it, the broker's \
-         --breakpoints keeps it while no other member waits.{overrun}"
+        "its session expired while it stayed connected. If a debugger had stopped it, use the broker's \
+         --breakpoints, and with librdkafka also a higher session.timeout.ms.{overrun}"
     )
 }
 

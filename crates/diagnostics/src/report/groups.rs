@@ -85,6 +85,7 @@ fn contact(known: members::Contact) -> Contact {
         assigned: member.assigned.0,
         rebalance_timeout_ms: member.rebalance_timeout.and_then(millis),
         session_timeout_ms: member.session_timeout.and_then(millis),
+        is_stopped: member.is_stopped,
         closed: known.closed.map(|it| it.0),
     }
 }

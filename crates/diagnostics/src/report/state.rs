@@ -206,6 +206,7 @@ pub struct Contact {
     pub rebalance_timeout_ms: Option<i64>,
     pub session_timeout_ms: Option<i64>,
     pub closed: Option<i64>,
+    pub is_stopped: bool,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]

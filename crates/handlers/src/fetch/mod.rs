@@ -155,7 +155,7 @@ fn finish(
     kind: Kind,
     result: ReadResult,
 ) -> FetchResponse {
-    if context.broker.members.removes_dead() {
+    if context.broker.members.needs_fetches() {
         context.broker.members.note_fetch(context.connection, context.client_id);
     }
     context.emit(|| Event::Fetched { fetch: &fetch, isolation: params.reader.isolation });
