@@ -36,9 +36,76 @@ pub fn append_json(json: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(&json.as_bytes()[start..]);
 }
 
+/// For each byte: 0 if it stays, the letter of its escape, or `u` if its character decides.
+const ESCAPES: [u8; 256] = {
+    let mut table = [0; 256];
+    let mut byte = 0;
+    while byte < table.len() {
+        table[byte] = match byte as u8 {
+            same @ (b'"' | b'\\') => same,
+            0x08 => b'b',
+            b'\t' => b't',
+            b'\n' => b'n',
+            0x0c => b'f',
+            b'\r' => b'r',
+            // Each unsafe character begins with one of these.
+            ..b' ' | 0x7f | 0xc2 | 0xe2 => b'u',
+            _ => 0,
+        };
+        byte += 1;
+    }
+    table
+};
+
+/// Appends text as a string of JSON, with the escapes of serde_json and of [`append_json`].
+pub fn append_json_string(text: &str, out: &mut Vec<u8>) {
+    const HEX: &[u8; 16] = b"0123456789abcdef";
+    out.push(b'"');
+    // The crate is optimised for size, so that each `push` or step of an iterator would be a call.
+    let mut buffer = [0; 128];
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    while at < bytes.len() {
+        let mut filled = 0;
+        while at < bytes.len() && filled < buffer.len() - r"\u0000".len() {
+            buffer[filled] = bytes[at];
+            let escape = ESCAPES[usize::from(bytes[at])];
+            if escape == 0 {
+                at += 1;
+                filled += 1;
+                continue;
+            }
+            if escape != b'u' {
+                buffer[filled] = b'\\';
+                buffer[filled + 1] = escape;
+                filled += 1;
+            } else if let Some(c) = text[at..].chars().next().filter(|c| is_unsafe(*c)) {
+                let digit = |shift: u8| HEX[(c as usize >> shift) & 15];
+                let escaped = [b'\\', b'u', digit(12), digit(8), digit(4), digit(0)];
+                buffer[filled..filled + escaped.len()].copy_from_slice(&escaped);
+                filled += escaped.len() - 1;
+                at += c.len_utf8() - 1;
+            }
+            at += 1;
+            filled += 1;
+        }
+        out.extend_from_slice(&buffer[..filled]);
+    }
+    out.push(b'"');
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn both_ways_to_json_escape_each_character_alike() {
+        let text = String::from_iter('\0'..=char::MAX);
+        let (mut direct, mut expected) = (Vec::new(), Vec::new());
+        append_json_string(&text, &mut direct);
+        append_json(&serde_json::to_string(&text).unwrap(), &mut expected);
+        assert!(direct == expected);
+    }
 
     #[test]
     fn no_control_character_is_left() {

@@ -6,6 +6,7 @@
 mod decimal;
 mod node;
 mod parse;
+mod strings;
 
 use std::cmp::Ordering;
 use std::fmt::{self, Write as _};
@@ -16,8 +17,8 @@ use ottla_types::Sort as _;
 pub(crate) use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
 pub use self::parse::parse;
-pub use self::parse::plain_len;
 pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};
+pub use self::strings::string_end;
 use crate::{Result, SchemaError};
 
 /// Of equal keys, the first gives the position and the last the value.
@@ -138,7 +139,7 @@ pub(crate) fn java_order(a: &str, b: &str) -> Ordering {
 
 /// Appends a comma, unless an array or object has just begun.
 pub fn write_comma(out: &mut String) {
-    if !out.ends_with(['[', '{']) {
+    if !matches!(out.as_bytes(), [.., b'[' | b'{']) {
         out.push(',');
     }
 }
@@ -153,7 +154,9 @@ pub fn write_key(out: &mut String, key: &str) {
 /// Appends `text` in quotes, with the escapes of Java's Jackson.
 pub fn write_string(out: &mut String, text: &str) {
     out.push('"');
-    for c in text.chars() {
+    let (plain, rest) = text.split_at(strings::plain_end(text.as_bytes(), 0));
+    out.push_str(plain);
+    for c in rest.chars() {
         match c {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),

@@ -45,6 +45,15 @@ impl<'a> Node<'a> {
         Parser { first_line, is_strict: true, ..Parser::new(text) }.whole(Parser::node)
     }
 
+    /// The same for an object, in one pass. `take` gets each member before the rest is checked.
+    pub fn parse_members(
+        text: &'a str,
+        first_line: usize,
+        take: &mut dyn FnMut(&str, Self),
+    ) -> Result<()> {
+        Parser { first_line, is_strict: true, ..Parser::new(text) }.whole_object(take)
+    }
+
     pub fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(text) } else { None }
     }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::strings::{plain_end, string_end, unescape_quotes};
 use super::{Items, Members, Node, Object, Value};
 use crate::limits::deeper;
 use crate::{Result, SchemaError};
@@ -30,30 +31,6 @@ pub fn is_number(text: &str) -> bool {
     parser.number().is_ok() && parser.rest().is_empty()
 }
 
-/// The number of bytes before the first quote, backslash or control character.
-pub fn plain_len(bytes: &[u8]) -> usize {
-    const EACH: u64 = u64::MAX / 255;
-    let mut rest = bytes;
-    // Strings are most of a record, so eight bytes are tested at once. A subtraction sets the high bit
-    // of an ASCII byte only if some byte is less than what is subtracted.
-    while let Some((word, after)) = rest.split_first_chunk() {
-        let word = u64::from_be_bytes(*word);
-        let quotes = (word ^ (EACH * b'"' as u64)).wrapping_sub(EACH);
-        let backslashes = (word ^ (EACH * b'\\' as u64)).wrapping_sub(EACH);
-        let controls = word.wrapping_sub(EACH * b' ' as u64);
-        if (quotes | backslashes | controls) & !word & (EACH << 7) != 0 {
-            break;
-        }
-        rest = after;
-    }
-    while let [byte, after @ ..] = rest
-        && !matches!(byte, b'"' | b'\\' | ..b' ')
-    {
-        rest = after;
-    }
-    bytes.len() - rest.len()
-}
-
 pub(super) struct Parser<'a> {
     pub text: &'a str,
     pub at: usize,
@@ -71,8 +48,26 @@ impl<'a> Parser<'a> {
     /// Reads one value, with nothing but blanks around it.
     pub fn whole<T>(&mut self, read: fn(&mut Self, usize) -> Result<T>) -> Result<T> {
         let value = read(self, 0)?;
+        self.end().map(|()| value)
+    }
+
+    fn end(&mut self) -> Result<()> {
         self.skip_blanks();
-        if self.rest().is_empty() { Ok(value) } else { Err(self.expected("the end")) }
+        if self.rest().is_empty() { Ok(()) } else { Err(self.expected("the end")) }
+    }
+
+    /// Reads one object, with nothing but blanks around it.
+    pub fn whole_object(&mut self, take: &mut dyn FnMut(&str, Node<'a>)) -> Result<()> {
+        self.skip_blanks();
+        if self.peek() != Some(b'{') {
+            self.node(0)?;
+            return Err(self.expected("an object"));
+        }
+        self.entries(b'}', 0, &mut |this, depth| {
+            take(&this.key()?, this.node(depth)?);
+            Ok(())
+        })?;
+        self.end()
     }
 
     pub fn rest(&self) -> &'a str {
@@ -96,7 +91,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    // The crate is optimised for size, and these two run for most bytes of a record.
+    // The crate is optimised for size, and these run for most bytes of a record.
     #[inline(always)]
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
@@ -109,12 +104,20 @@ impl<'a> Parser<'a> {
         found
     }
 
+    #[inline(always)]
     fn take_token(&mut self, byte: u8) -> bool {
         self.skip_blanks();
         self.take_byte(byte)
     }
 
+    #[inline(always)]
     fn skip_blanks(&mut self) {
+        if let Some(..=b' ' | b'/') = self.peek() {
+            self.skip_blanks_and_comments();
+        }
+    }
+
+    fn skip_blanks_and_comments(&mut self) {
         while let Some(..=b' ' | b'/') = self.peek() {
             let rest = self.rest();
             self.at += match rest.as_bytes() {
@@ -189,8 +192,12 @@ impl<'a> Parser<'a> {
         if !self.take_token(b'"') {
             return self.node(depth).map(drop);
         }
-        while self.string_part()?.1.is_some() {}
-        Ok(())
+        loop {
+            self.at = plain_end(self.text.as_bytes(), self.at);
+            if self.escape_or_end()?.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// The next value of a text that was checked before. Each level of a record is passed once for
@@ -201,19 +208,14 @@ impl<'a> Parser<'a> {
         let first @ (b'{' | b'[') = self.peek()? else { return self.node(0).ok() };
         let bytes = self.text.as_bytes();
         let mut depth = 0;
-        let mut is_in_string = false;
         while self.at == start || depth > 0 {
             match bytes[self.at] {
-                b'"' => is_in_string = !is_in_string,
-                b'\\' => self.at += 1,
-                b'{' | b'[' if !is_in_string => depth += 1,
-                b'}' | b']' if !is_in_string => depth -= 1,
+                b'"' => self.at = string_end(bytes, self.at + 1),
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' => depth -= 1,
                 _ => {}
             }
             self.at += 1;
-            if is_in_string {
-                self.at += plain_len(&bytes[self.at..]);
-            }
         }
         let text = &self.text[start..self.at];
         Some(if first == b'{' { Node::Object(Members(text)) } else { Node::Array(Items(text)) })
@@ -265,37 +267,42 @@ impl<'a> Parser<'a> {
     }
 
     fn digits(&mut self) -> Result<()> {
-        let count = self.rest().bytes().take_while(u8::is_ascii_digit).count();
-        self.at += count;
-        if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
+        let start = self.at;
+        while let Some(b'0'..=b'9') = self.peek() {
+            self.at += 1;
+        }
+        if self.at == start { Err(self.expected("a digit")) } else { Ok(()) }
     }
 
     fn string(&mut self) -> Result<Cow<'a, str>> {
         if !self.take_token(b'"') {
             return Err(self.expected("a name in double quotes"));
         }
-        let mut text = String::new();
-        loop {
-            match self.string_part()? {
-                (plain, None) if text.is_empty() => return Ok(plain.into()),
-                (plain, None) => return Ok((text + plain).into()),
-                (plain, Some(escaped)) => {
-                    text.push_str(plain);
-                    text.push(escaped);
-                }
-            }
+        let bytes = self.text.as_bytes();
+        let start = self.at;
+        self.at = plain_end(bytes, start);
+        let plain = &self.text[start..self.at];
+        if self.take_byte(b'"') {
+            return Ok(Cow::Borrowed(plain));
         }
+        let mut text = plain.as_bytes().to_vec();
+        loop {
+            // In a row of other escapes, there is nothing to copy.
+            if !matches!(bytes[self.at..], [b'\\', b'#'..=u8::MAX, ..]) {
+                self.at = unescape_quotes(bytes, self.at, &mut text);
+            }
+            let Some(escaped) = self.escape_or_end()? else { break };
+            text.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        String::from_utf8(text).map(Cow::Owned).map_err(|_| self.expected("UTF-8"))
     }
 
-    /// Plain text, and the escaped character after it; `None` at the end of the string.
-    fn string_part(&mut self) -> Result<(&'a str, Option<char>)> {
-        let start = self.at;
-        self.at += plain_len(&self.text.as_bytes()[start..]);
-        let plain = &self.text[start..self.at];
+    /// The escaped character after plain text; `None` at the end of the string.
+    fn escape_or_end(&mut self) -> Result<Option<char>> {
         if self.take_byte(b'\\') {
-            return Ok((plain, Some(self.escape()?)));
+            return self.escape().map(Some);
         }
-        if self.take_byte(b'"') { Ok((plain, None)) } else { Err(self.expected("'\"'")) }
+        if self.take_byte(b'"') { Ok(None) } else { Err(self.expected("'\"'")) }
     }
 
     fn escape(&mut self) -> Result<char> {
@@ -328,23 +335,6 @@ impl<'a> Parser<'a> {
         match char::from_u32(code) {
             None if self.is_strict => Err(self.expected("both halves of a surrogate pair")),
             found => Ok(found.unwrap_or('?')),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plain_text_ends_at_the_first_special_byte_wherever_that_is() {
-        for filler in [b' ', b'#', b']', 0x7f, 0x80, 0xa2, 0xff] {
-            for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
-                let mut bytes = [filler; 19];
-                bytes[at] = byte;
-                let expected = if matches!(byte, b'"' | b'\\' | ..b' ') { at } else { 19 };
-                assert_eq!(plain_len(&bytes), expected, "{bytes:?}");
-            }
         }
     }
 }

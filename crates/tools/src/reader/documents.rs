@@ -1,6 +1,6 @@
 //! Splits text into JSON documents, or an array into its items, by counting brackets. `[P]`
 
-use ottla_schemas::json::plain_len;
+use ottla_schemas::json::string_end;
 use serde::de::IgnoredAny;
 
 use super::{Counts, Item, Layout, Pending, Place, ReadError, Take, UTF8_MARK, Unit};
@@ -47,6 +47,32 @@ impl Nesting {
         }
         self.is_after_value = !matches!(byte, b'{' | b'[' | b',' | b':');
         true
+    }
+
+    /// Advances over the bytes from `at` on that can end neither a line nor the document, and returns
+    /// the place after them. They are most of a record, and need no [`Role`].
+    fn skip(&mut self, bytes: &[u8], mut at: usize) -> usize {
+        if self.is_in_string || self.depth == 0 {
+            return if self.is_in_string && !self.is_escaped { string_end(bytes, at) } else { at };
+        }
+        while at < bytes.len() {
+            match bytes[at] {
+                b'"' => {
+                    self.is_after_value = true;
+                    at = string_end(bytes, at + 1);
+                    if at >= bytes.len() || bytes[at] != b'"' {
+                        self.is_in_string = true;
+                        break;
+                    }
+                }
+                b',' | b':' => self.is_after_value = false,
+                b'{' | b'[' | b'}' | b']' | ..b' ' => break,
+                b' ' => {}
+                _ => self.is_after_value = true,
+            }
+            at += 1;
+        }
+        at
     }
 
     fn is_outside(&self) -> bool {
@@ -96,12 +122,11 @@ impl DocumentSplitter {
                 }
             }
             self.counts.lines += usize::from(byte == b'\n');
-            match &self.open {
+            match &mut self.open {
                 None => start = next,
-                Some(open) if open.nesting.is_in_string && byte == b'"' => {
-                    next += string_len(&piece[next..])
-                }
-                Some(_) => {}
+                // The next byte decides whether a line has ended.
+                Some(_) if self.is_after_cr => {}
+                Some(open) => next = open.nesting.skip(piece, next),
             }
         }
         self.pending.keep(&piece[start..]);
@@ -191,18 +216,6 @@ impl DocumentSplitter {
             Layout::Array => take(Item { place, text: Ok(&without_blanks(value)), schema: None }),
             _ => take(Item { place, text, schema: None }),
         }
-    }
-}
-
-/// The bytes at the start that stay within a string. They are most of a record, and need no [`Role`].
-fn string_len(bytes: &[u8]) -> usize {
-    let mut rest = bytes;
-    loop {
-        rest = match rest {
-            [b'\\', b' '..=u8::MAX, after @ ..] => after,
-            [] | [b'"' | b'\\' | ..b' ', ..] => return bytes.len() - rest.len(),
-            _ => &rest[plain_len(rest)..],
-        };
     }
 }
 

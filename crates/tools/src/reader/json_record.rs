@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_schemas::json::{Items, Members, Node};
 
+use super::fields::{Field, Fields};
 use crate::client::producer::NewRecord;
 
 /// The most bytes of JSON for one byte of a record: `\u0000`.
@@ -17,12 +18,6 @@ pub const MAX_EXPANSION: usize = 6;
 /// The memory for a record's headers, unless its text is longer than a third of that.
 const MAX_HEADER_BYTES: usize = 16 << 20;
 const NOT_UTF8: &str = "the text is not UTF-8";
-
-const FIELDS: [&str; 7] = ["key", "value", "headers", "timestamp", "partition", "topic", "offset"];
-const KCAT_FIELDS: [&str; 6] =
-    ["payload", "ts", "tstype", "broker", "key_schema_id", "value_schema_id"];
-/// Only rpk ends a record so.
-const RPK_END: [&str; 3] = ["timestamp", "partition", "offset"];
 
 type Result<T, E = String> = std::result::Result<T, E>;
 type Header = (Vec<u8>, Option<Vec<u8>>);
@@ -72,7 +67,7 @@ impl JsonRecord {
             .map_err(|_| text.iter().copied().map(char::from).collect::<String>());
         let text = widened.as_deref().unwrap_or_else(|text| text);
         let fields = Fields::parse(text.trim_start_matches('\u{feff}'), line)?;
-        let is_kcat = fields.get("payload").is_some() && fields.get("offset").is_some();
+        let is_kcat = fields.get(Field::Payload).is_some() && fields.get(Field::Offset).is_some();
         let mut values = Values {
             is_kcat,
             is_widened: widened.is_err(),
@@ -83,21 +78,21 @@ impl JsonRecord {
         if values.is_widened && !is_kcat {
             return Err(NOT_UTF8.into());
         }
-        let value = fields.either("value", "payload")?;
+        let value = fields.value()?;
         // No tombstone is written by accident.
         if value.is_none() && !fields.is_rpk() {
             return Err("missing field `value`".into());
         }
-        values.add_headers(fields.get("headers").unwrap_or(&Node::Null))?;
-        let forms = [fields.get("key"), value].map(Form::of);
+        values.add_headers(fields.get(Field::Headers).unwrap_or(&Node::Null))?;
+        let forms = [fields.get(Field::Key), value].map(Form::of);
         let mut record = Self {
-            key: values.content(fields.get("key").unwrap_or(&Node::Null))?,
+            key: values.content(fields.get(Field::Key).unwrap_or(&Node::Null))?,
             value: values.content(value.unwrap_or(&Node::Null))?,
             headers: values.headers,
-            timestamp: timestamp(fields.either("timestamp", "ts")?.unwrap_or(&Node::Null))?,
-            partition: partition(fields.get("partition").unwrap_or(&Node::Null))?,
-            topic: fields.get("topic").and_then(Node::as_str).map(str::to_owned),
-            offset: fields.get("offset").and_then(|it| it.as_number()?.parse().ok()),
+            timestamp: timestamp(fields.timestamp()?.unwrap_or(&Node::Null))?,
+            partition: partition(fields.get(Field::Partition).unwrap_or(&Node::Null))?,
+            topic: fields.get(Field::Topic).and_then(Node::as_str).map(str::to_owned),
+            offset: fields.get(Field::Offset).and_then(|it| it.as_number()?.parse().ok()),
             has_json_value: forms[1] == Form::Json,
             forms,
             doubt: None,
@@ -112,7 +107,7 @@ impl JsonRecord {
         let Ok(Node::Object(members)) = Node::parse(&text) else { return false };
         let has = |wanted: &str| members.clone().any(|(name, _)| name == wanted);
         let all = members.clone().count();
-        let known = members.clone().filter(|(name, _)| known_field(name).is_some()).count();
+        let known = members.clone().filter(|(name, _)| Field::named(name).is_some()).count();
         // Values have such names too: "value" and "timestamp" from a sensor, "payload" in an event.
         match has("partition") && has("offset") {
             true => known > 2 && 2 * known > all,
@@ -136,7 +131,7 @@ impl JsonRecord {
         let headers = self.headers.iter().map(|(_, value)| value);
         let mut parts = [&self.key, &self.value].into_iter().chain(headers).flatten();
         let has_replacement = parts.any(|part| {
-            !part.is_ascii() && str::from_utf8(part).is_ok_and(|it| it.contains('\u{fffd}'))
+            !part.is_ascii() && str::from_utf8(part).is_ok_and(|it| it.contains("\u{fffd}"))
         });
         // Go escapes the character only where it stands for other bytes.
         if has_replacement && fields.is_rpk() && text.contains(r"\ufffd") {
@@ -150,58 +145,19 @@ impl JsonRecord {
             Some(
                 "the record has the character U+FFFD, which programs such as jq put in the place of binary data",
             )
-        } else if fields.get("key_schema_id").or_else(|| fields.get("value_schema_id")).is_some() {
+        } else if fields
+            .get(Field::KeySchemaId)
+            .or_else(|| fields.get(Field::ValueSchemaId))
+            .is_some()
+        {
             Some("kcat has decoded the record. It stays JSON unless you name its subject")
-        } else if fields.either("value", "payload")?.is_none() {
+        } else if fields.value()?.is_none() {
             Some(
                 "a record of rpk without a value becomes a tombstone. Older versions of rpk print an empty value in the same way",
             )
         } else {
             None
         })
-    }
-}
-
-fn known_field(name: &str) -> Option<&'static str> {
-    FIELDS.iter().chain(&KCAT_FIELDS).find(|known| **known == name).copied()
-}
-
-/// The members of a record's object, in their order.
-struct Fields<'t>(Vec<(&'static str, Node<'t>)>);
-
-impl<'t> Fields<'t> {
-    fn parse(text: &'t str, line: usize) -> Result<Self> {
-        let members = match Node::parse_strictly(text, line) {
-            Ok(Node::Object(members)) => members,
-            Err(error) if text.trim_start().starts_with('{') => return Err(error.to_string()),
-            _ => return Err(r#"expected an object, such as {"value": "text"}"#.into()),
-        };
-        let mut fields = Self(Vec::with_capacity(FIELDS.len()));
-        for (name, value) in members {
-            let name = known_field(&name).ok_or_else(|| {
-                format!("unknown field `{name:.100}`, expected one of {}", FIELDS.join(", "))
-            })?;
-            if fields.get(name).is_some() {
-                return Err(format!("duplicate field `{name}`"));
-            }
-            fields.0.push((name, value));
-        }
-        Ok(fields)
-    }
-
-    fn get(&self, name: &str) -> Option<&Node<'t>> {
-        self.0.iter().find(|(other, _)| *other == name).map(|(_, value)| value)
-    }
-
-    fn either(&self, ours: &str, kcats: &str) -> Result<Option<&Node<'t>>> {
-        match (self.get(ours), self.get(kcats)) {
-            (Some(_), Some(_)) => Err(format!("there is both `{ours}` and `{kcats}`")),
-            (ours, kcats) => Ok(ours.or(kcats)),
-        }
-    }
-
-    fn is_rpk(&self) -> bool {
-        matches!(&self.0[..], [("topic", _), .., (a, _), (b, _), (c, _)] if [*a, *b, *c] == RPK_END)
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod container;
 mod documents;
+mod fields;
 mod json_record;
 mod lines;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, contai
 use self::documents::DocumentSplitter;
 pub(crate) use self::documents::indented;
 pub use self::documents::without_blanks;
+pub(crate) use self::fields::partition_above;
 pub(crate) use self::json_record::Form;
 pub use self::json_record::{JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::client::producer::NewRecord;
-use crate::escape::append_json;
+use crate::escape::append_json_string;
 use crate::types::TopicPartition;
 
 /// Appends the line of a record.
@@ -38,9 +38,9 @@ pub fn append(
 fn append_field(prefix: &str, bytes: Option<&[u8]>, out: &mut Vec<u8>) {
     out.extend_from_slice(prefix.as_bytes());
     let Some(bytes) = bytes else { return out.extend_from_slice(b"null") };
-    match str::from_utf8(bytes).ok().and_then(|text| serde_json::to_string(text).ok()) {
-        Some(json) => append_json(&json, out),
-        None => drop(write!(out, r#"{{"base64":"{}"}}"#, STANDARD.encode(bytes))),
+    match str::from_utf8(bytes) {
+        Ok(text) => append_json_string(text, out),
+        Err(_) => drop(write!(out, r#"{{"base64":"{}"}}"#, STANDARD.encode(bytes))),
     }
 }
 

@@ -17,7 +17,9 @@ use crate::Failure;
 use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
-use crate::reader::{Item, JsonRecord, Layout, Place, Reader, Unit, container_schema};
+use crate::reader::{
+    Item, JsonRecord, Layout, Place, Reader, Unit, container_schema, partition_above,
+};
 use crate::schemas::copier::Copier;
 use crate::schemas::{Encoding, Part};
 use crate::text_file::decoded;
@@ -60,10 +62,6 @@ impl ItemSender for RecordSender<'_> {
         input: &mut dyn BufRead,
         mut reader: Reader,
     ) -> Result<(), Failure> {
-        #[derive(Deserialize)]
-        struct Placed {
-            partition: i32,
-        }
         let mut highest = None;
         let mut sample = None;
         let mut note = |Item { place, text, .. }: Item<'_>| {
@@ -71,9 +69,7 @@ impl ItemSender for RecordSender<'_> {
                 return Err(Failure::Client(ClientError::Stopped));
             }
             let text = text.unwrap_or_default();
-            if let Ok(Placed { partition }) = serde_json::from_slice(text)
-                && highest.is_none_or(|(known, _)| partition > known)
-            {
+            if let Some(partition) = partition_above(highest.map(|(known, _)| known), text) {
                 highest = Some((partition, place));
             }
             if self.copier.is_some() && sample.is_none() {
