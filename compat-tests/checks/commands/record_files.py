@@ -1,4 +1,4 @@
-"""Writes the files of Avro's libraries, kcat, jq and PowerShell to topics, by command and by upload. Confluent's client must read the same records.
+"""Writes the files of Avro's libraries, kcat, jq, PowerShell and web UIs to topics, by command and by upload. Confluent's client must read the same records.
 
 It also measures the memory that a large record takes before it is refused."""
 
@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import tempfile
+from datetime import UTC, datetime
 from pathlib import Path
 
 from rig import add_option, software
@@ -121,6 +122,71 @@ def exports_like_those_of_rpk(desk):
     expect("rpk has replaced bytes", desk.ottla("produce lost --json", binary, code=1).stderr)
 
 
+def shown(data):
+    return data and base64.b64decode(data).decode(errors="replace")
+
+
+def console_payload(data, has_raw):
+    text = shown(data) or ""
+    encoding = "null" if data is None else "binary" if "\ufffd" in text else "text"
+    raw = {"rawPayload": data or ""} if has_raw else {}
+    return {"payload": text, **raw, "encoding": encoding, "isPayloadNull": data is None, "schemaId": 0, "size": len(base64.b64decode(data or ""))}
+
+
+def saved_by_web_uis(record):
+    """Each UI's form of a record that is given in base64."""
+    key, value, partition, offset = shown(record["key"]), shown(record["value"]), record["partition"], record["offset"]
+    headers = {it["key"]: shown(it["value"]) for it in record["headers"]}
+    seconds = record["timestamp"] / 1000
+    time = datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
+    quoted = [{**it, "value": {"payload": json.dumps(shown(it["value"]) or ""), "encoding": "text"}} for it in record["headers"]]
+    console = {"partitionID": partition, "offset": offset, "timestamp": record["timestamp"], "compression": "uncompressed", "isTransactional": False, "headers": quoted}
+    return {
+        "kafka-ui": {"Value": value, "Offset": offset, "Key": key, "Partition": partition, "Headers": headers, "Timestamp": time},
+        "akhq": {"partition": partition, "offset": offset, "timestamp": seconds, "keySchemaId": None, "valueSchemaId": None,
+                 "headers": [{"key": name, "value": text} for name, text in headers.items()], "key": key, "value": value},
+        "kafdrop": {"partition": partition, "offset": offset, "message": "empty" if value is None else value, "key": "empty" if key is None else key,
+                    "headers": headers, "timestamp": time, "headersFormatted": "empty"},
+        **{name: {**console, **{part: console_payload(record[part], name == "console-raw") for part in ("key", "value")}} for name in ("console", "console-raw")},
+    }
+
+
+def files_like_those_of_web_uis(desk):
+    def saved(topic):
+        records = [saved_by_web_uis(json.loads(line)) for line in desk.client("print_in_base64", desk.broker.address, topic).splitlines()]
+        return {ui: json.dumps([it[ui] for it in records], indent=4, ensure_ascii=False).encode() for ui in records[0]}
+
+    # Only headers that each UI can save.
+    for topic in ("text", "binary"):
+        records = [{**json.loads(line), "headers": {"a:b": '"ä"'}} for line in desk.ottla(f"consume {topic} -e --json").stdout.splitlines()]
+        desk.ottla(f"produce {topic}-shown --json", json.dumps(records).encode())
+    text, binary = saved("text-shown"), saved("binary-shown")
+    for ui in ("kafka-ui", "akhq", "kafdrop"):
+        expect("only the text that it shows", desk.restores("text-shown", ui, text[ui]))
+        expect("U\\+FFFD", desk.ottla(f"produce {ui} --json", binary[ui]).stderr)
+    messages = desk.restores("text-shown", "console", text["console"]) + desk.restores("binary-shown", "console-raw", binary["console-raw"])
+    require("Warning" not in messages, messages)
+    expect("Include raw data", desk.ottla("produce console --json", binary["console"], code=1).stderr)
+    newest_first = json.dumps(json.loads(text["console"])[::-1]).encode()
+    expect("newest records first", desk.ottla("produce reversed --json", newest_first).stderr)
+    expect("newest records first", str(post(desk.page, "upload", name="reversed", data=base64.b64encode(newest_first), format="records", check="true")))
+
+
+def a_seed_encodes_what_a_web_ui_decoded(desk):
+    records = [{"Value": '{"n": 1}', "Offset": 3, "Partition": 0},
+               {"partitionID": 0, "offset": 4, "value": {"payload": {"n": 2}, "encoding": "avro", "schemaId": 7}}]
+    schema = {"type": "record", "name": "N", "fields": [{"name": "n", "type": "int"}]}
+    seed = desk.directory / "seed"
+    for name, text in {"topics.txt": "saved", "records/saved.json": json.dumps(records), "schemas/saved-value.avsc": json.dumps(schema)}.items():
+        (seed / name).parent.mkdir(parents=True, exist_ok=True)
+        (seed / name).write_text(text)
+    settings = [f"ottla.seed.dir={seed}", f"ottla.schema.registry.listener=127.0.0.1:{free_ports(1)[0]}"]
+    with Broker(desk.directory / "seeded", settings=settings).format().start() as broker:
+        stored = desk.client("print_in_base64", broker.address, "saved").splitlines()
+        require([shown(json.loads(line)["value"]) for line in stored] == ["\0\0\0\0\1\2", "\0\0\0\0\1\4"], str(stored))
+        expect("saved.json.*has decoded the record", broker.log.read_text())
+
+
 def files_of_powershell(desk):
     desk.ottla("consume binary -e --json --output ours.jsonl")
     script = """Get-Content ours.jsonl | Out-File -Encoding bigendianunicode lines.jsonl
@@ -170,7 +236,8 @@ def large_records_take_little_memory(desk):
 
 
 STEPS = [large_records_take_little_memory, avros_json_keeps_its_prices, containers_are_encoded_with_a_subject, a_container_has_its_own_schema,
-         a_container_is_never_cut_into_lines, exports_of_kcat, exports_like_those_of_rpk, files_of_powershell]
+         a_container_is_never_cut_into_lines, exports_of_kcat, exports_like_those_of_rpk, files_like_those_of_web_uis, a_seed_encodes_what_a_web_ui_decoded,
+         files_of_powershell]
 
 
 def options(parser):

@@ -215,8 +215,8 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     (0..records.len()).try_for_each(|it| check_partition(source, &topic.name, partition(it)))?;
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
-    let doubt = json.iter().flatten().find_map(|(_, record)| record.doubt);
-    let mut warnings = Vec::from_iter(doubt.map(str::to_owned));
+    let mut warnings = Vec::new();
+    json.iter().flatten().for_each(|(_, record)| record.add_doubts_to(&mut warnings));
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::StatusCode;
 use ottla_tools::reader::{
-    Counts, Item, JsonRecord, Layout, Place, ReadError, Reader, Unit, without_blanks,
+    Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
 use ottla_tools::schemas::Encoding;
 use serde::{Deserialize, Serialize};
@@ -102,6 +102,7 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         format,
         encoding: parsed::<Schemas>(fields)?.encoding(source, &topic.name)?,
         producer: (!form.check).then(|| producer(source, &topic.name)).transpose()?,
+        order: OrderCheck::default(),
         deadline: source.broker.parts.clock.monotonic() + TIME_LIMIT,
         response: Response { read: state.records as usize, ..Response::default() },
     };
@@ -128,6 +129,7 @@ struct Upload<'u, 's> {
     encoding: Encoding<'s>,
     /// `None` for a check.
     producer: Option<Producer<i64>>,
+    order: OrderCheck,
     deadline: Duration,
     response: Response,
 }
@@ -192,7 +194,10 @@ impl Upload<'_, '_> {
             return Err("the file has too many records for this page. Use ottla produce".into());
         }
         let has_records = matches!(self.format, Format::Records | Format::Decoded);
-        let json = has_records.then(|| JsonRecord::parse(text, place.line)).transpose()?;
+        let mut json = has_records.then(|| JsonRecord::parse(text, place.line)).transpose()?;
+        if let Some(json) = &mut json {
+            self.order.check(json);
+        }
         let mut buffers = Default::default();
         let mut record = match &json {
             Some(json) => json.record(),
@@ -207,10 +212,8 @@ impl Upload<'_, '_> {
         }
         let response = &mut self.response;
         response.warnings.extend(self.encoding.apply(&mut record, &mut buffers)?);
-        if let Some(doubt) = json.as_ref().and_then(|it| it.doubt)
-            && response.warnings.iter().all(|known| known != doubt)
-        {
-            response.warnings.push(doubt.into());
+        if let Some(json) = &json {
+            json.add_doubts_to(&mut response.warnings);
         }
         if size(&record) > MAX_BYTES {
             return Err(TOO_LARGE.into());

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | base64, null, or a string with a schema id | no | no |
 //! | another string | no: the source has such a record | yes |
-//! | other JSON | yes | yes |
+//! | other JSON, or an object in a web UI's string | yes | yes |
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use super::chunks::{Chunk, Chunker, Target};
 use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
 use crate::client::partitioner::partition_of;
 use crate::client::producer::NewRecord;
-use crate::reader::{Form, JsonRecord};
+use crate::reader::{Form, JsonRecord, OrderCheck};
 use crate::records::record_sender::LIKELY_SECONDS;
 use crate::records::topic_options::check_partition;
 use crate::schemas::{Encoder, Part};
@@ -47,8 +47,10 @@ impl Folder {
         let unused_schema = self.subjects.loose.first().map(|subject| {
             format!("the value stays JSON. To encode it with a schema such as {subject}, name its file {name}-value")
         });
+        let mut order = OrderCheck::default();
         read_objects(path, &mut |text, line| {
-            let json = JsonRecord::parse(text, line)?;
+            let mut json = JsonRecord::parse(text, line)?;
+            order.check(&mut json);
             let mut buffers: [Buffers; 2] = Default::default();
             let mut record = json.record();
             for ((schema, form), buffers) in schemas.iter_mut().zip(json.forms).zip(&mut buffers) {
@@ -68,7 +70,7 @@ impl Folder {
             {
                 warnings.add(line, text);
             }
-            json.doubt.inspect(|it| warnings.add(line, it));
+            json.doubts.iter().for_each(|it| warnings.add(line, it));
             let partition = partition_for(&json, record.key, target)?;
             let time = json.timestamp.map_or(now, Timestamp);
             if json.offset.is_none() && LIKELY_SECONDS.contains(&time.0) {

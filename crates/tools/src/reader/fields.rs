@@ -115,6 +115,7 @@ pub fn unknown_field(name: &str, known: &str) -> String {
 pub fn partition_above(highest: Option<i32>, text: &[u8]) -> Option<i32> {
     #[derive(Deserialize)]
     struct Placed {
+        #[serde(alias = "Partition", alias = "partitionID")]
         partition: i32,
     }
     if leading_partition(text).is_some_and(|partition| Some(partition) <= highest) {

@@ -5,12 +5,15 @@
 //! | ours | `{"base64": "…"}` | `"value": null` | `[{"key": …, "value": …}]` |
 //! | kcat | unchanged within the string | `"payload": null` | `[name, value, …]`, or an object |
 //! | rpk | lost: `\ufffd` | no `value` | as ours |
+//!
+//! `web_ui.rs` has the forms of other web UIs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_schemas::json::{Items, Members, Node};
 
 use super::fields::{Field, Fields};
+use super::web_ui::WebUi;
 use crate::client::producer::NewRecord;
 
 /// The most bytes of JSON for one byte of a record: `\u0000`.
@@ -32,7 +35,7 @@ pub(crate) enum Form {
 }
 
 impl Form {
-    fn of(json: Option<&Node<'_>>) -> Self {
+    pub(super) fn of(json: Option<&Node<'_>>) -> Self {
         match json {
             Some(Node::String(_)) => Self::Text,
             Some(other) if !is_bytes(other) => Self::Json,
@@ -43,20 +46,21 @@ impl Form {
 
 #[derive(Debug, Default)]
 pub struct JsonRecord {
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    headers: Vec<Header>,
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) value: Option<Vec<u8>>,
+    pub(super) headers: Vec<Header>,
     pub timestamp: Option<i64>,
     pub partition: Option<i32>,
     /// Where it was read from.
     pub topic: Option<String>,
     pub offset: Option<i64>,
-    /// The value is JSON other than text or base64, which no exact export has.
+    /// The value is JSON other than text or base64, which no exact export has; or a web UI has decoded it.
     pub has_json_value: bool,
     /// How the key and the value are written.
     pub(crate) forms: [Form; 2],
     /// Why it may differ from the record that was exported.
-    pub doubt: Option<&'static str>,
+    pub doubts: Vec<&'static str>,
+    pub(super) is_from_web_ui: bool,
 }
 
 impl JsonRecord {
@@ -66,13 +70,26 @@ impl JsonRecord {
         let widened = str::from_utf8(text)
             .map_err(|_| text.iter().copied().map(char::from).collect::<String>());
         let text = widened.as_deref().unwrap_or_else(|text| text);
-        let fields = Fields::parse(text.trim_start_matches('\u{feff}'), line)?;
+        let json = text.trim_start_matches('\u{feff}');
+        let fields = match Fields::parse(json, line) {
+            Ok(fields) => fields,
+            Err(_)
+                if let Ok(Node::Object(members)) = Node::parse_strictly(json, line)
+                    && let Some(ui) = WebUi::of(&members) =>
+            {
+                return if widened.is_ok() {
+                    ui.read(members, json.len())
+                } else {
+                    Err(NOT_UTF8.into())
+                };
+            }
+            Err(reason) => return Err(reason),
+        };
         let is_kcat = fields.get(Field::Payload).is_some() && fields.get(Field::Offset).is_some();
         let mut values = Values {
-            is_kcat,
+            is_export: is_kcat,
             is_widened: widened.is_err(),
-            header_room: MAX_HEADER_BYTES.max(3 * text.len()),
-            headers: Vec::new(),
+            ..Values::of_export(text.len())
         };
         // From anyone else, it is more likely text in another encoding.
         if values.is_widened && !is_kcat {
@@ -95,9 +112,12 @@ impl JsonRecord {
             offset: fields.get(Field::Offset).and_then(|it| it.as_number()?.parse().ok()),
             has_json_value: forms[1] == Form::Json,
             forms,
-            doubt: None,
+            doubts: Vec::new(),
+            is_from_web_ui: false,
         };
-        record.doubt = record.find_loss(&fields, text)?;
+        if let Some(doubt) = record.find_loss(&fields, text)? {
+            record.doubts.push(doubt);
+        }
         Ok(record)
     }
 
@@ -107,6 +127,12 @@ impl JsonRecord {
         let Ok(Node::Object(members)) = Node::parse(&text) else { return false };
         let has = |wanted: &str| members.clone().any(|(name, _)| name == wanted);
         let all = members.clone().count();
+        // Each UI saves at least five fields. Fewer count only in Redpanda Console's nested form.
+        if let Some(ui) = WebUi::of(&members)
+            && (all >= 5 || has("partitionID") && ui.read(members.clone(), text.len()).is_ok())
+        {
+            return true;
+        }
         let known = members.clone().filter(|(name, _)| Field::named(name).is_some()).count();
         // Values have such names too: "value" and "timestamp" from a sensor, "payload" in an event.
         match has("partition") && has("offset") {
@@ -126,13 +152,28 @@ impl JsonRecord {
         }
     }
 
+    /// Leaves out those that are there already.
+    pub fn add_doubts_to(&self, warnings: &mut Vec<String>) {
+        for &doubt in &self.doubts {
+            if warnings.iter().all(|known| known != doubt) {
+                warnings.push(doubt.into());
+            }
+        }
+    }
+
+    pub(super) fn has_replacement(&self) -> bool {
+        let has = |part: &Option<Vec<u8>>| {
+            let part = part.as_deref().unwrap_or_default();
+            // Few other characters begin with this byte.
+            memchr::memchr(0xef, part).is_some()
+                && str::from_utf8(part).is_ok_and(|it| it.contains('\u{fffd}'))
+        };
+        has(&self.key) || has(&self.value) || self.headers.iter().any(|(_, value)| has(value))
+    }
+
     /// A certain loss is an error.
     fn find_loss(&self, fields: &Fields<'_>, text: &str) -> Result<Option<&'static str>> {
-        let headers = self.headers.iter().map(|(_, value)| value);
-        let mut parts = [&self.key, &self.value].into_iter().chain(headers).flatten();
-        let has_replacement = parts.any(|part| {
-            !part.is_ascii() && str::from_utf8(part).is_ok_and(|it| it.contains("\u{fffd}"))
-        });
+        let has_replacement = self.has_replacement();
         // Go escapes the character only where it stands for other bytes.
         if has_replacement && fields.is_rpk() && text.contains(r"\ufffd") {
             return Err(
@@ -162,15 +203,21 @@ impl JsonRecord {
 }
 
 /// Turns the JSON of keys, values and headers into bytes.
-struct Values {
-    is_kcat: bool,
+pub(super) struct Values {
+    /// A program wrote it, so its headers are not searched for a person's mistakes.
+    is_export: bool,
     /// Each character stands for one byte.
     is_widened: bool,
-    headers: Vec<Header>,
+    pub(super) headers: Vec<Header>,
     header_room: usize,
 }
 
 impl Values {
+    pub fn of_export(text_len: usize) -> Self {
+        let header_room = MAX_HEADER_BYTES.max(3 * text_len);
+        Self { is_export: true, is_widened: false, headers: Vec::new(), header_room }
+    }
+
     fn bytes(&self, text: &str) -> Result<Vec<u8>> {
         match self.is_widened {
             true => text.chars().map(|it| u8::try_from(it).map_err(|_| NOT_UTF8.into())).collect(),
@@ -179,7 +226,7 @@ impl Values {
     }
 
     /// A key or value. JSON other than a string stands for its own text.
-    fn content(&self, json: &Node<'_>) -> Result<Option<Vec<u8>>> {
+    pub fn content(&self, json: &Node<'_>) -> Result<Option<Vec<u8>>> {
         match (json, base64_member(json)) {
             (Node::Null, _) => Ok(None),
             (Node::String(text), _) => self.bytes(text).map(Some),
@@ -194,11 +241,11 @@ impl Values {
         }
     }
 
-    fn add_headers(&mut self, json: &Node<'_>) -> Result<()> {
+    pub fn add_headers(&mut self, json: &Node<'_>) -> Result<()> {
         match json {
             Node::Null => Ok(()),
             Node::Array(items) => self.add_header_list(items.clone()),
-            Node::Object(members) if key_and_value(members.clone()).is_some() && !self.is_kcat => {
+            Node::Object(members) if key_and_value(members.clone()).is_some() && !self.is_export => {
                 Err(r#""headers" could be one header, or two named key and value. Write a list, [{"key": …, "value": …}]"#.into())
             }
             Node::Object(members) => members.clone().try_for_each(|(name, value)| {
@@ -221,7 +268,7 @@ impl Values {
                     pair.next().zip(pair.next()).filter(|_| pair.next().is_none())
                 }
                 // In ["a=1", "b=2"], the second is not the value of the first.
-                Node::String(ref name) if self.is_kcat || !name.contains(['=', ':']) => {
+                Node::String(ref name) if self.is_export || !name.contains(['=', ':']) => {
                     Some(item).zip(items.next())
                 }
                 _ => None,
@@ -242,7 +289,10 @@ impl Values {
             )),
         });
         let name = name?.ok_or("the key of a header cannot be null")?;
-        let value = value?;
+        self.push_header(name, value?)
+    }
+
+    pub fn push_header(&mut self, name: Vec<u8>, value: Option<Vec<u8>>) -> Result<()> {
         // A name with a list of values is repeated, so the text does not limit the size.
         let size = size_of::<Header>() + name.len() + value.as_ref().map_or(0, Vec::len);
         self.header_room =
@@ -261,7 +311,7 @@ fn base64_member<'t>(json: &Node<'t>) -> Option<Node<'t>> {
 }
 
 /// `None` unless the object has exactly these two members.
-fn key_and_value(mut members: Members<'_>) -> Option<(Node<'_>, Node<'_>)> {
+pub(super) fn key_and_value(mut members: Members<'_>) -> Option<(Node<'_>, Node<'_>)> {
     let first = members.next()?;
     let second = members.next()?;
     match (&*first.0, &*second.0, members.next()) {
@@ -271,7 +321,7 @@ fn key_and_value(mut members: Members<'_>) -> Option<(Node<'_>, Node<'_>)> {
     }
 }
 
-fn timestamp(json: &Node<'_>) -> Result<Option<i64>> {
+pub(super) fn timestamp(json: &Node<'_>) -> Result<Option<i64>> {
     let millis = match json {
         Node::Null => return Ok(None),
         Node::Number(text) => text.parse().ok(),
@@ -292,7 +342,7 @@ fn timestamp(json: &Node<'_>) -> Result<Option<i64>> {
     }
 }
 
-fn partition(json: &Node<'_>) -> Result<Option<i32>> {
+pub(super) fn partition(json: &Node<'_>) -> Result<Option<i32>> {
     match json {
         Node::Null => Ok(None),
         Node::Number(text) if let Ok(number) = text.parse() => Ok(Some(number)),

@@ -1,7 +1,7 @@
 //! The reader for files of records, which the commands and the web UI share. `[P]`
 //!
 //! ```text
-//! bytes ─┬─> UTF-8, or utf16 ─> lines, or documents ─┬─> Item ─> value, or json_record
+//! bytes ─┬─> UTF-8, or utf16 ─> lines, or documents ─┬─> Item ─> value, or json_record (fields, web_ui)
 //!        └─> container (Avro) ───────────────────────┘
 //! ```
 //!
@@ -13,9 +13,13 @@ mod documents;
 mod fields;
 mod json_record;
 mod lines;
+mod redpanda_console;
 #[cfg(test)]
 mod tests;
 mod utf16;
+mod web_ui;
+#[cfg(test)]
+mod web_ui_tests;
 
 use std::fmt;
 
@@ -32,6 +36,7 @@ pub use self::json_record::{JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
 pub(crate) use self::lines::has_cr_lines;
 pub(crate) use self::utf16::Utf16;
+pub use self::web_ui::OrderCheck;
 
 pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 

@@ -18,7 +18,7 @@ use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
 use crate::progress::Messages;
-use crate::reader::{Layout, MAX_EXPANSION};
+use crate::reader::{Layout, MAX_EXPANSION, OrderCheck};
 use crate::schemas::options::EncodingOptions;
 use crate::schemas::{Encoder, Encoding, Notation};
 use crate::sys::os::terminal::END_OF_INPUT;
@@ -93,7 +93,7 @@ pub struct RecordOptions {
     #[arg(short, long, value_name = "N", value_parser = value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
     /// The input has whole records, such as {"key": "a", "value": "b"}, or their array. So have the
-    /// exports of `ottla consume --json`, `kcat -J` and rpk.
+    /// exports of `ottla consume --json`, `kcat -J`, rpk, Kafka UI, Redpanda Console, AKHQ and Kafdrop.
     #[arg(long)]
     pub json: bool,
     /// Lets the key decide, and not the field "partition".
@@ -227,6 +227,7 @@ impl Options {
             target,
             destination: Some(Destination { cluster, topic, registry }),
             line_doubts: LineDoubts::default(),
+            order: OrderCheck::default(),
             warned: Vec::new(),
         };
         let expansion =

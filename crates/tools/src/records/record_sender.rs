@@ -18,7 +18,7 @@ use crate::client::ClientError;
 use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
 use crate::reader::{
-    Item, JsonRecord, Layout, Place, Reader, Unit, container_schema, partition_above,
+    Item, JsonRecord, Layout, OrderCheck, Place, Reader, Unit, container_schema, partition_above,
 };
 use crate::schemas::copier::Copier;
 use crate::schemas::{Encoding, Part};
@@ -43,6 +43,7 @@ pub struct RecordSender<'s> {
     /// Until it is checked.
     pub destination: Option<Destination<'s>>,
     pub line_doubts: LineDoubts,
+    pub order: OrderCheck,
     /// The warnings that were given.
     pub warned: Vec<&'static str>,
 }
@@ -137,9 +138,10 @@ impl ItemSender for RecordSender<'_> {
                 of_value(file.as_bytes())
             }
             _ if options.json => {
-                let json = &parse(text, place)?;
+                let json = &mut parse(text, place)?;
+                self.order.check(json);
                 self.check_destination(producer, json)?;
-                self.warn_once(place, json.doubt);
+                json.doubts.iter().for_each(|doubt| self.warn_once(place, Some(doubt)));
                 return self.write(producer, json.record(), Some(json), place, now);
             }
             Unit::Line => match self.of_line(text, place)? {
