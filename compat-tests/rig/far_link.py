@@ -28,8 +28,8 @@ def address_of(listener: socket.socket) -> str:
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-def connect(client: socket.socket, broker: Broker) -> socket.socket:
-    server = socket.create_connection((broker.host, broker.ports[0]))
+def connect(client: socket.socket, broker: Broker, port: int = 0) -> socket.socket:
+    server = socket.create_connection((broker.host, port or broker.ports[0]))
     for each in (client, server):
         each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return server
@@ -53,12 +53,12 @@ def copy_late(source: socket.socket, sink: socket.socket, seconds: float) -> Non
 
 
 @contextlib.contextmanager
-def delayed(broker: Broker, round_trip_seconds: float) -> Iterator[str]:
-    """Gives the address of a link without a limit on bandwidth. The broker must start afterwards."""
+def delayed(broker: Broker, round_trip_seconds: float, port: int = 0) -> Iterator[str]:
+    """Gives the address of a link without a limit on bandwidth. The broker must start afterwards, unless the link leads to another `port` of it."""
     def serve(client: socket.socket) -> None:
         # TCP's handshake.
         time.sleep(round_trip_seconds)
-        with contextlib.suppress(OSError), client, connect(client, broker) as server:
+        with contextlib.suppress(OSError), client, connect(client, broker, port) as server:
             threading.Thread(target=copy_late, args=[client, server, round_trip_seconds / 2], daemon=True).start()
             copy_late(server, client, round_trip_seconds / 2)
 
@@ -67,7 +67,7 @@ def delayed(broker: Broker, round_trip_seconds: float) -> Iterator[str]:
             while True:
                 threading.Thread(target=serve, args=[listener.accept()[0]], daemon=True).start()
 
-    with listen_for(broker) as listener:
+    with socket.create_server(("127.0.0.1", 0)) if port else listen_for(broker) as listener:
         threading.Thread(target=accept, daemon=True).start()
         yield address_of(listener)
 

@@ -18,7 +18,7 @@ from rig import add_option, certificates
 from rig.broker import Broker, free_ports
 from rig.registry import Registry, listener
 from rig.registry_gateway import Gateway, Request, Response, forward
-from rig.steps import require, run_steps, select_steps, until
+from rig.steps import require, run_steps, select_steps, total, until
 from rig.values import same
 
 NOT_FOUND = Response(404, {"message": "no such route"})
@@ -161,6 +161,18 @@ def a_refused_version_is_the_only_gap(source: Source) -> None:
     same(index.read_text(), re.sub(r'.*"subject":"a","version".*\n', "", whole[str(index)]))
 
 
+def everyday_commands_need_few_round_trips(source: Source) -> None:
+    Path(source.broker.directory, "a.avsc").write_text('"long"')
+    limits = {source.export_line: 18, "schemas list": 5, "schemas show a": 4, "schemas check a a.avsc": 5, "schemas register a a.avsc": 5}
+    for subjects in (15, 150):
+        source.grow_to(subjects)
+        for line, limit in limits.items():
+            with Gateway(source.port, counts=True) as gateway:
+                source.ottla(line, gateway.url)
+            print(f"      {gateway.round_trips:4} with {subjects} subjects: {line}")
+            require(gateway.round_trips <= limit, f"{line} needs more than {limit} round trips")
+
+
 def round_trips_hardly_grow(source: Source) -> None:
     for subjects, has_list, for_export, for_list in ((50, True, 10, 4), (50, False, 16, 6), (621, True, 32, 4), (621, False, 95, 26)):
         source.grow_to(subjects)
@@ -206,14 +218,19 @@ def lists_that_are_cut_are_completed(source: Source) -> None:
 
 
 STEPS = [reads_are_retried_within_limits, a_signal_ends_a_throttled_export, requests_pass_a_proxy, tokens_come_with_cluster_and_pool,
-         what_karapace_has_rewritten_is_named, a_refused_version_is_the_only_gap, round_trips_hardly_grow, lists_that_are_cut_are_completed]
+         what_karapace_has_rewritten_is_named, a_refused_version_is_the_only_gap, round_trips_hardly_grow, lists_that_are_cut_are_completed,
+         everyday_commands_need_few_round_trips]
 
 
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.step(parser)
 
 
-def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
-    *ports, port = free_ports(3)
-    with tempfile.TemporaryDirectory() as directory, Broker(directory, ports=ports, settings=[listener(port)]).format().start() as broker:
-        return run_steps(select_steps(STEPS, arguments.step), Source(broker, port))
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    counts = []
+    # Steps add subjects, so each has its own registry.
+    for step in select_steps(STEPS, arguments.step):
+        *ports, port = free_ports(3)
+        with tempfile.TemporaryDirectory() as directory, Broker(directory, ports=ports, settings=[listener(port)]).format().start() as broker:
+            counts.append(run_steps([step], Source(broker, port)))
+    return tuple(total(counts))
