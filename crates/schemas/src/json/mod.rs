@@ -18,7 +18,7 @@ pub(crate) use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
 pub use self::parse::parse;
 pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};
-pub use self::strings::string_end;
+pub use self::strings::{plain_end, string_end, unescape_quotes};
 use crate::{Result, SchemaError};
 
 /// Of equal keys, the first gives the position and the last the value.
@@ -154,7 +154,7 @@ pub fn write_key(out: &mut String, key: &str) {
 /// Appends `text` in quotes, with the escapes of Java's Jackson.
 pub fn write_string(out: &mut String, text: &str) {
     out.push('"');
-    let (plain, rest) = text.split_at(strings::plain_end(text.as_bytes(), 0));
+    let (plain, rest) = text.split_at(plain_end(text.as_bytes(), 0));
     out.push_str(plain);
     for c in rest.chars() {
         match c {

@@ -1,7 +1,9 @@
 //! The members of a record's object, as Ottla, kcat and rpk name them. `[P]`
 
-use ottla_schemas::json::{Node, string_end};
+use ottla_schemas::json::Node;
 use serde::Deserialize;
+
+use super::own_line;
 
 const OUR_NAMES: &str = "key, value, headers, timestamp, partition, topic, offset";
 /// Only rpk ends a record so.
@@ -118,17 +120,9 @@ pub fn partition_above(highest: Option<i32>, text: &[u8]) -> Option<i32> {
         #[serde(alias = "Partition", alias = "partitionID")]
         partition: i32,
     }
-    if leading_partition(text).is_some_and(|partition| Some(partition) <= highest) {
+    if own_line::partition(text).is_some_and(|partition| Some(partition) <= highest) {
         return None;
     }
     let Placed { partition } = serde_json::from_slice(text).ok()?;
     (Some(partition) > highest).then_some(partition)
-}
-
-/// Our exports and kcat's begin with topic and partition, so the rest need not be read.
-fn leading_partition(text: &[u8]) -> Option<i32> {
-    let topic = text.strip_prefix(br#"{"topic":""#)?;
-    let rest = topic[string_end(topic, 0)..].strip_prefix(br#"","partition":"#)?;
-    let len = rest.iter().position(|byte| *byte == b',')?;
-    str::from_utf8(&rest[..len]).ok()?.parse().ok()
 }

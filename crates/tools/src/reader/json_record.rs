@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_schemas::json::{Items, Members, Node};
 
 use super::fields::{Field, Fields};
+use super::own_line;
 use super::web_ui::WebUi;
 use crate::client::producer::NewRecord;
 
@@ -66,6 +67,10 @@ pub struct JsonRecord {
 impl JsonRecord {
     /// The text begins on `line` of its file.
     pub fn parse(text: &[u8], line: usize) -> Result<Self> {
+        own_line::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
+    }
+
+    pub(super) fn parse_any_form(text: &[u8], line: usize) -> Result<Self> {
         // With a character for each byte, kcat's binary strings pass a parser of text.
         let widened = str::from_utf8(text)
             .map_err(|_| text.iter().copied().map(char::from).collect::<String>());

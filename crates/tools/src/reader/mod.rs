@@ -13,6 +13,7 @@ mod documents;
 mod fields;
 mod json_record;
 mod lines;
+mod own_line;
 mod redpanda_console;
 #[cfg(test)]
 mod tests;

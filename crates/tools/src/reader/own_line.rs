@@ -1,0 +1,145 @@
+//! A fast path for lines exactly as `records/json_lines.rs` writes them, since large inputs are exports. `[P]`
+//!
+//! It refuses nothing and warns of nothing: `None` leaves the line to the general parser.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ottla_schemas::json::{plain_end, unescape_quotes};
+
+use super::json_record::{Form, JsonRecord};
+
+/// Any number of so many digits fits into an `i64`.
+const MAX_DIGITS: usize = 18;
+/// So few cannot reach the general parser's limit for their memory.
+const MAX_HEADERS: usize = 1000;
+
+pub fn parse(text: &[u8]) -> Option<JsonRecord> {
+    let mut line = Line { rest: text };
+    let (topic, partition) = line.topic_and_partition()?;
+    let offset = line.after(br#","offset":"#)?.number()?;
+    let timestamp = line.after(br#","timestamp":"#)?.number()?;
+    let (key, key_form) = line.after(br#","key":"#)?.content()?;
+    let (value, value_form) = line.after(br#","value":"#)?.content()?;
+    line.after(br#","headers":["#)?;
+    let mut headers = Vec::new();
+    while line.rest != b"]}" {
+        if !headers.is_empty() {
+            line.after(b",").filter(|_| headers.len() < MAX_HEADERS)?;
+        }
+        let (name, _) = line.after(br#"{"key":"#)?.content()?;
+        let (value, _) = line.after(br#","value":"#)?.content()?;
+        line.after(b"}")?;
+        headers.push((name?, value));
+    }
+    let record = JsonRecord {
+        key,
+        value,
+        headers,
+        timestamp: Some(timestamp),
+        partition: Some(partition),
+        topic: Some(str::from_utf8(topic).ok()?.to_owned()),
+        offset: Some(offset),
+        forms: [key_form, value_form],
+        ..JsonRecord::default()
+    };
+    (str::from_utf8(text).is_ok() && !record.has_replacement()).then_some(record)
+}
+
+/// Reads only the start of the line, which is the same in kcat's.
+pub fn partition(text: &[u8]) -> Option<i32> {
+    Line { rest: text }.topic_and_partition().map(|(_, partition)| partition)
+}
+
+struct Line<'t> {
+    rest: &'t [u8],
+}
+
+impl<'t> Line<'t> {
+    // Inlined, it compares with constants.
+    #[inline(always)]
+    fn after<const N: usize>(&mut self, expected: &[u8; N]) -> Option<&mut Self> {
+        match self.rest.split_first_chunk() {
+            Some((start, rest)) if start == expected => self.rest = rest,
+            _ => return None,
+        }
+        Some(self)
+    }
+
+    fn topic_and_partition(&mut self) -> Option<(&'t [u8], i32)> {
+        let topic = self.after(br#"{"topic":""#)?.plain_text();
+        Some((topic, self.after(br#"","partition":"#)?.number()?.try_into().ok()?))
+    }
+
+    fn plain_text(&mut self) -> &'t [u8] {
+        let (text, rest) = self.rest.split_at(plain_end(self.rest, 0));
+        self.rest = rest;
+        text
+    }
+
+    fn number(&mut self) -> Option<i64> {
+        // In JSON, no digit follows a leading zero.
+        if self.after(b"0").is_some() {
+            return Some(0);
+        }
+        let (mut number, mut digits) = (0, 0);
+        while let [digit @ b'0'..=b'9', rest @ ..] = self.rest
+            && digits < MAX_DIGITS
+        {
+            number = number * 10 + i64::from(digit - b'0');
+            digits += 1;
+            self.rest = rest;
+        }
+        (digits > 0).then_some(number)
+    }
+
+    fn content(&mut self) -> Option<(Option<Vec<u8>>, Form)> {
+        if self.after(b"\"").is_some() {
+            let start = self.rest;
+            let plain = self.plain_text();
+            if self.after(b"\"").is_some() {
+                return Some((Some(plain.to_vec()), Form::Text));
+            }
+            let mut bytes = Vec::new();
+            self.rest = &start[unescape_quotes(start, 0, &mut bytes)..];
+            return self.after(b"\"").map(|_| (Some(bytes), Form::Text));
+        }
+        if self.after(b"null").is_some() {
+            return Some((None, Form::Bytes));
+        }
+        let bytes = STANDARD.decode(self.after(br#"{"base64":""#)?.plain_text()).ok()?;
+        self.after(b"\"}").map(|_| (Some(bytes), Form::Bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::producer::NewRecord;
+    use crate::records::json_lines;
+    use crate::types::TopicPartition;
+
+    #[test]
+    fn the_general_parser_agrees_after_any_change_of_one_byte() {
+        let headers = vec![(&b"a"[..], None), (b"b", Some("\u{fffc}".as_bytes()))];
+        let record = NewRecord { key: Some(b"\xff"), value: Some(br#"{"a":"b"}"#), headers };
+        let mut line = Vec::new();
+        json_lines::append(
+            &TopicPartition::new("t", i32::MAX),
+            0,
+            i64::MAX / 10,
+            &record,
+            &mut line,
+        );
+        line.pop();
+        assert_eq!(parse(&line).unwrap().record(), record);
+        for (at, byte) in (0..line.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            for (new, removed) in [(&[byte][..], 0), (&[byte], 1), (&[], 1)] {
+                let changed = [&line[..at], new, &line[at + removed..]].concat();
+                if let Some(fast) = parse(&changed) {
+                    let general = JsonRecord::parse_any_form(&changed, 1).unwrap();
+                    assert_eq!(format!("{fast:?}"), format!("{general:?}"));
+                }
+            }
+        }
+    }
+}
