@@ -51,7 +51,12 @@ pub fn second_port(config: &Config) -> Option<Endpoint> {
     let own = node.listeners.iter().find(|it| PORTS.contains(&it.port))?;
     let port = other_port(own.port)?;
     let mut all = node.listeners.iter().chain(&node.controller_listeners);
-    all.all(|it| it.port != port).then(|| Endpoint { port, ..own.clone() })
+    let for_http = [keys::OTTLA_HTTP_LISTENER.name, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name];
+    let serves_http = for_http
+        .iter()
+        .filter_map(|key| config.text(key))
+        .any(|it| it.ends_with(&format!(":{port}")));
+    (!serves_http && all.all(|it| it.port != port)).then(|| Endpoint { port, ..own.clone() })
 }
 
 /// If this listener is for containers and the other port's is for the host, the host's address. A

@@ -399,6 +399,7 @@ fn only_our_compose_files_serve_the_host_on_both_ports() {
     let older = "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:7,DOCKER://a:19092";
     assert_eq!(ports(&[on]), (Some(7), None));
     assert_eq!(ports(&[on, older]), (None, Some(9092)));
+    assert_eq!(ports(&[on, older, "KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER=:9092"]), (None, None));
     let own_host = file[1].replace("a:9092", "b:9092");
     let other_protocol = file[2].replace("CONTAINERS:PLAINTEXT", "CONTAINERS:SSL");
     for more in [&[][..], &[older], &[on, &own_host], &[on, &other_protocol]] {
