@@ -61,6 +61,7 @@ pub struct Batch<T> {
     pub request: Option<u64>,
     /// It has been sent, so a broker may have it.
     pub was_sent: bool,
+    pub last_sent: Duration,
     pub failures: u32,
 }
 
@@ -76,6 +77,7 @@ impl<T> Batch<T> {
             sequence: None,
             request: None,
             was_sent: false,
+            last_sent: created,
             failures: 0,
         }
     }

@@ -1,7 +1,10 @@
 //! How large the batches of a long input may become. `[P]`
 //!
 //! Only five requests are in flight, each with one batch of a partition. With Kafka's `batch.size`,
-//! that is 80 KB for each round trip.
+//! that is 80 KB for each round trip. Only an idempotent producer sends more: a batch that is too large for
+//! the topic or the link is sent again, which must neither double nor reorder its records.
+
+use std::time::Duration;
 
 use crate::protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -33,15 +36,20 @@ pub fn limits_request(topic: &str) -> DescribeConfigsRequest {
     DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
 }
 
-/// `None` if batches must stay as they are.
-pub fn batch_limit(response: &DescribeConfigsResponse, is_idempotent: bool) -> Option<usize> {
+/// What the topic takes, as far as the user may see its settings.
+pub fn batch_limit(response: &DescribeConfigsResponse) -> usize {
     let [message, segment] = LIMITS.map(|name| {
         let mut entries = response.results.iter().flat_map(|result| &result.configs);
         entries.find(|entry| *entry.name == *name)?.value.as_ref()?.parse::<usize>().ok()
     });
-    // A batch that is refused is split and sent again. Only sequence numbers keep the order then.
-    let Some(message) = message else { return is_idempotent.then_some(MAX_BATCH_BYTES) };
+    let Some(message) = message else { return MAX_BATCH_BYTES };
     let limit = message.min(segment.unwrap_or(usize::MAX));
     // Compression makes random bytes longer.
-    Some((limit - limit / 8).min(MAX_BATCH_BYTES))
+    (limit - limit / 8).min(MAX_BATCH_BYTES)
+}
+
+/// What the link carries well within the timeout, if a batch of `size` bytes `took` so long.
+pub fn size_for_link(size: usize, took: Duration, request_timeout: Duration) -> usize {
+    let bytes = size as u128 * (request_timeout / 5).as_micros() / took.as_micros().max(1);
+    bytes.try_into().unwrap_or(usize::MAX)
 }

@@ -357,9 +357,8 @@ impl<T> Producer<T> {
                     self.growth = Growth::Settled;
                     // The user may lack the right to see them.
                     let limits = decode(reply).unwrap_or_default();
-                    let is_idempotent = self.sender.settings().is_idempotent;
-                    if let Some(bytes) = growth::batch_limit(&limits, is_idempotent) {
-                        self.sender.set_batch_limit(bytes);
+                    if self.sender.settings().is_idempotent {
+                        self.sender.set_batch_limit(growth::batch_limit(&limits));
                     }
                 }
                 Key::ProducerId => self.set_producer_id(reply, now)?,

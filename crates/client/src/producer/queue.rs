@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::batch::{Batch, Sequence, max_size};
+use super::growth::size_for_link;
 use super::{NewRecord, Outcome, ProducerSettings};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
@@ -53,6 +54,8 @@ pub struct Queue<T> {
     is_pipelined: bool,
     next_sequence: Option<Sequence>,
     needs_new_epoch: bool,
+    /// A batch beyond `batch.size` is sent only up to this size, which follows the last response.
+    size_for_link: usize,
     retry_at: Duration,
     last_success: Duration,
     last_error: Option<ClientError>,
@@ -69,6 +72,7 @@ impl<T> Queue<T> {
             is_pipelined: false,
             next_sequence: None,
             needs_new_epoch: false,
+            size_for_link: 0,
             retry_at: Duration::ZERO,
             last_success: Duration::ZERO,
             last_error: None,
@@ -145,14 +149,23 @@ impl<T> Queue<T> {
     }
 
     /// Puts the batch that is due into a request, if it takes at most `room` bytes.
-    pub fn send(&mut self, request: u64, room: usize, shared: &mut Shared<T>) -> Option<&Batch<T>> {
+    pub fn send(
+        &mut self,
+        request: u64,
+        room: usize,
+        now: Duration,
+        shared: &mut Shared<T>,
+    ) -> Option<&Batch<T>> {
         if std::mem::take(&mut self.needs_new_epoch) {
             self.begin_epoch(shared);
         }
         let index = self.in_flight;
-        while self.batches.get(index).is_some_and(|batch| {
-            !batch.was_sent && batch.tags.len() > 1 && batch.size() > shared.batch_limit
-        }) {
+        let limit = shared.batch_limit.min(self.size_for_link.max(shared.settings.batch_size));
+        while self
+            .batches
+            .get(index)
+            .is_some_and(|batch| !batch.was_sent && batch.tags.len() > 1 && batch.size() > limit)
+        {
             self.halve(index, shared);
         }
         let batch = self.batches.get_mut(index).filter(|batch| batch.size() <= room)?;
@@ -162,6 +175,7 @@ impl<T> Queue<T> {
             self.next_sequence = Some(sequence.after(batch.tags.len()));
         }
         (batch.request, batch.is_closed, batch.was_sent) = (Some(request), true, true);
+        batch.last_sent = now;
         (self.sent_to, self.in_flight) = (self.leader.unwrap_or(-1), self.in_flight + 1);
         Some(batch)
     }
@@ -191,17 +205,20 @@ impl<T> Queue<T> {
         let Some(batch) = self.batches.get_mut(index) else { return };
         batch.request = None;
         let (count, size) = (batch.tags.len(), batch.size());
+        let took = now.saturating_sub(batch.last_sent);
         self.in_flight -= 1;
         let invalid = response.as_ref().map(|it| invalid_records(it)).unwrap_or_default();
         let error = match response.and_then(offset) {
             Ok(offset) => {
                 (self.last_success, self.last_error) = (now, None);
+                self.size_for_link = size_for_link(size, took, shared.settings.request_timeout);
                 self.is_pipelined = index == 0;
                 return self.finish(index, Ok(offset), shared);
             }
             Err(error) => error,
         };
         self.is_pipelined = false;
+        self.size_for_link = 0;
         let is_transactional = shared.settings.transactional_id.is_some();
         match error.code() {
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) if count > 1 => {

@@ -237,7 +237,7 @@ impl<T> Sender<T> {
             let due = self.queues.get(index).and_then(|queue| self.due(queue, is_flushing));
             let Some((_, to)) = due.filter(|(due, _)| *due <= now) else { continue };
             let queue = self.queues.get_mut(index).filter(|_| leader.is_none_or(|it| it == to));
-            let batch = queue.and_then(|queue| queue.send(id, room, &mut self.shared));
+            let batch = queue.and_then(|queue| queue.send(id, room, now, &mut self.shared));
             let Some(batch) = batch else { continue };
             let records = batch.encode(compression, is_transactional).map_err(|error| {
                 ClientError::refused(ErrorCode::CorruptMessage, error.to_string())
