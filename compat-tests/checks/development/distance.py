@@ -2,13 +2,18 @@
 
 import argparse
 import contextlib
+import itertools
+import socket
 import subprocess
 import tempfile
+import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from rig import add_option, far_link, software
-from rig.broker import Broker
+from rig import add_option, far_link, software, wire
+from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
+from rig.proxy import Proxy
 from rig.security import Security
 from rig.seeds import contents, serving, tool, write_topics
 from rig.steps import expect, require, run_steps, select_steps, until
@@ -21,7 +26,7 @@ RECORDS = 12
 INPUT_LINES = 15_000
 # A command, its most round trips at any size, and a text of its output with how often it is there for each unit of size.
 COMMANDS = [
-    ("export {directory}/last --last 10 --groups --no-schemas", 15, "", 0),
+    ("export {directory}/last --last 10 --groups --no-schemas", 16, "", 0),
     ("export {directory}/since --since 1d --no-schemas", 14, "", 0),
     ("consume wide --last 10 -e", 10, "\n", 10),
     ("consume wide --since 1d -e", 11, "\n", RECORDS),
@@ -37,8 +42,9 @@ COMMANDS = [
     ("groups reset-offsets --all-groups --topic topic0 --by-duration P1D --dry-run", 16, "of-topic", 1),
     ("groups delete-offsets new --topic wide", 9, "wide", 1),
     ("groups delete --all-groups", 8, "of-topic", 1),
-    ("produce topic0 --input {directory}/lines", 15, "", 0),
-    ("produce wide -K : --input {directory}/lines", 15, "", 0),
+    # Batches grow with the share of the timeout that a response takes, which must not depend on this machine.
+    ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 15, "", 0),
+    ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 15, "", 0),
     ("produce wide --json --input {directory}/last/records/wide.jsonl", 12, "", 0),
     # These ask until the broker shows their change, so their limits have more room.
     ("topics create more --partitions 2", 25, "", 0),
@@ -133,7 +139,57 @@ def an_export_outlasts_a_quota_and_a_restart(binary: Path, directory: Path) -> N
         require((folder / name).read_bytes() == (directory / "near" / name).read_bytes(), f"{name} depends on how it has arrived")
 
 
-STEPS = [round_trips_do_not_grow_with_the_cluster, large_batches_keep_to_the_limit_of_the_topic, an_export_outlasts_a_quota_and_a_restart]
+class Tap(Proxy):
+    """Calls `on_bytes` before it passes on what a client has sent."""
+
+    on_bytes: Callable[[bytes], object]
+
+    def _requests(self, client: socket.socket) -> Iterator[bytes]:
+        for data in super()._requests(client):
+            self.on_bytes(data)
+            yield data
+
+
+@contextlib.contextmanager
+def tapped(address: str, on_bytes: Callable[[bytes], object]) -> Iterator[list[str]]:
+    """Gives the options that lead a command through the tap."""
+    tap = Tap(free_ports(1)[0], int(address.rpartition(":")[2]))
+    tap.on_bytes = on_bytes
+    tap.start()
+    try:
+        yield ["-b", address, "--map-address", f"{address}=127.0.0.1:{tap.port}"]
+    finally:
+        tap.stop()
+
+
+def batches_stay_small_on_a_slow_link(binary: Path, directory: Path) -> None:
+    """At 40 kB/s, the largest batch would take six times the timeout."""
+    lines = write_lines(directory / "lines", 600)
+    with serving([binary, "--temporary"], directory / "log") as ready, tapped(ready["bootstrap_servers"], lambda it: time.sleep(len(it) / 40_000)) as slow:
+        for acks in ("all", "1"):
+            tool(binary, "produce", acks, "-i", lines, "-X", f"acks={acks}", "-X", "request.timeout.ms=2000", "-X", "retries=0", *slow)
+            require(read_with_kcat(ready["bootstrap_servers"], acks, {}, "%s\n") == lines.read_text().splitlines(), f"the records with acks={acks} differ")
+
+
+def an_export_notices_a_topic_that_is_replaced(binary: Path, directory: Path) -> None:
+    lines = write_lines(directory / "lines", 3000)
+    fetches = itertools.count(1)
+    with serving([binary, "--temporary"], directory / "log") as ready:
+        direct = ["-b", ready["bootstrap_servers"]]
+
+        def replace_at_second_fetch(request: bytes) -> None:
+            if request[4:6] == wire.FETCH.to_bytes(2) and next(fetches) == 2:
+                tool(binary, "topics", "delete", "orders", *direct)
+                tool(binary, "produce", "orders", "-i", lines, *direct)
+
+        tool(binary, "produce", "orders", "-i", lines, *direct)
+        with tapped(ready["bootstrap_servers"], replace_at_second_fetch) as options:
+            expect("deleted meanwhile", tool(binary, "export", directory / "mixed", "--all-records", "--partial", *options).stderr)
+    require(not (directory / "mixed/records/orders.jsonl").exists(), "the export has records of two topics")
+
+
+STEPS = [round_trips_do_not_grow_with_the_cluster, large_batches_keep_to_the_limit_of_the_topic, an_export_outlasts_a_quota_and_a_restart,
+         batches_stay_small_on_a_slow_link, an_export_notices_a_topic_that_is_replaced]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -74,6 +74,11 @@ impl RangeReader {
         self.consumer.session.return_connections(client);
     }
 
+    /// True if records of a range were deleted before they were read.
+    pub fn has_gap(&self) -> bool {
+        self.consumer.fetcher.has_gap
+    }
+
     /// Adds a range. The partition must have no other that is unfinished.
     pub fn add(&mut self, name: TopicPartition, range: Range<i64>) {
         if !range.is_empty() {

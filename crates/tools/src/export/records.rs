@@ -58,7 +58,7 @@ impl Export<'_> {
         topics: &SortedMap<String, Extent>,
         groups: &GroupOffsets,
     ) -> Result<usize, Failure> {
-        let copies = match self.plan(all, topics).and_then(|copies| self.copy(copies)) {
+        let copies = match self.plan(all, topics).and_then(|copies| self.copy(all, copies)) {
             Err(Failure::Client(error)) => return Err(self.fatal("the records", &error)),
             copies => copies?,
         };
@@ -135,7 +135,7 @@ impl Export<'_> {
         Ok(copies)
     }
 
-    fn copy(&mut self, mut copies: Copies) -> Result<Copies, Failure> {
+    fn copy(&mut self, all: &Topics, mut copies: Copies) -> Result<Copies, Failure> {
         // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
         let settings = FetchSettings {
             reset: Reset::Earliest,
@@ -161,7 +161,32 @@ impl Export<'_> {
             }
         }
         self.copy_ranges(&mut reader, &mut copies)?;
+        if reader.has_gap() {
+            self.warn("the cluster deleted some records before they were read, as retention does");
+        }
+        reader.close(&mut self.client);
+        self.drop_replaced(all, &mut copies)?;
         Ok(copies)
+    }
+
+    /// Fetches name their topic, so one that was deleted and created again can have given records of both.
+    fn drop_replaced(&mut self, all: &Topics, copies: &mut Copies) -> Result<(), Failure> {
+        let names = Vec::from_iter(copies.keys().map(String::as_str));
+        if names.is_empty() {
+            return Ok(());
+        }
+        for topic in self.client.retry(|client| client.metadata(Some(&names)))?.topics {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let Some((copy, id)) = copies.get_mut(name).zip(all.ids.get(name)) else { continue };
+            let is_replaced = !id.is_nil() && !topic.topic_id.is_nil() && topic.topic_id != *id;
+            let is_deleted = topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
+            if is_replaced || (is_deleted && copy.failure.is_some()) {
+                let text = "the topic was deleted meanwhile.";
+                // Before the first partition, so that no line stays.
+                copy.fail(-1, ClientError::refused(ErrorCode::UnknownTopicId, text));
+            }
+        }
+        Ok(())
     }
 
     fn copy_ranges(

@@ -10,7 +10,7 @@ use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::text_file::read_text;
-use crate::types::{Sort as _, SortedMap, SortedSet};
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicId};
 
 const HEADING: &str =
     "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";
@@ -29,6 +29,7 @@ pub type Partitions = SortedMap<String, usize>;
 
 pub struct Topics {
     pub partitions: Partitions,
+    pub ids: SortedMap<String, TopicId>,
     /// The cluster has the topic of a schema registry.
     pub has_registry: bool,
     /// Some groups have no coordinator, so no broker lists them.
@@ -134,6 +135,10 @@ impl Export<'_> {
             self.gap("any topic", &"none exists or matches, or you may not describe them.");
         }
         Ok(Topics {
+            ids: all
+                .iter()
+                .filter_map(|it| Some((it.name.as_deref()?.to_owned(), it.topic_id)))
+                .collect(),
             partitions,
             has_registry: exists(REGISTRY_TOPIC),
             hides_groups: hides_groups(&all),
