@@ -6,7 +6,6 @@ use std::env::var_os;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use crate::client_config::librdkafka;
 use crate::text_file::read_text;
 use crate::{Failure, Properties, parse_properties};
 
@@ -54,7 +53,7 @@ pub fn config() -> Result<Properties, Failure> {
         read_text(Path::new(&path)).map_err(|it| Failure::Told(format!("{CONFIG}: {it}")))?;
     let mut properties = parse_properties(&text);
     if has_servers() {
-        properties.retain(|(key, _)| key != "bootstrap.servers" && key != librdkafka::SERVERS);
+        properties.retain(|(key, _)| key != "bootstrap.servers");
     }
     if registry().is_some() {
         properties.retain(|(key, _)| key != REGISTRY_SETTING);

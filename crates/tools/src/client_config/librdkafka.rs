@@ -5,21 +5,21 @@
 
 use std::collections::BTreeMap;
 
+use ottla_records::compression::Codec;
 use ottla_security::sasl::jaas::quote;
 
 use crate::types::{JavaTrim as _, SortedMap};
 
 type Settings = BTreeMap<String, String>;
 
-pub const SERVERS: &str = "metadata.broker.list";
 pub const JAAS: &str = "sasl.jaas.config";
 const REGISTRY_PREFIX: &str = "schema.registry.";
 const CA_FILE: &str = "ssl.ca.location";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
 /// librdkafka's key, and Java's.
-const KEYS: [(&str, &str); 19] = [
-    (SERVERS, "bootstrap.servers"),
+const KEYS: [(&str, &str); 17] = [
+    ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
     ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
@@ -33,8 +33,6 @@ const KEYS: [(&str, &str); 19] = [
     ("compression.codec", "compression.type"),
     ("queue.buffering.max.ms", "linger.ms"),
     ("message.max.bytes", "max.request.size"),
-    ("message.send.max.retries", "retries"),
-    ("message.timeout.ms", "delivery.timeout.ms"),
     ("max.in.flight", "max.in.flight.requests.per.connection"),
     ("fetch.wait.max.ms", "fetch.max.wait.ms"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
@@ -52,7 +50,7 @@ const STORES: [&[&str]; 2] = [
 ];
 
 /// A key of librdkafka, one of its values, and Java's value.
-const VALUES: [(&str, &str, &str); 9] = [
+const VALUES: [(&str, &str, &str); 7] = [
     ("auto.offset.reset", "smallest", "earliest"),
     ("auto.offset.reset", "beginning", "earliest"),
     ("auto.offset.reset", "largest", "latest"),
@@ -61,9 +59,6 @@ const VALUES: [(&str, &str, &str); 9] = [
     ("ssl.endpoint.identification.algorithm", "none", ""),
     // Both mean the system's CAs.
     (CA_FILE, "probe", ""),
-    ("compression.codec", "inherit", "none"),
-    // Without a limit.
-    ("message.timeout.ms", "0", "2147483647"),
 ];
 
 /// The value for one of Java's keys.
@@ -89,7 +84,11 @@ pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
             }
         }
         for (theirs, javas) in KEYS {
-            let Some(value) = settings.get(&named(theirs)) else { continue };
+            let Some(value) =
+                settings.get(&named(theirs)).filter(|it| is_usable(javas, it.java_trim()))
+            else {
+                continue;
+            };
             let mut rivals =
                 STORES.iter().filter(|it| it.contains(&javas)).flat_map(|it| it.iter());
             if rivals.any(|key| settings.contains_key(&named(key))) {
@@ -105,6 +104,20 @@ pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
     all.extend(login(settings).map(|entry| (JAAS.to_owned(), entry)));
     all.retain(|key, _| !settings.contains_key(key));
     all
+}
+
+/// An application's tuning must not fail or lose a record that the defaults deliver, so its limits on
+/// retries are not among the [`KEYS`] either.
+fn is_usable(key: &str, value: &str) -> bool {
+    let is_at_least = |min| value.parse::<i32>().is_ok_and(|it| it >= min);
+    match key {
+        "acks" => matches!(value, "all" | "-1"),
+        "compression.type" => Codec::ALL.iter().any(|it| it.name() == value),
+        "max.request.size" => is_at_least(1 << 20),
+        "linger.ms" | "fetch.max.wait.ms" => is_at_least(0),
+        "max.in.flight.requests.per.connection" | "max.partition.fetch.bytes" => is_at_least(1),
+        _ => true,
+    }
 }
 
 /// `None` unless the path is a directory. As in OpenSSL, only files count that are named by a hash.
@@ -196,9 +209,17 @@ mod tests {
     }
 
     #[test]
+    fn tuning_neither_fails_a_command_nor_weakens_its_writes() {
+        let mut config =
+            config("request.required.acks=0\nqueue.buffering.max.ms=0.5\nmessage.max.bytes=1000");
+        assert!(config.producer(&Default::default()).unwrap().is_idempotent);
+        assert_eq!(config.into_warnings().len(), 3);
+    }
+
+    #[test]
     fn javas_key_wins_and_a_key_that_is_not_read_gets_a_warning() {
         let config = config(
-            "acks=1\nrequest.required.acks=0\nssl.truststore.certificates=x\nssl.ca.location=a\n\
+            "acks=1\nrequest.required.acks=all\nssl.truststore.certificates=x\nssl.ca.location=a\n\
              fetch.wait.max.ms=7\nmessage.timeout.ms=1\nauto.offset.reset=smallest",
         );
         let keys =

@@ -90,6 +90,10 @@ impl ClientConfig {
         let env = Sources::from_process(None, Vec::new()).env;
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
         let mut translated = librdkafka::translate(&mut properties);
+        // Variables win over librdkafka's keys, as Java's keys do.
+        if variables::has_servers() {
+            translated.remove("bootstrap.servers");
+        }
         if java_options::property(&env, "java.security.auth.login.config").is_some() {
             translated.remove(librdkafka::JAAS);
         }

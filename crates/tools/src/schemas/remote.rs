@@ -156,8 +156,14 @@ impl RemoteRegistry {
         let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
         let tls = tls.transpose().map_err(|it| Failure::Told(format!("{PREFIX}ssl.*: {it}")))?;
         config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
-        let proxy = proxy(config)?;
-        if proxy.is_none() && setting(config, "proxy.host").is_some() {
+        let proxy = proxy(config).unwrap_or_else(|reason| {
+            config.warnings.push(format!("the proxy has no effect. {reason}"));
+            None
+        });
+        if proxy.is_none()
+            && setting(config, "proxy.host").is_some()
+            && setting(config, "proxy.port").is_none_or(|it| it == "-1")
+        {
             config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
         }
         Ok(Self {
