@@ -3,6 +3,8 @@
 # docs/containers.md has the arguments. Nothing here needs BuildKit. Scripts run through bash, because a clone may have lost their modes.
 # The base image has its full name, because Podman has no default registry.
 ARG OTTLA_BASE_IMAGE=docker.io/library/rust:1.95-bookworm
+# Not empty if the builder knows --start-interval. Only a recent BuildKit defines TARGETSTAGE.
+ARG OTTLA_NEW_BUILDER=$TARGETSTAGE
 
 FROM $OTTLA_BASE_IMAGE AS base
 WORKDIR /ottla
@@ -40,7 +42,7 @@ COPY --from=binary /usr/local/bin/ottla ./
 RUN bash docker/prepare "$OTTLA_TARGET" "" /files ./ottla
 
 # The rest is docker/Dockerfile and docker/dev.Dockerfile with the files of the stage above, since one Dockerfile cannot include another.
-FROM scratch AS small
+FROM scratch AS small-base
 # Contains the directories where other images have their data.
 COPY --from=files /files/small /
 # A new volume gets the owner and mode of its directory, which any user can write to.
@@ -56,22 +58,32 @@ EXPOSE 9092 9404
 # As in Kafka's images, so that both can use the same volume.
 USER 1000:1000
 STOPSIGNAL SIGTERM
-# One check lasts 30 s while the broker starts or stays healthy: see src/command_line/healthcheck/watch.rs, also for why there is no
-# start period. A user's own test inherits the retries, which give it 16 s.
-HEALTHCHECK --interval=2s --timeout=45s --retries=8 CMD ["ottla", "healthcheck", "--watch=30"]
+# One check lasts 30 s while the broker starts or stays healthy: see src/command_line/healthcheck/watch.rs.
+# A user's own test inherits the start period, and may depend on it.
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["ottla", "healthcheck", "--watch=30"]
 ENTRYPOINT ["ottla"]
 
+# Without a start interval, Docker 27 checks only every 5 s in the start period. Builders before Docker 25 refuse that flag,
+# but do not parse the text of ONBUILD until a stage builds on it.
+FROM small-base AS small-base-new
+ONBUILD HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --start-interval=1s --retries=3 CMD ["ottla", "healthcheck", "--watch=30"]
+FROM small-base${OTTLA_NEW_BUILDER:+-new} AS small
+
 # Adds a shell, Kafka's tools under their names, and the start scripts of Kafka's images.
-FROM small AS kafka
+FROM small-base AS kafka-base
 COPY --from=files /files/kafka /
 COPY --from=files --chown=1000:1000 /files/kafka-writable /
 ENV KAFKA_HOME=/opt/kafka \
     COMPONENT=kafka \
     BASH_ENV=/usr/libexec/ottla/stop-on-exit
 # Does not depend on the listeners, which a start script may set.
-HEALTHCHECK --interval=2s --timeout=45s --retries=8 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
+HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
 ENTRYPOINT []
 CMD ["/usr/libexec/ottla/run"]
+
+FROM kafka-base AS kafka-base-new
+ONBUILD HEALTHCHECK --interval=2s --timeout=45s --start-period=10s --start-interval=1s --retries=3 CMD ["/usr/libexec/ottla/ready", "--watch=30"]
+FROM kafka-base${OTTLA_NEW_BUILDER:+-new} AS kafka
 
 # Has dev mode on, unless a setting turns it off.
 FROM kafka AS dev

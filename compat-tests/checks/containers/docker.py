@@ -97,6 +97,10 @@ def inspect(path, name):
     return json.loads(docker("inspect", "--format", "{{json " + path + "}}", name))
 
 
+def knows_start_interval() -> bool:
+    return int(docker("version", "--format={{.Server.Version}}").partition(".")[0]) >= 25
+
+
 def build_image(profile: str, name: str, target: str = "kafka") -> None:
     """With CHECKED_BINARY, the image gets that binary and the libraries that it needs."""
     need("busybox")
@@ -109,7 +113,8 @@ def build_image(profile: str, name: str, target: str = "kafka") -> None:
         linked = subprocess.run(["ldd", binary], capture_output=True, text=True, check=False).stdout
         for library in re.findall(r"/\S+", linked):
             sh(["install", "-D", library, f"{context}/small{library}"])
-        docker("build", "--quiet", "--target", target, "--tag", name, context)
+        options = ["--build-arg=OTTLA_NEW_BUILDER=true"] if knows_start_interval() else []
+        docker("build", "--quiet", *options, "--target", target, "--tag", name, context)
 
 
 def build_client():

@@ -2,6 +2,7 @@
 
 The clients are the image's own tools, in other containers. No image is downloaded."""
 
+import json
 import os
 import re
 import struct
@@ -11,7 +12,7 @@ import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from checks.containers.docker import DATA, READY_SECONDS, Engine, NoEngine, build_image, docker, inspect, wait_until_healthy
+from checks.containers.docker import DATA, READY_SECONDS, Engine, NoEngine, build_image, docker, inspect, knows_start_interval, wait_until_healthy
 from checks.containers.lifetimes import lifetimes
 from rig import add_option, certificates, software, wire
 from rig.broker import free_ports
@@ -451,10 +452,22 @@ def a_slow_seed_is_not_unhealthy() -> None:
                 attempt("rm", "--force", "--volumes", BROKER)
 
 
-def the_first_health_check_waits_for_no_start_interval() -> None:
-    """In a start period, Docker 27 checks every 5 s. Engines before 25 cannot build an image that sets another interval."""
-    for image in (IMAGE, SMALL_IMAGE):
-        same([key for key, value in inspect(".Config.Healthcheck", image).items() if key.startswith("Start") and value], [], "settings")
+def a_test_of_the_user_inherits_the_start_period() -> None:
+    for image in (IMAGE, SMALL_IMAGE, DEV_IMAGE):
+        same(inspect(".Config.Healthcheck", image).get("StartPeriod"), 10 * 10**9, f"start period of {image}")
+    # The first failure would count without a start period.
+    with broker("--health-cmd=! mkdir /tmp/checked", "--health-interval=1s", "--health-retries=1"):
+        events = docker("events", "--since", inspect(".Created", BROKER), f"--until={time.time():.6f}", f"--filter=container={BROKER}")
+        same(re.findall(r"health_status: (\w+)", events)[:1], ["healthy"], "first status")
+
+
+def new_engines_build_with_a_start_interval() -> None:
+    """Without one, Docker 27 checks every 5 s in the start period."""
+    for image in (IMAGE, SMALL_IMAGE, DEV_IMAGE):
+        # With --format, an old client leaves out the fields that it does not know.
+        config = json.loads(docker("inspect", image))[0]["Config"]
+        same(config["Healthcheck"].get("StartInterval"), 10**9 if knows_start_interval() else None, f"start interval of {image}")
+        same(config.get("OnBuild") or [], [], "triggers for images that build on it")
 
 
 LAUNCHES = {"Apache": "/etc/kafka/docker/run", "Confluent": "/etc/confluent/docker/run", "Bitnami": "/entrypoint.sh /run.sh",
@@ -468,7 +481,7 @@ def as_script(text: str, shell: str = "bash") -> list[str]:
 
 
 def docker_stop_reaches_the_broker_behind_a_script() -> None:
-    commands = [*map(as_script, LAUNCHES.values()), as_script("set -euo pipefail; /run.sh & wait"),
+    commands = [*map(as_script, ["ottla --dev", "/usr/local/bin/ottla", *LAUNCHES.values()]), as_script("set -euo pipefail; /run.sh & wait"),
                 as_script(". /etc/confluent/docker/bash-config; /etc/confluent/docker/launch", "sh")]
     # In these, the broker becomes process 1, and the exit code is its own.
     direct = [[], ["bash", "-c", "true; /run.sh"]]
@@ -480,6 +493,25 @@ def docker_stop_reaches_the_broker_behind_a_script() -> None:
         print(f"  {command[-1:]}: {container}", flush=True)
         same(container.exit_code, "0" if command in direct else "143", "exit code")
         expect("shut down completed", log)
+
+
+def a_subshell_of_a_script_leaves_the_broker_running() -> None:
+    script = "/run.sh & until /usr/libexec/ottla/ready; do sleep 0.1; done; (. /etc/confluent/docker/bash-config; true); /usr/libexec/ottla/ready"
+    for shell in ("sh", "bash"):
+        same(attempt("run", "--rm", IMAGE, *as_script(script, shell))[0], 0, f"exit code of {shell}")
+
+
+def a_script_ignores_sighup_and_its_broker_does_not() -> None:
+    for command in (as_script("/run.sh"), as_script("/run.sh & wait"), as_script(". /etc/confluent/docker/bash-config; /run.sh & wait", "sh")):
+        with broker(command=command):
+            for signal in ("HUP", "USR1"):
+                docker("kill", f"--signal={signal}", BROKER)
+            docker("exec", BROKER, "/usr/libexec/ottla/ready")
+            attempt("exec", BROKER, "pkill", "-HUP", "-f", "^ottla kafka")
+            same(attempt("wait", BROKER), (0, "0\n"), "exit code")
+            expect("(?s)SIGHUP.*shut down completed", docker("logs", BROKER))
+    own = "trap 'echo own' HUP; . /etc/confluent/docker/bash-config; kill -HUP 1; true"
+    same(attempt("run", "--rm", IMAGE, *as_script(own, "sh")), (0, "own\n"), "a script's own trap")
 
 
 def a_script_keeps_its_exit_code_and_traps() -> None:
@@ -514,7 +546,8 @@ STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_n
          confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable,
          open_ports_get_warnings_unless_they_are_published_on_loopback, few_health_checks_notice_a_broker_that_hangs,
          the_health_check_yields_to_a_shorter_timeout, a_seed_is_loaded_once, a_slow_seed_is_not_unhealthy,
-         the_first_health_check_waits_for_no_start_interval, docker_stop_reaches_the_broker_behind_a_script,
+         a_test_of_the_user_inherits_the_start_period, new_engines_build_with_a_start_interval, docker_stop_reaches_the_broker_behind_a_script,
+         a_subshell_of_a_script_leaves_the_broker_running, a_script_ignores_sighup_and_its_broker_does_not,
          a_script_keeps_its_exit_code_and_traps, the_dev_image_has_dev_mode_as_a_default]
 
 

@@ -1,12 +1,12 @@
 //! Lets one health check of a container do the work of many.
 //!
 //! Docker spends far more CPU time on starting a check than an idle broker uses between two. A long
-//! interval would delay the first "healthy", and `--start-interval` fails the build before Docker 25.
+//! interval would delay the first "healthy", and Docker has `--start-interval` only since version 25.
 //! But the interval counts from the end of a check. So a check that has no news keeps probing for a
 //! while, and one that has news ends at once.
 //!
-//! That a broker is still starting is no news either. This replaces a start period, in which Docker 27
-//! and newer would check only every 5 s.
+//! That a broker is still starting is no news either. So a seed or a recovery may take longer than
+//! the image's start period.
 
 use std::fs;
 use std::io::read_to_string;
