@@ -171,6 +171,19 @@ def batches_stay_small_on_a_slow_link(binary: Path, directory: Path) -> None:
             require(read_with_kcat(ready["bootstrap_servers"], acks, {}, "%s\n") == lines.read_text().splitlines(), f"the records with acks={acks} differ")
 
 
+def a_large_batch_gets_through_a_link_that_slows_down(binary: Path, directory: Path) -> None:
+    lines = write_lines(directory / "lines", 500)
+    sizes = []
+
+    def limit_after_burst(data: bytes) -> None:
+        sizes.append(len(data))
+        time.sleep(len(data) / 60_000 if sum(sizes) > 20_000 else 0)
+
+    with serving([binary, "--temporary"], directory / "log") as ready, tapped(ready["bootstrap_servers"], limit_after_burst) as slow:
+        tool(binary, "produce", "orders", "-i", lines, "-X", "request.timeout.ms=2000", "-X", "retries=3", *slow)
+        require(read_with_kcat(ready["bootstrap_servers"], "orders", {}, "%s\n") == lines.read_text().splitlines(), "the records differ")
+
+
 def an_export_notices_a_topic_that_is_replaced(binary: Path, directory: Path) -> None:
     lines = write_lines(directory / "lines", 3000)
     fetches = itertools.count(1)
@@ -189,7 +202,7 @@ def an_export_notices_a_topic_that_is_replaced(binary: Path, directory: Path) ->
 
 
 STEPS = [round_trips_do_not_grow_with_the_cluster, large_batches_keep_to_the_limit_of_the_topic, an_export_outlasts_a_quota_and_a_restart,
-         batches_stay_small_on_a_slow_link, an_export_notices_a_topic_that_is_replaced]
+         batches_stay_small_on_a_slow_link, a_large_batch_gets_through_a_link_that_slows_down, an_export_notices_a_topic_that_is_replaced]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

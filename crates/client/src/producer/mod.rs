@@ -406,6 +406,8 @@ impl<T> Producer<T> {
         }
         while let Some((sent, request)) = self.sender.next_request(now, is_flushing)? {
             let leader = sent.leader;
+            let longest = timeout.max(self.sender.settings().delivery_timeout);
+            let timeout = timeout.saturating_mul(sent.patience).min(longest);
             let call = Call { has_response, ..Call::new(Key::Produce(sent), PRODUCE, timeout) };
             self.session.send(Lane::Leader(leader), leader, call, move |_| request);
         }

@@ -22,6 +22,8 @@ pub struct InFlight {
     id: u64,
     pub leader: i32,
     partitions: Vec<i32>,
+    /// It gets so many times the request timeout.
+    pub patience: u32,
 }
 
 /// Where a record went.
@@ -232,6 +234,8 @@ impl<T> Sender<T> {
             (settings.compression, settings.transactional_id.is_some());
         let (id, mut room) = (self.last_request + 1, settings.max_request_size);
         let (mut leader, mut partition_data) = (None, Vec::new());
+        let batch_size = settings.batch_size;
+        let mut patience = 1;
         let count = self.queues.len();
         for index in (self.first_queue..count).chain(0..self.first_queue) {
             let due = self.queues.get(index).and_then(|queue| self.due(queue, is_flushing));
@@ -242,6 +246,10 @@ impl<T> Sender<T> {
             let records = batch.encode(compression, is_transactional).map_err(|error| {
                 ClientError::refused(ErrorCode::CorruptMessage, error.to_string())
             })?;
+            // A batch that has grown cannot be split once it was sent, and the link may have slowed down.
+            if batch.size() > batch_size && batch.tags.len() > 1 {
+                patience = patience.max(1 << batch.failures.min(3));
+            }
             (leader, room) = (Some(to), room - batch.size());
             partition_data.push(PartitionProduceData {
                 index: i32::try_from(index).unwrap_or(i32::MAX),
@@ -254,7 +262,7 @@ impl<T> Sender<T> {
         self.last_request = id;
         *self.in_flight.entry(leader).or_default() += 1;
         let partitions = partition_data.iter().map(|data| data.index).collect();
-        Ok(Some((InFlight { id, leader, partitions }, self.request(partition_data))))
+        Ok(Some((InFlight { id, leader, partitions, patience }, self.request(partition_data))))
     }
 
     fn request(&self, partition_data: Vec<PartitionProduceData>) -> ProduceRequest {
