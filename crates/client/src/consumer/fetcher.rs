@@ -242,6 +242,14 @@ impl Fetcher {
         for (name, partition) in &mut self.partitions {
             let topic_id = metadata.topics.get(&name.topic).map(|topic| topic.id);
             if topic_id.zip(partition.topic_id).is_some_and(|(new, old)| new != old) {
+                if let Some(failures) = &mut self.failures {
+                    let text = format!("{name} was deleted and created again.");
+                    failures.push((
+                        name.clone(),
+                        ClientError::refused(ErrorCode::UnknownTopicId, text),
+                    ));
+                    continue;
+                }
                 self.warnings.push(format!("{name} was deleted and created again."));
                 self.has_gap = true;
                 (partition.state, partition.ahead) = (State::Earliest, None);

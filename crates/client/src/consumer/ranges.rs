@@ -104,7 +104,7 @@ impl RangeReader {
                 return Err(ClientError::Stopped);
             }
             let since = self.consumer.throttled_until.clamp(start, start + MAX_THROTTLED);
-            let deadline = since.saturating_add(self.consumer.client().api_timeout());
+            let deadline = since.saturating_add(self.timeout());
             if self.consumer.session.now() < deadline {
                 self.send();
             } else if self.consumer.fetcher.is_idle() {
@@ -147,6 +147,19 @@ impl RangeReader {
         self.arrived.pop_front().map_or_else(|| Err(timed_out(name, offset, "")), |piece| piece.1)
     }
 
+    /// A broker that restarts is worth a long wait, and topics that the cluster no longer has are not.
+    fn timeout(&self) -> Duration {
+        let client = self.consumer.client();
+        let errors = &self.consumer.session.metadata.errors;
+        let is_gone = |name: &TopicPartition| {
+            errors.get(&name.topic) == Some(&ErrorCode::UnknownTopicOrPartition)
+        };
+        match !self.active.is_empty() && self.active.keys().all(is_gone) {
+            true => client.settings.request_timeout.min(client.api_timeout()),
+            false => client.api_timeout(),
+        }
+    }
+
     fn send(&mut self) {
         let fetcher = &mut self.consumer.fetcher;
         while self.active.len() < MAX_ACTIVE
@@ -172,9 +185,11 @@ impl RangeReader {
         }
         let Self { consumer: Consumer { fetcher, .. }, active, arrived, .. } = self;
         arrived.extend(fetched.into_iter().map(|it| (it.name.clone(), Ok(it))));
-        for (name, error) in fetcher.failures.iter_mut().flat_map(std::mem::take) {
-            active.remove(&name);
-            arrived.push_back((name, Err(error)));
+        for (name, error) in fetcher.failures.replace(Vec::new()).unwrap_or_default() {
+            fetcher.remove(&name);
+            if active.remove(&name).is_some() {
+                arrived.push_back((name, Err(error)));
+            }
         }
         active.retain(|name, rest| {
             // Retention can also move a position, even past the end of its range.
