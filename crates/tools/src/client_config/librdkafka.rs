@@ -114,7 +114,8 @@ fn is_usable(key: &str, value: &str) -> bool {
         "acks" => matches!(value, "all" | "-1"),
         "compression.type" => Codec::ALL.iter().any(|it| it.name() == value),
         "max.request.size" => is_at_least(1 << 20),
-        "linger.ms" | "fetch.max.wait.ms" => is_at_least(0),
+        // Longer waits could reach a timeout.
+        "linger.ms" | "fetch.max.wait.ms" => is_at_least(0) && !is_at_least(1001),
         "max.in.flight.requests.per.connection" | "max.partition.fetch.bytes" => is_at_least(1),
         _ => true,
     }

@@ -134,6 +134,7 @@ impl JsonRecord {
         let all = members.clone().count();
         // Each UI saves at least five fields. Fewer count only in Redpanda Console's nested form.
         if let Some(ui) = WebUi::of(&members)
+            && ui.has_all_fields_of(members.clone())
             && (all >= 5 || has("partitionID") && ui.read(members.clone(), text.len()).is_ok())
         {
             return true;

@@ -79,6 +79,10 @@ impl WebUi {
         WEB_UIS.iter().find(|ui| count(ui.marks) > 0 && 2 * count(ui.fields) > names.len())
     }
 
+    pub fn has_all_fields_of(&self, members: Members<'_>) -> bool {
+        Object::new(members, self.fields).is_ok()
+    }
+
     pub fn read(&self, members: Members<'_>, text_len: usize) -> Result<JsonRecord> {
         let object = Object::new(members, self.fields)?;
         let mut record = (self.read)(&object, Values::of_export(text_len))?;

@@ -138,3 +138,13 @@ fn offsets_that_go_down_within_a_partition_are_told() {
     });
     assert_eq!(told, [false, false, false, false, true]);
 }
+
+#[test]
+fn a_value_with_some_fields_of_a_web_ui_is_no_record() {
+    for value in [
+        r#"{"Sensor":"a","Value":1,"Timestamp":5,"Offset":0.5,"Unit":"C"}"#,
+        r#"{"partitionID":3,"timestamp":5,"value":2,"host":"a","metric":"lag"}"#,
+    ] {
+        assert!(!JsonRecord::is_likely(value.as_bytes()), "{value}");
+    }
+}
