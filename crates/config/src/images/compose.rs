@@ -2,7 +2,7 @@
 //!
 //! Those files have had the host's listener on 9092, and now have it on 29092, with `CONTAINERS` on
 //! 9092. An override replaces only some of their lines, so a node can get a mixture of both layouts.
-//! These rules apply only with [`VARIABLE`], which the files set.
+//! These rules apply only with `OTTLA_ACCEPT_BOTH_PORTS`, which the files set.
 
 use crate::listeners::Endpoint;
 use crate::sources::GivenSettings;
