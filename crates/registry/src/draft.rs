@@ -83,6 +83,23 @@ impl Draft {
         self.0.lock().latest(subject).is_some()
     }
 
+    /// True if a version of the subject has this id.
+    pub fn has_id(&self, subject: &str, id: i32) -> bool {
+        self.0.lock().with_id(id).any(|it| *it.subject == *subject)
+    }
+
+    /// Of the default context, which records use unless their readers say otherwise.
+    pub fn highest_id(&self) -> i32 {
+        self.0.lock().highest_id(DEFAULT_CONTEXT)
+    }
+
+    /// New schemas get higher ids than this one. An import can still name a lower one.
+    pub fn reserve_ids(&self, highest: i32) {
+        if highest > self.highest_id() {
+            self.0.lock().apply(Record::HighestId(DEFAULT_CONTEXT.to_owned(), highest), 0);
+        }
+    }
+
     pub fn subject_count(&self) -> usize {
         self.0.lock().subjects.len()
     }
@@ -177,6 +194,11 @@ fn missing(wanted: &State, present: &State) -> Vec<Record> {
         if replaced.is_none_or(|it| it.entry != version.entry) {
             records.push(version.record(Some(version.entry.clone())));
         }
+    }
+    let highest = wanted.highest_id(DEFAULT_CONTEXT);
+    let is_reserved = !wanted.with_id(highest).any(|it| it.context() == DEFAULT_CONTEXT);
+    if is_reserved && highest > present.highest_id(DEFAULT_CONTEXT) {
+        records.push(Record::HighestId(DEFAULT_CONTEXT.to_owned(), highest));
     }
     let configs =
         wanted.configs.iter().filter(|(scope, it)| present.configs.get(*scope) != Some(it));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_tools::folder::{Chunk, Folder, Target, summary};
 use tokio::sync::mpsc;
 
-use super::{metadata, on_thread};
+use super::{metadata, on_thread, schemas};
 use crate::broker::BrokerParts;
 use crate::broker::seed::SeedWriter;
 use crate::broker::steps::{StepError, StepResult};
@@ -29,11 +29,11 @@ pub struct Filled {
     pub warnings: Vec<String>,
 }
 
-/// The schemas go to `schemas_topic`, if that is new.
+/// At a reset, the registry that runs restores its schemas.
 pub async fn fill(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
-    schemas_topic: Option<String>,
+    writes_schemas: bool,
 ) -> StepResult<Filled> {
     metadata::create(parts, folder, metadata::offsets_topic(folder, parts).as_slice()).await?;
     let writer = SeedWriter::new(parts).await;
@@ -46,7 +46,6 @@ pub async fn fill(
     let reading = on_thread(move || {
         let sink =
             &mut |chunk| sender.blocking_send(chunk).map_err(|_| "the load has ended".to_owned());
-        schemas_topic.map(|topic| source.read_schemas(&topic, now, sink)).transpose()?;
         let mut warnings = Vec::new();
         for (topic, target) in source.topics.values().zip(targets) {
             warnings.extend(source.read_records(topic, target, now, sink)?);
@@ -65,12 +64,13 @@ pub async fn fill(
                 first + read,
             ));
         }
-        if folder.topics.contains_key(&*name.topic) {
-            total += records as usize;
-            ends.insert(name, first + records);
-        }
+        total += records as usize;
+        ends.insert(name, first + records);
     }
     let warnings = reading.await.map_err(StepError::Failed)?;
+    if writes_schemas {
+        schemas::write(parts, folder).await?;
+    }
     let summary = summary(
         folder.topics.len(),
         folder.subjects.registry.subject_count(),

@@ -10,6 +10,7 @@
 mod fill;
 mod metadata;
 mod reset;
+mod schemas;
 mod start;
 mod turn;
 

@@ -45,10 +45,17 @@ impl NodeSeed {
             kind.run(parts, &topics).await?;
             let refill = async {
                 restore_definitions(parts, &own).await?;
-                fill::fill(parts, &folder, None).await
+                fill::fill(parts, &folder, false).await
             };
             match refill.await {
-                Ok(_) => return metadata::set_mark(parts, RESETTING, false).await.map_err(failed),
+                Ok(_) => {
+                    if folder.reserve_used_ids() {
+                        self.restore_schemas(&folder, ResetKind::KeepingTopics)
+                            .await
+                            .map_err(failed)?;
+                    }
+                    return metadata::set_mark(parts, RESETTING, false).await.map_err(failed);
+                }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(failed(reason)),
             }

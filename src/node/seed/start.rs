@@ -130,6 +130,5 @@ async fn attempt(
     metadata::set_mark(parts, RESETTING, false).await.map_err(StepError::Failed)?;
     info!("Creating the {} topics of the seed", topics.len());
     metadata::create(parts, folder, topics).await?;
-    let schemas = metadata::schemas_topic(folder, &parts.config.current());
-    fill::fill(parts, folder, schemas.map(|it| it.name)).await
+    fill::fill(parts, folder, true).await
 }

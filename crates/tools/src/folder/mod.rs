@@ -11,16 +11,20 @@ pub(crate) mod subjects;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod used_ids;
 
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
+use parking_lot::Mutex;
+
 pub use self::chunks::{Chunk, Target};
 pub use self::records::Sink;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;
+use self::used_ids::UsedIds;
 use crate::config::definition::Table;
 pub(crate) use crate::config::seed::{SCHEMAS, SUBJECTS};
 use crate::groups::offsets_file;
@@ -33,7 +37,12 @@ pub(crate) const RECORDS: &str = "records";
 pub(crate) const OFFSETS: &str = "offsets.csv";
 /// What an export with `--partial` could not read.
 pub(crate) const INCOMPLETE: &str = "incomplete.txt";
-pub(crate) const ENTRIES: [&str; 6] = [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, INCOMPLETE];
+/// The files that the last export has written.
+pub(crate) const MANIFEST: &str = ".exported";
+/// The options of the last export. A load does not read it.
+pub(crate) const SELECTION: &str = "selection.json";
+pub(crate) const ENTRIES: [&str; 7] =
+    [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, INCOMPLETE, SELECTION];
 
 /// Of the JSON of one record. It must fit into a request to another node.
 pub(crate) const MAX_LINE_BYTES: usize = 96 << 20;
@@ -46,6 +55,8 @@ pub struct Folder {
     pub topics: SortedMap<String, Topic>,
     pub subjects: Subjects,
     pub warnings: Vec<String>,
+    /// In the records that were read so far.
+    used_ids: Mutex<UsedIds>,
 }
 
 impl Folder {
@@ -64,10 +75,12 @@ impl Folder {
             }
         }
         let topics = topics::read(&path.join(TOPICS), table, &mut warnings)?;
-        let subjects = Subjects::read(path, &mut warnings)?;
-        let mut folder = Self { path: path.to_owned(), topics, subjects, warnings };
+        let subjects = Subjects::read(path, 0, &mut warnings)?;
+        let used_ids = Mutex::default();
+        let mut folder = Self { path: path.to_owned(), topics, subjects, warnings, used_ids };
         folder.find_records()?;
         folder.read_offsets()?;
+        folder.move_added_schemas()?;
         Ok(folder)
     }
 

@@ -71,6 +71,7 @@ impl Folder {
                 warnings.add(line, text);
             }
             json.doubts.iter().for_each(|it| warnings.add(line, it));
+            self.used_ids.lock().add(&record);
             let partition = partition_for(&json, record.key, target)?;
             let time = json.timestamp.map_or(now, Timestamp);
             if json.offset.is_none() && LIKELY_SECONDS.contains(&time.0) {

@@ -140,10 +140,13 @@ pub struct Subjects {
     messages: SortedMap<String, String>,
     /// The subjects from the names of files that can encode no topic's records.
     pub(super) loose: Vec<String>,
+    /// The highest id of the lines. Higher ones were chosen here.
+    pub(super) last_given_id: i32,
 }
 
 impl Subjects {
-    pub(super) fn read(folder: &Path, warnings: &mut Vec<String>) -> Result<Self> {
+    /// Versions without an id get one above `reserved`.
+    pub(super) fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
         let path = &folder.join(SUBJECTS);
         let mut subjects = Self::default();
         let mut lines = Vec::new();
@@ -155,6 +158,8 @@ impl Subjects {
                 Ok(())
             })?;
         }
+        subjects.last_given_id = subjects.registry.highest_id();
+        subjects.registry.reserve_ids(reserved);
         for (number, line) in &lines {
             if let (None, Some(file)) = (line.id, &line.file) {
                 let registered = subjects.register(folder, line, &folder.join(file));
