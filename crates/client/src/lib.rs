@@ -30,6 +30,7 @@ mod pipeline;
 pub mod producer;
 mod route;
 mod runtime;
+pub mod sample;
 mod session;
 pub mod share_consumer;
 pub mod share_groups;

@@ -2,7 +2,7 @@
 
 use super::all_brokers::Peer;
 use super::leaders::{Results, ask_all_leaders, ask_leaders, by_topic};
-use super::link::{decode, encode_up_to};
+use super::link::{Reply, decode, encode_up_to};
 use super::{Client, ClientError, check};
 use crate::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -50,26 +50,34 @@ pub fn log_offsets(
     names: &SortedSet<TopicPartition>,
     read_committed: bool,
 ) -> Result<Results<LogOffsets>, ClientError> {
-    let lookups = [
-        Lookup { time: &|_| EARLIEST, read_committed: false },
-        Lookup { time: &|_| LATEST, read_committed: false },
-        Lookup { time: &|_| LATEST, read_committed: true },
-    ];
-    let last = if read_committed { 2 } else { 1 };
-    let named =
-        |all: Vec<i64>| LogOffsets { start: all[0], high_watermark: all[1], end: all[last] };
-    let found = look_up(client, names, &lookups[..=last])?;
-    Ok(found.into_iter().map(|(name, offsets)| (name, offsets.map(named))).collect())
+    let lookups = &LOG_LOOKUPS[..if read_committed { 3 } else { 2 }];
+    Ok(as_log_offsets(look_up(client, names, lookups)?))
+}
+
+pub(super) const LOG_LOOKUPS: [Lookup<'static>; 3] = [
+    Lookup { time: &|_| EARLIEST, read_committed: false },
+    Lookup { time: &|_| LATEST, read_committed: false },
+    Lookup { time: &|_| LATEST, read_committed: true },
+];
+
+/// For the results of at least two of [`LOG_LOOKUPS`].
+pub(super) fn as_log_offsets(found: Results<Vec<i64>>) -> Results<LogOffsets> {
+    let named = |all: Vec<i64>| LogOffsets {
+        start: all[0],
+        high_watermark: all[1],
+        end: all[all.len() - 1],
+    };
+    found.into_iter().map(|(name, offsets)| (name, offsets.map(named))).collect()
 }
 
 /// One ListOffsets request to each leader.
-struct Lookup<'l> {
+pub(super) struct Lookup<'l> {
     time: &'l dyn Fn(&TopicPartition) -> i64,
     read_committed: bool,
 }
 
 impl Lookup<'_> {
-    fn request(&self, names: &[TopicPartition]) -> ListOffsetsRequest {
+    pub(super) fn request(&self, names: &[TopicPartition]) -> ListOffsetsRequest {
         let partition = |name: &TopicPartition| ListOffsetsPartition {
             partition_index: name.partition,
             timestamp: (self.time)(name),
@@ -103,25 +111,34 @@ fn look_up(
             let (_, names) = &led[index / count];
             encode_up_to(exchange, i16::MAX, &lookups[index % count].request(names))
         });
-        let asked = led.iter().flat_map(|(_, names)| names);
-        let mut results: Results<Vec<i64>> =
-            asked.map(|name| (name.clone(), Ok(Vec::new()))).collect();
-        for reply in replies {
-            for topic in decode::<ListOffsetsResponse>(reply)?.topics {
-                for found in &topic.partitions {
-                    let name = TopicPartition::new(&*topic.name, found.partition_index);
-                    match (results.get_mut(&name), check(found.error_code, None)) {
-                        (Some(Ok(offsets)), Ok(())) => offsets.push(found.offset),
-                        (Some(result), Err(error)) => *result = Err(error),
-                        _ => {}
-                    }
+        read_lookups(led, count, replies)
+    })
+}
+
+/// `replies` has `count` lookups for each leader of `led`.
+pub(super) fn read_lookups(
+    led: &[(i32, Vec<TopicPartition>)],
+    count: usize,
+    replies: Vec<Reply>,
+) -> Result<Results<Vec<i64>>, ClientError> {
+    debug_assert_eq!(replies.len(), led.len() * count);
+    let asked = led.iter().flat_map(|(_, names)| names);
+    let mut results: Results<Vec<i64>> = asked.map(|name| (name.clone(), Ok(Vec::new()))).collect();
+    for reply in replies {
+        for topic in decode::<ListOffsetsResponse>(reply)?.topics {
+            for found in &topic.partitions {
+                let name = TopicPartition::new(&*topic.name, found.partition_index);
+                match (results.get_mut(&name), check(found.error_code, None)) {
+                    (Some(Ok(offsets)), Ok(())) => offsets.push(found.offset),
+                    (Some(result), Err(error)) => *result = Err(error),
+                    _ => {}
                 }
             }
         }
-        // A partition that a response lacks has no result.
-        results.retain(|_, result| !result.as_ref().is_ok_and(|offsets| offsets.len() != count));
-        Ok(results)
-    })
+    }
+    // A partition that a response lacks has no result.
+    results.retain(|_, result| !result.as_ref().is_ok_and(|offsets| offsets.len() != count));
+    Ok(results)
 }
 
 /// Deletes the records before the offset of each partition; -1 stands for its high watermark.

@@ -79,6 +79,12 @@ impl RangeReader {
         self.consumer.fetcher.has_gap
     }
 
+    /// Changes the isolation level for the ranges that are added next.
+    pub fn set_read_committed(&mut self, read_committed: bool) {
+        debug_assert!(self.active.is_empty() && self.waiting.is_empty());
+        self.consumer.fetcher.settings.read_committed = read_committed;
+    }
+
     /// Adds a range. The partition must have no other that is unfinished.
     pub fn add(&mut self, name: TopicPartition, range: Range<i64>) {
         if !range.is_empty() {
@@ -131,10 +137,9 @@ impl RangeReader {
         offset: i64,
         read_committed: bool,
     ) -> Result<Fetched, ClientError> {
-        debug_assert!(self.active.is_empty() && self.waiting.is_empty());
+        self.set_read_committed(read_committed);
         let timeout = self.consumer.client().settings.request_timeout;
         let deadline = self.consumer.session.now().saturating_add(timeout);
-        self.consumer.fetcher.settings.read_committed = read_committed;
         self.add(name.clone(), offset..i64::MAX);
         let mut received = Ok(());
         while received.is_ok() && self.arrived.is_empty() && self.consumer.session.now() < deadline
