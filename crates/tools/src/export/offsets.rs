@@ -1,65 +1,69 @@
-//! Writes the offsets of an export's groups.
+//! Chooses the groups of an export, and writes their offsets.
 
 use super::Export;
+use super::applications::{begins_with_id, is_named_like_state};
+use super::records::Extents;
 use super::topics::Topics;
 use crate::Failure;
-use crate::client::groups::committed_by_each;
 use crate::folder::OFFSETS;
 use crate::groups::offsets_file;
 use crate::records::range::Offsets;
-use crate::types::{SortedMap, TopicPartition};
+use crate::types::{SortedMap, SortedSet};
 
 /// By group.
 pub type GroupOffsets = SortedMap<String, Offsets>;
 
+#[derive(Default)]
+pub struct Groups {
+    pub taken: SortedSet<String>,
+    /// Others, whose names begin those of topics that can be their state.
+    pub owners: Vec<String>,
+    /// Those of KIP-1071.
+    pub of_streams_type: SortedSet<String>,
+}
+
 impl Export<'_> {
-    pub(super) fn offsets(&mut self, topics: &Topics) -> Result<GroupOffsets, Failure> {
-        let named = &self.options.group;
-        let mut all = GroupOffsets::new();
-        if !self.options.groups && named.is_empty() {
-            return Ok(all);
+    pub(super) fn groups(&mut self, topics: &Topics, extents: &Extents) -> Result<Groups, Failure> {
+        let selection = self.selection;
+        let mut groups = Groups::default();
+        if !selection.has_groups() && !extents.keys().any(|topic| is_named_like_state(topic)) {
+            return Ok(groups);
         }
-        let mut groups = self.client.groups(&[], &[])?;
+        let listed = self.client.groups(&[], &[])?;
         // The listing waits until a broker that has just died is fenced, and then lacks its groups.
-        if self.options.groups && (topics.hides_groups || self.hides_groups_now(topics)?) {
+        if selection.groups && (topics.hides_groups || self.hides_groups_now(topics)?) {
             self.gap("all groups", &"a partition of __consumer_offsets has no leader.");
         }
-        groups.retain(|it| named.is_empty() || named.iter().any(|name| **name == *it.group_id));
-        for name in named.iter().filter(|name| groups.iter().all(|it| ***name != *it.group_id)) {
+        let is_missing = |name: &&String| listed.iter().all(|it| ***name != *it.group_id);
+        for name in selection.group.iter().filter(is_missing) {
             self.gap(
                 &format!("the group {name}"),
                 &"it does not exist, or you may not describe it.",
             );
         }
-        let mut names = Vec::new();
-        for group in &groups {
-            let name = &*group.group_id;
+        let state = Vec::from_iter(topics.ids.keys().filter(|topic| is_named_like_state(topic)));
+        for group in &listed {
+            let name = group.group_id.to_string();
+            let is_taken = selection.groups || selection.group.contains(&name);
+            if group.group_type.eq_ignore_ascii_case("streams") {
+                groups.of_streams_type.insert(name.clone());
+            }
             if group.group_type.eq_ignore_ascii_case("share") {
-                self.warn(&format!("{name} is left out, since it is a share group"));
-            } else {
-                names.push(name);
+                if is_taken {
+                    self.warn(&format!("{name} is left out, since it is a share group"));
+                }
+            } else if is_taken {
+                groups.taken.insert(name);
+            } else if state.iter().any(|topic| begins_with_id(topic, &name)) {
+                groups.owners.push(name);
             }
         }
-        self.progress.show(format_args!("Reading the offsets of {} groups", names.len()));
-        for (committed, name) in committed_by_each(&mut self.client, &names).into_iter().zip(names)
-        {
-            match committed {
-                Ok(found) => {
-                    let exists = |it: &TopicPartition| {
-                        topics
-                            .partitions
-                            .get(&*it.topic)
-                            .is_some_and(|count| (it.partition as usize) < *count)
-                    };
-                    let offsets: Offsets = found
-                        .into_iter()
-                        .filter(|it| exists(&it.0))
-                        .map(|(at, it)| (at, it.offset))
-                        .collect();
-                    all.extend((!offsets.is_empty()).then(|| (name.to_owned(), offsets)));
-                }
-                Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
-            }
+        Ok(groups)
+    }
+
+    pub(super) fn write_offsets(&mut self, all: &GroupOffsets) -> Result<(), Failure> {
+        if !self.selection.has_groups() {
+            return Ok(());
         }
         let rows = all.iter().flat_map(|(group, offsets)| {
             offsets.iter().map(|(at, offset)| {
@@ -68,7 +72,6 @@ impl Export<'_> {
         });
         let mut text = Vec::new();
         offsets_file::export(rows, false, &mut text)?;
-        self.files.write(OFFSETS, &text)?;
-        Ok(all)
+        self.files.write(OFFSETS, &text)
     }
 }

@@ -26,6 +26,8 @@ pub struct PartitionPlan {
     pub range: Range<i64>,
     /// If the range has fewer records than this, the rest comes from before it.
     pub count: u32,
+    /// The committed records behind an open transaction, if they were looked for.
+    pub late: Option<Vec<Range<i64>>>,
 }
 
 impl PartitionPlan {
@@ -45,7 +47,38 @@ impl PartitionPlan {
                 offset => (offset, 0),
             },
         };
-        Ok(Self { name, log, range: start..log.end, count })
+        Ok(Self { name, log, range: start..log.end, count, late: None })
+    }
+
+    /// Takes these records too, and with [`Extent::Last`] so many fewer before them.
+    pub fn add_late(&mut self, mut late: Vec<Range<i64>>, extent: Extent) {
+        debug_assert!(late.iter().all(|it| it.start >= self.log.end));
+        if let Extent::Last(count) = extent {
+            let mut rest = i64::from(count);
+            let before = self.log.start..self.log.end;
+            for part in late.iter().rev().chain([&before]) {
+                self.range.start = part.start.max(part.end - rest);
+                rest -= part.end - self.range.start;
+                if self.range.start > part.start {
+                    break;
+                }
+            }
+        }
+        late.iter_mut().for_each(|it| it.start = it.start.max(self.range.start));
+        late.retain(|it| !it.is_empty());
+        self.late = Some(late);
+    }
+
+    /// The offsets that include all late records.
+    pub fn late_range(&self) -> Option<Range<i64>> {
+        let late = self.late.as_ref()?;
+        Some(late.first()?.start..late.last()?.end)
+    }
+
+    /// False for a record behind the open transaction that was not committed.
+    pub fn includes(&self, offset: i64) -> bool {
+        let Some(late) = self.late.as_ref().filter(|_| offset >= self.log.end) else { return true };
+        late.get(late.partition_point(|it| it.end <= offset)).is_some_and(|it| it.start <= offset)
     }
 
     /// True if a reader at that offset has records ahead that the export lacks.
@@ -59,4 +92,27 @@ impl PartitionPlan {
 fn found<T: Copy>(results: &Results<T>, name: &TopicPartition) -> Result<T, ClientError> {
     result_of(results, name)
         .map_err(|text| ClientError::refused(ErrorCode::OffsetNotAvailable, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_records_count_among_the_last() {
+        let name = TopicPartition::new("t", 0);
+        let log = LogOffsets { start: 0, end: 3, high_watermark: 12 };
+        let logs = [(name.clone(), Ok(log))].into_iter().collect();
+        let all = [0, 1, 2, 5, 6, 9];
+        for count in 0..8 {
+            let extent = Extent::Last(count);
+            let mut plan =
+                PartitionPlan::new(name.clone(), extent, &logs, &Results::new()).unwrap();
+            plan.add_late(vec![5..7, 9..10], extent);
+            let offsets = plan.range.clone().chain(plan.late_range().unwrap_or_default());
+            let taken = Vec::from_iter(offsets.filter(|it| plan.includes(*it)));
+            assert_eq!(taken, all[all.len().saturating_sub(count as usize)..]);
+            assert_eq!(plan.skips_records_from(0, taken.len()), count < 6);
+        }
+    }
 }

@@ -1,76 +1,54 @@
-//! Copies the records of an export's plan.
-//!
-//! All partitions are read together, and their lines are appended to their topics' files as they
-//! arrive. Each file is then put in the order of partitions and offsets, which timing cannot change.
+//! Copies the records of an export's plan. All partitions are read together.
 
-use std::ops::Range;
-
+use super::copy::{Copies, PartitionCopy, TopicCopy};
+use super::late::{self, LateRecords};
+use super::moment::Moment;
 use super::offsets::GroupOffsets;
 use super::plan::{Extent, PartitionPlan};
-use super::staging::{StagedFile, Staging};
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
 use crate::client::ClientError;
-use crate::client::consumer::{FetchSettings, RangeReader, Reset, Tail};
-use crate::client::fetch::Fetched;
-use crate::client::offsets::{list_offsets, log_offsets};
-use crate::client::producer::NewRecord;
+use crate::client::consumer::{FetchSettings, RangeReader, Reset};
+use crate::client::offsets::list_offsets;
+use crate::folder::RECORDS;
 use crate::folder::names::FileNames;
-use crate::folder::{MAX_LINE_BYTES, RECORDS};
 use crate::protocol::ErrorCode;
-use crate::records::json_lines;
 use crate::records::range::{Offsets, warn_of_open_transaction};
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+use crate::types::{SortedMap, SortedSet};
 
-/// By topic.
-type Copies = SortedMap<String, TopicCopy>;
-
-#[derive(Default)]
-struct TopicCopy {
-    path: String,
-    /// By index; empty if the topic has no plan.
-    partitions: Vec<PartitionCopy>,
-    /// In the order of the file. A topic without records has no file.
-    sections: Vec<Section>,
-    /// The first partition that has failed, with which the file ends.
-    failure: Option<(i32, ClientError)>,
-}
-
-struct PartitionCopy {
-    plan: PartitionPlan,
-    records: usize,
-    secrets: usize,
-}
-
-/// The lines from one response for one partition.
-struct Section {
-    partition: i32,
-    offset: i64,
-    bytes: Range<u64>,
-}
+/// The topics of which any records are wanted.
+pub type Extents = SortedMap<String, Extent>;
 
 impl Export<'_> {
     /// Returns their number.
     pub(super) fn records(
         &mut self,
         all: &Topics,
-        topics: &SortedMap<String, Extent>,
-        groups: &GroupOffsets,
+        topics: &Extents,
+        moment: &mut Moment,
+        has_registry: bool,
     ) -> Result<usize, Failure> {
-        let copies = match self.plan(all, topics).and_then(|copies| self.copy(all, copies)) {
+        let copies = self.plan(all, topics, moment);
+        let mut copies = match copies.and_then(|copies| self.copy(all, topics, moment, copies)) {
             Err(Failure::Client(error)) => return Err(self.fatal("the records", &error)),
             copies => copies?,
         };
+        self.drop_partial_state(moment, &mut copies);
+        let groups = &moment.offsets;
+        let mut without_schemas = Vec::new();
         let mut cut_tables = Vec::new();
         let mut total = 0;
         for (done, (topic, mut copy)) in copies.into_iter().enumerate() {
             self.check_signal()?;
             self.progress.show(format_args!("Writing topic {} of {}", done + 1, topics.len()));
             copy.finish(&mut self.files)?;
-            for PartitionCopy { plan, .. } in &copy.partitions {
+            for PartitionCopy { plan, .. } in
+                copy.partitions.iter().filter(|it| it.plan.late.is_none())
+            {
                 warn_of_open_transaction(&plan.name, plan.log, self.err);
             }
+            without_schemas.extend((copy.has_schema_ids && !has_registry).then(|| topic.clone()));
             if let Some((_, error)) = copy.failure.take() {
                 self.unless_refused(&format!("the records of {topic}"), error)?;
             } else if copy.skips_records(&|_| Some(0)) {
@@ -92,25 +70,20 @@ impl Export<'_> {
                 listed(&cut_tables)
             ));
         }
+        if !without_schemas.is_empty() && !self.selection.no_schemas {
+            self.warn(&format!(
+                "records of these topics seem to have schema ids. To read them on the copy, export \
+                 with --schema-registry: {}",
+                listed(&without_schemas)
+            ));
+        }
         Ok(total)
     }
 
-    /// Looks up the offsets of all topics together.
-    fn plan(
-        &mut self,
-        all: &Topics,
-        topics: &SortedMap<String, Extent>,
-    ) -> Result<Copies, Failure> {
-        let partitions = |topic: &String| {
-            let first = TopicPartition::new(topic.as_str(), 0);
-            (0..)
-                .take(all.partitions[topic])
-                .map(move |partition| TopicPartition { partition, ..first.clone() })
-        };
-        let names: SortedSet<_> = topics.keys().flat_map(partitions).collect();
-        let logs = log_offsets(&mut self.client, &names, true)?;
+    fn plan(&mut self, all: &Topics, topics: &Extents, moment: &Moment) -> Result<Copies, Failure> {
+        let logs = &moment.logs;
         let mut times = Offsets::new();
-        for (name, log) in &logs {
+        for (name, log) in logs {
             if let (Extent::Since(millis), Ok(_)) = (topics[&*name.topic], log) {
                 times.insert(name.clone(), millis);
             }
@@ -120,9 +93,9 @@ impl Export<'_> {
         let mut copies = Copies::new();
         for (topic, extent) in topics {
             let path = format!("{RECORDS}/{}.jsonl", file_names.encoded(topic));
-            let mut copy = TopicCopy { path, ..TopicCopy::default() };
-            let planned = partitions(topic).map(|name| {
-                let plan = PartitionPlan::new(name, *extent, &logs, &by_time);
+            let mut copy = TopicCopy::new(path);
+            let planned = all.partitions_of(topic).map(|name| {
+                let plan = PartitionPlan::new(name, *extent, logs, &by_time);
                 plan.map(|plan| PartitionCopy { plan, records: 0, secrets: 0 })
             });
             match planned.collect() {
@@ -135,7 +108,13 @@ impl Export<'_> {
         Ok(copies)
     }
 
-    fn copy(&mut self, all: &Topics, mut copies: Copies) -> Result<Copies, Failure> {
+    fn copy(
+        &mut self,
+        all: &Topics,
+        extents: &Extents,
+        moment: &Moment,
+        mut copies: Copies,
+    ) -> Result<Copies, Failure> {
         // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
         let settings = FetchSettings {
             reset: Reset::Earliest,
@@ -144,7 +123,15 @@ impl Export<'_> {
         };
         let topics = copies.keys().cloned().collect();
         let mut reader = RangeReader::new(&mut self.client, topics, settings)?;
-        for PartitionCopy { plan, .. } in copies.values().flat_map(|it| &it.partitions) {
+        if !moment.applications.is_empty() {
+            self.copy_late(&mut reader, extents, &mut copies)?;
+        }
+        // State first: an application deletes the repartitioned records that it has read.
+        let state = moment.applications.values().flatten().collect::<SortedSet<_>>();
+        let (first, others): (Vec<_>, Vec<_>) = copies.iter().partition(|it| state.contains(it.0));
+        for PartitionCopy { plan, .. } in
+            first.iter().chain(&others).flat_map(|it| &it.1.partitions)
+        {
             reader.add(plan.name.clone(), plan.range.clone());
         }
         self.copy_ranges(&mut reader, &mut copies)?;
@@ -161,12 +148,46 @@ impl Export<'_> {
             }
         }
         self.copy_ranges(&mut reader, &mut copies)?;
-        if reader.has_gap() {
-            self.warn("the cluster deleted some records before they were read, as retention does");
-        }
+        let has_gap = reader.has_gap();
         reader.close(&mut self.client);
+        if has_gap {
+            self.warn("the cluster deleted some records before they were read, as retention does");
+            self.find_lost_state(all, moment, &mut copies)?;
+        }
         self.drop_replaced(all, &mut copies)?;
         Ok(copies)
+    }
+
+    /// Reads what is behind open transactions twice: for the markers, and for the records that they commit.
+    fn copy_late(
+        &mut self,
+        reader: &mut RangeReader,
+        extents: &Extents,
+        copies: &mut Copies,
+    ) -> Result<(), Failure> {
+        reader.set_read_committed(false);
+        let mut found = SortedMap::new();
+        for PartitionCopy { plan, .. } in copies.values().flat_map(|it| &it.partitions) {
+            if (1..=late::MAX_OFFSETS).contains(&(plan.log.high_watermark - plan.log.end)) {
+                reader.add(plan.name.clone(), plan.log.end..plan.log.high_watermark);
+                found.insert(plan.name.clone(), LateRecords::default());
+            }
+        }
+        while let Some((name, fetched)) = reader.next()? {
+            match (fetched, found.get_mut(&name)) {
+                (Ok(fetched), Some(late)) => late.add(&fetched),
+                _ => _ = found.remove(&name),
+            }
+        }
+        for (name, late) in found {
+            let Some(copy) = copies.get_mut(&*name.topic) else { continue };
+            let plan = &mut copy.partitions[name.partition as usize].plan;
+            plan.add_late(late.finish(), extents[&*name.topic]);
+            reader.add(name, plan.late_range().unwrap_or_default());
+        }
+        self.copy_ranges(reader, copies)?;
+        reader.set_read_committed(true);
+        Ok(())
     }
 
     /// Fetches name their topic, so one that was deleted and created again can have given records of both.
@@ -223,116 +244,5 @@ impl Export<'_> {
                 listed(&behind)
             ));
         }
-    }
-}
-
-impl TopicCopy {
-    fn is_before_failure(&self, partition: i32) -> bool {
-        self.failure.as_ref().is_none_or(|(failed, _)| partition < *failed)
-    }
-
-    fn before_failure(&self) -> impl Iterator<Item = &PartitionCopy> {
-        self.partitions.iter().filter(|it| self.is_before_failure(it.plan.name.partition))
-    }
-
-    fn fail(&mut self, partition: i32, error: ClientError) {
-        if self.is_before_failure(partition) {
-            self.failure = Some((partition, error));
-        }
-    }
-
-    /// True if a reader at these offsets has records ahead that the export lacks.
-    fn skips_records(&self, offset: &dyn Fn(&TopicPartition) -> Option<i64>) -> bool {
-        self.partitions.iter().any(|PartitionCopy { plan, records, .. }| {
-            offset(&plan.name).is_some_and(|offset| plan.skips_records_from(offset, *records))
-        })
-    }
-
-    /// Returns the number of records. The file is closed again, since topics can outnumber descriptors.
-    fn append(&mut self, mut fetched: Fetched, files: &mut Staging) -> Result<usize, Failure> {
-        let name = &fetched.name.clone();
-        let copy = &mut self.partitions[name.partition as usize];
-        debug_assert_eq!(copy.plan.name, *name);
-        let before = copy.records;
-        let start = self.sections.last().map_or(0, |last| last.bytes.end);
-        let mut section = Section {
-            partition: name.partition,
-            offset: fetched.position.offset,
-            bytes: start..start,
-        };
-        let mut file: Option<StagedFile> = None;
-        let mut line = Vec::new();
-        let read = fetched.read(|record, _| {
-            let contents = NewRecord {
-                key: record.key,
-                value: record.value,
-                headers: record.headers.iter().collect(),
-            };
-            if is_of_connect(&contents) {
-                copy.secrets += 1;
-                return Ok(true);
-            }
-            line.clear();
-            // Some clients write times before 1970, which count as none in Kafka.
-            json_lines::append(
-                name,
-                record.offset.0,
-                record.timestamp.0.max(-1),
-                &contents,
-                &mut line,
-            );
-            if line.len() > MAX_LINE_BYTES {
-                let text = format!(
-                    "offset {} of {name} exceeds {MAX_LINE_BYTES} bytes as JSON.",
-                    record.offset
-                );
-                return Err(ClientError::refused(ErrorCode::MessageTooLarge, text).into());
-            }
-            let file = match &mut file {
-                Some(file) => file,
-                none => none.insert(files.append_to(&self.path)?),
-            };
-            copy.records += 1;
-            section.bytes.end += line.len() as u64;
-            file.write(&line).map(|()| true)
-        });
-        if let Some(file) = file {
-            file.close()?;
-            self.sections.push(section);
-        }
-        read.map(|()| copy.records - before)
-    }
-
-    fn finish(&mut self, files: &mut Staging) -> Result<(), Failure> {
-        let has_file = !self.sections.is_empty();
-        // The gap names one error, so nothing after it may look complete.
-        if let Some((failed, _)) = &self.failure {
-            self.partitions.retain(|it| it.plan.name.partition <= *failed);
-            self.sections.retain(|it| it.partition <= *failed);
-        }
-        self.sections.order_by_key(|it| (it.partition, it.offset));
-        let order = Vec::from_iter(self.sections.iter().map(|it| it.bytes.clone()));
-        if has_file { files.rearrange(&self.path, &order) } else { Ok(()) }
-    }
-}
-
-impl PartitionCopy {
-    fn missing_tail(&self) -> Option<(TopicPartition, Tail)> {
-        let PartitionPlan { name, log, range, count } = &self.plan;
-        let missing = count.checked_sub(u32::try_from(self.records + self.secrets).ok()?)?;
-        let before = log.start..range.start;
-        (missing > 0 && !before.is_empty()).then(|| (name.clone(), Tail::sparse(before, missing)))
-    }
-}
-
-/// True for the settings and errors of a connector or task, and for the workers' key. Their topic has no fixed name.
-fn is_of_connect(record: &NewRecord<'_>) -> bool {
-    let (Some(key), Some(value)) = (record.key, record.value) else { return false };
-    let has = |text: &str| memchr::memmem::find(value, text.as_bytes()).is_some();
-    match key {
-        b"session-key" => has("\"creation-timestamp\""),
-        _ if key.starts_with(b"connector-") => has("\"connector.class\""),
-        _ if key.starts_with(b"status-") => has("\"worker_id\"") && has("\"trace\":\""),
-        _ => key.starts_with(b"task-") && has("\"task.class\""),
     }
 }

@@ -10,13 +10,13 @@ use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::text_file::read_text;
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicId};
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
 const HEADING: &str =
     "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";
 const OWN_LINES: &str = "# Add your own topics below this line. They stay.";
 const GROUP_TOPIC: &str = "__consumer_offsets";
-const REGISTRY_TOPIC: &str = "_schemas";
+pub const REGISTRY_TOPIC: &str = "_schemas";
 /// Those of Kafka, and of the monitoring and licences of vendors.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 /// The source of a setting in DescribeConfigs.
@@ -29,6 +29,7 @@ pub type Partitions = SortedMap<String, usize>;
 
 pub struct Topics {
     pub partitions: Partitions,
+    /// Also of the topics that are not taken.
     pub ids: SortedMap<String, TopicId>,
     /// The cluster has the topic of a schema registry.
     pub has_registry: bool,
@@ -36,6 +37,18 @@ pub struct Topics {
     pub hides_groups: bool,
     has_group_topic: bool,
     pub compacted: SortedSet<String>,
+}
+
+impl Topics {
+    pub fn has(&self, name: &TopicPartition) -> bool {
+        self.partitions.get(&*name.topic).is_some_and(|count| (name.partition as usize) < *count)
+    }
+
+    pub fn partitions_of(&self, topic: &str) -> impl Iterator<Item = TopicPartition> + use<> {
+        let first = TopicPartition::new(topic, 0);
+        let indexes = (0..).take(self.partitions[topic]);
+        indexes.map(move |partition| TopicPartition { partition, ..first.clone() })
+    }
 }
 
 impl Export<'_> {
@@ -89,9 +102,9 @@ impl Export<'_> {
     }
 
     fn choose_topics(&mut self) -> Result<Topics, Failure> {
-        let named = &self.options.topic;
-        let include = pattern(self.options.include.as_deref())?;
-        let exclude = pattern(self.options.exclude.as_deref())?;
+        let named = &self.selection.topic;
+        let include = pattern(self.selection.include.as_deref())?;
+        let exclude = pattern(self.selection.exclude.as_deref())?;
         let all = self.client.topics()?;
         let exists = |name: &str| all.iter().any(|it| it.name.as_deref() == Some(name));
         for name in named.iter().filter(|name| !exists(name)) {

@@ -8,7 +8,9 @@ use serde_json::{Map, Value};
 
 use self::reader::{Lines, items};
 use super::Export;
+use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
+use crate::client::offsets::log_offsets;
 use crate::client::partitioner::partition_of;
 use crate::folder::names::FileNames;
 use crate::folder::subjects::{Line, as_file};
@@ -17,7 +19,7 @@ use crate::schemas::client::context_of;
 use crate::schemas::listing::{Listing, Versions};
 use crate::schemas::options::Registry;
 use crate::schemas::{Format, RegistryError};
-use crate::types::SortedSet;
+use crate::types::{SortedSet, TopicPartition};
 
 /// Its settings apply to all contexts.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
@@ -77,10 +79,13 @@ impl Doubts {
 
 impl Export<'_> {
     /// A registry that does not list its subjects is a gap.
-    pub(super) fn reaches(&mut self, registry: &Registry) -> Result<bool, Failure> {
+    pub(super) fn reaches(&mut self, registry: &Registry, is_named: bool) -> Result<bool, Failure> {
         let listing = Listing { registry, is_stopping: &|| self.client.is_stopping() };
         let Err(error) = listing.get("/subjects?deleted=true") else { return Ok(true) };
         self.check_signal()?;
+        if !is_named && self.has_only_reserved_ids() {
+            return Ok(false);
+        }
         if self.options.partial {
             self.gap("the schemas", &error);
             return Ok(false);
@@ -91,6 +96,13 @@ impl Export<'_> {
         Err(Failure::Told(format!(
             "Cannot read the schemas: {error}\n{hint}--no-schemas leaves them out. The folder is unchanged."
         )))
+    }
+
+    /// A seeded broker without a registry can have the registry's topic, with one record that reserves ids.
+    fn has_only_reserved_ids(&mut self) -> bool {
+        let name = TopicPartition::new(REGISTRY_TOPIC, 0);
+        let logs = log_offsets(&mut self.client, &[name].into_iter().collect(), false);
+        logs.is_ok_and(|logs| logs.values().all(|log| log.as_ref().is_ok_and(|it| it.end <= 1)))
     }
 
     /// Returns their number.

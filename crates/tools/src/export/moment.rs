@@ -1,0 +1,226 @@
+//! Fixes the moment of an export: the groups' offsets and the partitions' ends, before any record is read.
+
+use std::time::Duration;
+
+use super::applications::{self, Applications, begins_with_id, is_stream_time};
+use super::offsets::{GroupOffsets, Groups};
+use super::records::Extents;
+use super::topics::Topics;
+use super::{Export, listed};
+use crate::Failure;
+use crate::client::leaders::Results;
+use crate::client::offsets::LogOffsets;
+use crate::client::sample::Sample;
+use crate::types::{SortedSet, TopicPartition};
+
+/// Among many groups one is always committing, and most of them then only read a few records again.
+const USUAL_TRIES: usize = 8;
+/// While the state of an application is in doubt. Each of its threads commits ten times a second.
+const MAX_TRIES: usize = 100;
+const MAX_TIME: Duration = Duration::from_secs(8);
+/// Between two samples. A user who may not list transactions cannot see a commit that has reached only
+/// some partitions, so it must have time to end.
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
+
+pub struct Moment {
+    pub logs: Results<LogOffsets>,
+    pub offsets: GroupOffsets,
+    /// Those whose group and topics are taken so far.
+    pub applications: Applications,
+    /// The groups whose offsets may be behind their results.
+    pub unsettled: Vec<String>,
+}
+
+/// How two samples differ. Less is better, by the order of the fields.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Movement {
+    applications: usize,
+    groups: usize,
+    /// Partitions in which a transaction has ended. They can be the output of a group.
+    outputs: usize,
+    names: Vec<String>,
+}
+
+impl Export<'_> {
+    /// Removes from `extents` the state of applications that cannot come whole.
+    pub(super) fn moment(
+        &mut self,
+        topics: &Topics,
+        extents: &mut Extents,
+    ) -> Result<Moment, Failure> {
+        let groups = self.groups(topics, extents)?;
+        let mut sample = self.sample(topics, extents, groups.taken.iter().chain(&groups.owners))?;
+        let all = applications::find(topics.ids.keys(), &groups_of_streams(&groups, &sample));
+        sample.groups.retain(|name, _| groups.taken.contains(name));
+        let applications = self.choose_applications(all, topics, extents, &mut sample);
+        sample.logs.retain(|name, _| extents.contains_key(&*name.topic));
+        let (sample, movement) = self.settle(sample, &applications, topics, extents)?;
+
+        let mut offsets = GroupOffsets::new();
+        for (name, group) in sample.groups {
+            match group {
+                Ok(mut group) => {
+                    group.offsets.retain(|partition, _| topics.has(partition));
+                    offsets.extend((!group.offsets.is_empty()).then_some((name, group.offsets)));
+                }
+                Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
+            }
+        }
+        Ok(Moment { logs: sample.logs, offsets, applications, unsettled: movement.names })
+    }
+
+    fn sample<'g>(
+        &mut self,
+        topics: &Topics,
+        extents: &Extents,
+        groups: impl Iterator<Item = &'g String>,
+    ) -> Result<Sample, Failure> {
+        let names: SortedSet<_> = extents.keys().flat_map(|it| topics.partitions_of(it)).collect();
+        let groups = Vec::from_iter(groups.map(String::as_str));
+        self.progress.show(format_args!("Reading the offsets of {} groups", groups.len()));
+        Sample::take(&mut self.client, &names, &groups)
+            .map_err(|error| self.fatal("the records", &error))
+    }
+
+    /// Repeats the sample until nothing moves, or else returns the one at which the least did.
+    fn settle(
+        &mut self,
+        mut earlier: Sample,
+        applications: &Applications,
+        topics: &Topics,
+        extents: &Extents,
+    ) -> Result<(Sample, Movement), Failure> {
+        // Without records or without groups, there is nothing that must fit together.
+        if earlier.logs.is_empty() || earlier.groups.is_empty() {
+            return Ok((earlier, Movement::default()));
+        }
+        let clock = self.client.clock().clone();
+        let begun = clock.monotonic();
+        let mut sent = begun;
+        let mut best: Option<(Sample, Movement)> = None;
+        for tries in 1.. {
+            self.check_signal()?;
+            self.client.pause((sent + MIN_INTERVAL).saturating_sub(clock.monotonic()));
+            sent = clock.monotonic();
+            let later = match earlier.repeat(&mut self.client) {
+                Some(later) => later,
+                None => self.sample(topics, extents, earlier.groups.keys())?,
+            };
+            let movement = Movement::between(&earlier, &later, applications, extents);
+            if best.as_ref().is_none_or(|(_, least)| movement < *least) {
+                // Offsets from before the ends: a group that has moved repeats records, and skips none.
+                best = Some((Sample { logs: later.logs.clone(), ..earlier }, movement));
+            }
+            earlier = later;
+            let is_late = clock.monotonic() > begun + MAX_TIME;
+            let is_enough = |(_, least): &mut (Sample, Movement)| {
+                let limit = if least.applications > 0 { MAX_TRIES } else { USUAL_TRIES };
+                *least == Movement::default() || tries >= limit || is_late
+            };
+            if let Some(best) = best.take_if(is_enough) {
+                return Ok(best);
+            }
+        }
+        unreachable!("the tries have a limit")
+    }
+
+    pub(super) fn warn_of_unsettled(&mut self, moment: &Moment) {
+        let mut names = moment.unsettled.clone();
+        names.retain(|name| moment.offsets.contains_key(name));
+        // The list is cut, and these matter most.
+        let (mut names, others): (Vec<_>, Vec<_>) =
+            names.into_iter().partition(|name| moment.applications.contains_key(name));
+        names.extend(others);
+        if !names.is_empty() {
+            self.warn(&format!(
+                "these groups were committing at each try, so on the copy they may process records a \
+                 second time. For exact results, export again or stop them meanwhile: {}",
+                listed(&names)
+            ));
+        }
+    }
+}
+
+fn groups_of_streams<'s>(groups: &Groups, sample: &'s Sample) -> Vec<&'s str> {
+    let known = sample.groups.iter().filter(|(name, group)| {
+        let metadata = group.as_ref().ok().and_then(|it| it.metadata.as_deref());
+        groups.of_streams_type.contains(*name) || metadata.is_some_and(is_stream_time)
+    });
+    known.map(|(name, _)| name.as_str()).collect()
+}
+
+impl Movement {
+    fn between(
+        earlier: &Sample,
+        later: &Sample,
+        applications: &Applications,
+        extents: &Extents,
+    ) -> Self {
+        let mut movement = Self::default();
+        let mut grown = SortedSet::new();
+        for (name, before) in &earlier.logs {
+            let (Ok(before), Some(Ok(after))) = (before, later.logs.get(name)) else { continue };
+            if before.end != after.end {
+                grown.insert(&*name.topic);
+                let is_held = |log: &LogOffsets| log.end < log.high_watermark;
+                movement.outputs += usize::from(is_held(before) || is_held(after));
+            }
+        }
+        for (name, before) in &earlier.groups {
+            let (Ok(before), Some(Ok(after))) = (before, later.groups.get(name)) else { continue };
+            let is_copied = |partition: &TopicPartition| extents.contains_key(&*partition.topic);
+            let state = applications.get(name);
+            if state.is_none() && !after.offsets.keys().any(is_copied) {
+                continue;
+            }
+            let is_writing = state.is_some_and(|topics| {
+                topics.iter().any(|topic| grown.contains(topic.as_str()))
+                    || later.committing.iter().any(|id| begins_with_id(id, name))
+            });
+            if is_writing || after.is_pending || before.offsets != after.offsets {
+                movement.applications += usize::from(state.is_some());
+                movement.groups += 1;
+                movement.names.push(name.clone());
+            }
+        }
+        movement
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::plan::Extent;
+    use super::*;
+    use crate::client::sample::GroupSample;
+
+    fn sample(input_end: i64, state_end: i64, offset: i64) -> Sample {
+        let log = |topic, end| {
+            (TopicPartition::new(topic, 0), Ok(LogOffsets { start: 0, end, high_watermark: end }))
+        };
+        let offsets = [(TopicPartition::new("in", 0), offset)].into_iter().collect();
+        let group = GroupSample { offsets, ..GroupSample::default() };
+        Sample {
+            logs: [log("in", input_end), log("app-changelog", state_end)].into_iter().collect(),
+            groups: [("app".to_owned(), Ok(group))].into_iter().collect(),
+            committing: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn each_part_of_a_commit_unsettles_an_application_and_new_input_does_not() {
+        let extents = ["in", "app-changelog"].map(|it| (it.to_owned(), Extent::All));
+        let extents: Extents = extents.into_iter().collect();
+        let applications = applications::find(extents.keys(), &["app"]);
+        let moved = |later: Sample| {
+            Movement::between(&sample(10, 5, 7), &later, &applications, &extents).applications
+        };
+        let committing = |id: &str| Sample { committing: vec![id.into()], ..sample(10, 5, 7) };
+        let mut pending = sample(10, 5, 7);
+        pending.groups.values_mut().flatten().for_each(|group| group.is_pending = true);
+        assert_eq!([sample(20, 5, 7), committing("apple-1")].map(moved), [0; 2]);
+        assert_eq!(
+            [sample(10, 6, 7), sample(10, 5, 8), committing("app-1"), pending].map(moved),
+            [1; 4]
+        );
+    }
+}

@@ -1,0 +1,186 @@
+//! The options that say what an export takes. The folder remembers them for `--again`.
+//!
+//! They have no address and no login, so that the file can be shared.
+
+use std::path::Path;
+
+use clap::{Args, Command, FromArgMatches as _, value_parser};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::pattern;
+use super::plan::Extent;
+use super::records::Extents;
+use super::topics::Topics;
+use crate::Failure;
+use crate::folder::{SELECTION, in_file};
+use crate::records::consume::{MAX_LAST, time};
+use crate::text_file::read_text;
+
+// In the file, each field has the name of its option.
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Selection {
+    /// Takes only this topic; may be repeated.
+    #[arg(short, long, value_name = "NAME")]
+    pub topic: Vec<String>,
+    /// Takes only the topics whose whole name matches, besides those of --topic.
+    #[arg(long, value_name = "REGEX")]
+    pub include: Option<String>,
+    /// Leaves out the topics whose whole name matches.
+    #[arg(long, value_name = "REGEX")]
+    pub exclude: Option<String>,
+    /// Takes the last N records of each partition.
+    #[arg(long, group = "records", value_name = "N", value_parser = value_parser!(u32).range(..=MAX_LAST))]
+    last: Option<u32>,
+    /// Takes the records since a time: 10m, 2h30m, 7d, 2026-01-31T12:00Z, or milliseconds since 1970.
+    #[arg(long, group = "records", value_name = "TIME", value_parser = time_as_written)]
+    since: Option<String>,
+    /// Takes all records.
+    #[arg(long, group = "records")]
+    all_records: bool,
+    /// Takes records only from the topics whose whole name matches.
+    #[arg(long, value_name = "REGEX", requires = "records")]
+    records_of: Option<String>,
+    /// Takes all records of the topics whose whole name matches, whatever it takes of others.
+    #[arg(long, value_name = "REGEX")]
+    all_records_of: Option<String>,
+    /// Takes the offsets of all consumer groups.
+    #[arg(long)]
+    pub groups: bool,
+    /// Takes the offsets of this group; may be repeated.
+    #[arg(short, long, value_name = "NAME", conflicts_with = "groups")]
+    pub group: Vec<String>,
+    /// Takes no schemas, even if a registry is named.
+    #[arg(long)]
+    pub no_schemas: bool,
+}
+
+/// `2d` is to mean two days before each export.
+fn time_as_written(text: &str) -> Result<String, &'static str> {
+    time(text).map(|_| text.to_owned())
+}
+
+impl Selection {
+    /// That of the folder's last export.
+    pub fn remembered(folder: &Path) -> Result<Self, Failure> {
+        let path = &folder.join(SELECTION);
+        if !path.exists() {
+            let reason = "it does not exist, so --again has nothing to repeat. Export once with the options.";
+            return Err(Failure::Told(in_file(path, reason)));
+        }
+        Self::parse(&read_text(path)?).map_err(|reason| Failure::Told(in_file(path, reason)))
+    }
+
+    /// The command line's parser checks the file, so both have the same rules.
+    fn parse(text: &str) -> Result<Self, String> {
+        let fields = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let command = Command::new("export").no_binary_name(true).disable_help_flag(true);
+        let matches = Self::augment_args(command).try_get_matches_from(words(&fields));
+        matches.and_then(|it| Self::from_arg_matches(&it)).map_err(|error| {
+            let text = error.to_string();
+            let reason = text.split("\n\n").next().unwrap_or_default();
+            reason.trim_start_matches("error: ").to_owned()
+        })
+    }
+
+    /// Those that are given.
+    fn fields(&self) -> Map<String, Value> {
+        let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else { return Map::new() };
+        fields.retain(|_, value| match value {
+            Value::Null | Value::Bool(false) => false,
+            Value::Array(items) => !items.is_empty(),
+            _ => true,
+        });
+        fields
+    }
+
+    pub fn to_file(&self) -> String {
+        format!("{:#}\n", Value::Object(self.fields()))
+    }
+
+    /// For a message.
+    pub fn to_options(&self) -> String {
+        let quoted = |word: String| match word.split_once('=') {
+            Some((name, value)) if value.contains(|it: char| !it.is_alphanumeric()) => {
+                format!("{name} '{value}'")
+            }
+            _ => word.replacen('=', " ", 1),
+        };
+        match Vec::from_iter(words(&self.fields()).into_iter().map(quoted)).as_slice() {
+            [] => "no options".to_owned(),
+            options => options.join(" "),
+        }
+    }
+
+    pub fn has_groups(&self) -> bool {
+        self.groups || !self.group.is_empty()
+    }
+
+    /// Which records to take, for the topics of which any are wanted.
+    pub fn extents(&self, topics: &Topics) -> Result<Extents, Failure> {
+        let since = self.since.as_deref().map(time).transpose().map_err(Failure::told)?;
+        let usual = self.last.map(Extent::Last).or_else(|| since.map(Extent::Since));
+        let usual = usual.or_else(|| self.all_records.then_some(Extent::All));
+        let mut chosen = Extents::new();
+        for (text, extent) in [
+            (&self.records_of, usual),
+            (&self.all_records_of, self.all_records_of.as_ref().map(|_| Extent::All)),
+        ] {
+            let Some(extent) = extent else { continue };
+            let pattern = pattern(text.as_deref())?;
+            let names = topics
+                .partitions
+                .keys()
+                .filter(|name| pattern.as_ref().is_none_or(|it| it.is_match(name)));
+            if let (Some(text), None) = (text, names.clone().next()) {
+                return Err(Failure::Told(format!("No topic matches {text}.")));
+            }
+            chosen.extend(names.map(|name| (name.clone(), extent)));
+        }
+        Ok(chosen)
+    }
+}
+
+fn words(fields: &Map<String, Value>) -> Vec<String> {
+    let mut words = Vec::new();
+    for (name, value) in fields {
+        for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+            match item {
+                Value::Null | Value::Bool(false) => {}
+                Value::Bool(true) => words.push(format!("--{name}")),
+                Value::String(text) => words.push(format!("--{name}={text}")),
+                other => words.push(format!("--{name}={other}")),
+            }
+        }
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_gives_the_same_options_back() {
+        let text = r#"{"since": "2d", "topic": ["a", "-b"], "exclude": "x=y|z", "groups": true}"#;
+        let options =
+            Selection::parse(&Selection::parse(text).unwrap().to_file()).unwrap().to_options();
+        for part in ["--since 2d", "--topic a --topic '-b'", "--exclude 'x=y|z'", "--groups"] {
+            assert!(options.contains(part), "{options}");
+        }
+    }
+
+    #[test]
+    fn the_file_cannot_say_more_than_a_selection() {
+        for (text, reason) in [
+            (r#"{"bootstrap-server": "other:9092"}"#, "--bootstrap-server"),
+            (r#"{"last": 1, "all-records": true}"#, "cannot be used with"),
+            (r#"{"since": "yesterday noon"}"#, "--since"),
+            ("[]", "line 1"),
+        ] {
+            let error = Selection::parse(text).unwrap_err();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}

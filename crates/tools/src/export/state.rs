@@ -1,0 +1,135 @@
+//! Leaves out the state and the group of each application that an export cannot take whole.
+
+use super::applications::{Applications, Lack, is_named_like_state};
+use super::copy::{Copies, PartitionCopy};
+use super::moment::Moment;
+use super::plan::Extent;
+use super::records::Extents;
+use super::topics::Topics;
+use super::{Export, listed};
+use crate::Failure;
+use crate::client::offsets::log_offsets;
+use crate::client::sample::Sample;
+use crate::records::range::Offsets;
+use crate::types::TopicPartition;
+
+impl Export<'_> {
+    /// Decides by the options, before anything is copied. Returns the applications that may come whole.
+    pub(super) fn choose_applications(
+        &mut self,
+        mut all: Applications,
+        topics: &Topics,
+        extents: &mut Extents,
+        sample: &mut Sample,
+    ) -> Applications {
+        let is_owned = |topic: &String| all.values().any(|state| state.contains(topic));
+        let unowned = extents.keys().filter(|it| is_named_like_state(it) && !is_owned(it));
+        let unowned = Vec::from_iter(unowned.cloned());
+        if !unowned.is_empty() {
+            self.warn(&format!(
+                "these topics are named like the state of Kafka Streams, but you can describe no group \
+                 of such an application. If they are its state, it may count its input twice; \
+                 --exclude leaves them out: {}",
+                listed(&unowned)
+            ));
+        }
+        all.retain(|group, state| {
+            let offsets = sample.groups.get(group).and_then(|it| it.as_ref().ok());
+            let has_input = offsets.is_some_and(|it| {
+                it.offsets.keys().any(|partition| extents.contains_key(&*partition.topic))
+            });
+            let taken = state.iter().filter(|topic| extents.contains_key(*topic)).count();
+            let is_complete = offsets.is_some() && taken == state.len();
+            // Without any of its records, an application begins anew either way.
+            if is_complete || taken == 0 && !has_input {
+                return is_complete;
+            }
+            let lack = Lack {
+                group: !sample.groups.contains_key(group),
+                topics: state.iter().any(|topic| !topics.partitions.contains_key(topic)),
+                records: state.iter().any(|it| !matches!(extents.get(it), Some(Extent::All))),
+                lost: offsets.is_none(),
+            };
+            if self.leaves_out(group, state, lack) {
+                extents.retain(|topic, _| !state.contains(topic));
+                // An error stays, to be told as a gap.
+                sample.groups.retain(|name, it| name != group || it.is_err());
+            }
+            false
+        });
+        all
+    }
+
+    /// Only the copy shows whether `--last` has cut a changelog: markers and compaction leave gaps.
+    pub(super) fn drop_partial_state(&mut self, moment: &mut Moment, copies: &mut Copies) {
+        for (group, state) in &moment.applications {
+            let offsets = moment.offsets.get(group);
+            let needed = |name: &TopicPartition| Some(first_needed(offsets, name));
+            let parts = || state.iter().map(|topic| &copies[topic]);
+            let lack = Lack {
+                records: parts().any(|copy| copy.skips_records(&needed)),
+                lost: parts().any(|copy| copy.has_lost_state || copy.failure.is_some()),
+                ..Lack::default()
+            };
+            let is_held_back = |it: &PartitionCopy| {
+                it.plan.late.is_none() && it.plan.log.end < it.plan.log.high_watermark
+            };
+            if lack == Lack::default() {
+                let is_unsure = parts().flat_map(|copy| &copy.partitions).any(is_held_back);
+                if is_unsure && !moment.unsettled.contains(group) {
+                    moment.unsettled.push(group.clone());
+                }
+            } else if self.leaves_out(group, state, lack) {
+                moment.offsets.remove(group);
+                copies.iter_mut().filter(|it| state.contains(it.0)).for_each(|it| it.1.discard());
+            }
+        }
+    }
+
+    /// The reader does not tell where records were deleted, so each start that has moved counts.
+    pub(super) fn find_lost_state(
+        &mut self,
+        all: &Topics,
+        moment: &Moment,
+        copies: &mut Copies,
+    ) -> Result<(), Failure> {
+        let names = moment.applications.values().flatten().flat_map(|it| all.partitions_of(it));
+        let logs = log_offsets(&mut self.client, &names.collect(), false)?;
+        for (group, state) in &moment.applications {
+            for (_, copy) in copies.iter_mut().filter(|it| state.contains(it.0)) {
+                copy.has_lost_state =
+                    copy.partitions.iter().any(|PartitionCopy { plan, .. }| {
+                        let needed =
+                            first_needed(moment.offsets.get(group), &plan.name).max(plan.log.start);
+                        let is_kept =
+                            matches!(logs.get(&plan.name), Some(Ok(now)) if now.start <= needed);
+                        needed < plan.log.high_watermark && !is_kept
+                    });
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells what an application lacks. Returns false if its state is taken all the same.
+    fn leaves_out(&mut self, group: &str, state: &[String], lack: Lack) -> bool {
+        let advice = lack.advice(group);
+        let is_asked_for = state.iter().any(|topic| self.selection.topic.contains(topic));
+        if is_asked_for {
+            self.warn(&format!(
+                "the application {group} will compute wrong results, since the export has only a part \
+                 of its state and offsets. {advice}"
+            ));
+        } else {
+            self.tell(&format!(
+                "The state and the offsets of the application {group} are left out, so it computes \
+                 its state again from the exported input. {advice}."
+            ));
+        }
+        !is_asked_for
+    }
+}
+
+/// A changelog is needed from its start, and repartitioned records as far as they are unread.
+fn first_needed(offsets: Option<&Offsets>, name: &TopicPartition) -> i64 {
+    offsets.and_then(|it| it.get(name)).copied().unwrap_or(0)
+}
