@@ -154,7 +154,7 @@ def records_and_groups_come_only_on_request(source: Source) -> None:
                             ("--last 1 --records-of customers --all-records-of stamped", r"(?s)older keys.*: customers.* 7 records"),
                             ("--exclude [oO]rders", r"10 topics, \d+ subjects, 0 records and 0 groups")]:
         expect(expected, source.export(folder, *words.split()))
-    same(sorted(os.listdir(folder)), [".exported", "schemas", "subjects.jsonl", "topics.txt"], "the files")
+    same(sorted(os.listdir(folder)), [".exported", "schemas", "selection.json", "subjects.jsonl", "topics.txt"], "the files")
     with open(folder / "topics.txt", "a") as file:
         file.write("mine:2\n")
     source.export(folder)
