@@ -163,8 +163,52 @@ def the_ids_of_records_go_to_no_other_schema(team: Team) -> None:
         expect_new_id(ready)
 
 
+def the_week(team: Team) -> None:
+    repository, data = team.directory / "repository", f"--data-dir={team.directory / 'week'}"
+    folder = repository / "kafka"
+
+    def commit() -> list[str]:
+        git = ["git", "-C", repository, "-c", "user.name=test", "-c", "user.email=test@example.com"]
+        for command in ("init", "add --all", "commit --message=seed"):
+            tool(*git, *command.split())
+        return tool(*git, "show", "--name-only", "--format=").stdout.split()
+
+    team.export_while_busy(folder, *WHOLE, "--decode")
+    commit()
+    refute(r"127\.0\.0\.1", b"".join(contents(folder).values()).decode())
+    orders = folder / "records/orders.jsonl"
+    refute(r"base64|\\u0000", orders.read_text())
+    # The application has counted the original, so the edited record goes after the group's offset.
+    edited = json.loads(next(line for line in orders.read_text().splitlines() if "Oslo" in line).replace("Oslo", "Bergen"))
+    with orders.open("a") as file:
+        print(json.dumps(edited | {"offset": 10**9}), file=file)
+    commit()
+    with team.laptop(folder, data) as ready:
+        same(team.expect_right_totals(ready, each_once=True)["Bergen"], 1, "the orders from Bergen")
+    with team.laptop(folder, data):
+        refute("WARN .*seed", team.log())
+
+    tool(team.binary, "topics", "create", "refunds", "--partitions=6", "--config=cleanup.policy=compact", "-b", team.kafka.address)
+    team.export_while_busy(folder, "--again")
+    require({"kafka/topics.txt", "kafka/offsets.csv"} <= set(changed := commit()) and "kafka/selection.json" not in changed, f"{changed} have changed")
+    with team.laptop(folder, data):
+        expect("WARN .*has changed.*refunds.*--reseed", team.log())
+    with (team.directory / "laptop.log").open("w") as log, subprocess.Popen([team.binary, data, "--port=0", "--seed", folder, "--reseed"], stdout=log, stderr=log) as killed:
+        try:
+            until("the reload has deleted the topics", lambda: "Creating the" in team.log(), pause=0.001)
+        finally:
+            killed.kill()
+    refute("Loaded .* from", team.log())
+    with team.laptop(folder, data, "--reseed") as ready:
+        expect("PartitionCount: 6.*cleanup.policy=compact", tool(team.binary, "topics", "describe", "refunds", "-b", ready["bootstrap_servers"]).stdout)
+        first = team.expect_right_totals(ready, each_once=True)
+        require("Bergen" not in first, "the edit has outlived the export")
+        tool(team.binary, "faults", "reset", "--url", ready["control"])
+        same(team.expect_right_totals(ready, each_once=True), first, "the totals of the second test")
+
+
 STEPS = [state_without_its_group_stays_out, state_that_is_cut_stays_out_with_its_group, a_name_alone_only_gets_a_warning,
-         a_busy_application_goes_on_exactly, the_ids_of_records_go_to_no_other_schema]
+         a_busy_application_goes_on_exactly, the_ids_of_records_go_to_no_other_schema, the_week]
 
 
 def options(parser: argparse.ArgumentParser) -> None:
