@@ -6,6 +6,7 @@
 
 mod avro;
 mod comparison;
+mod editable;
 pub mod json;
 mod json_schema;
 pub mod limits;
@@ -20,6 +21,8 @@ mod tests;
 use std::fmt;
 
 pub use self::avro::long as avro_long;
+pub use self::editable::{Details, Style};
+pub use self::json_schema::Patterns;
 pub use self::limits::Budget;
 pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};
 

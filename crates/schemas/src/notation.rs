@@ -15,6 +15,8 @@ pub enum Notation {
     /// The JSON encoding of Avro's specification: unions name their branch, and a logical type is
     /// written as its underlying type, so a decimal as bytes.
     Avro,
+    /// As `Plain`, but Avro's longs and decimals are strings where a double would change them.
+    Editable,
 }
 
 /// A record that was made of JSON.

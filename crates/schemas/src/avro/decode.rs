@@ -5,9 +5,12 @@
 
 use std::fmt::{Debug, LowerExp, Write as _};
 
+use indexmap::IndexSet;
+
 use super::defaults::java_double;
 use super::{Kind, Logical, Schema, Type, TypeId, is_non_finite};
-use crate::json::{write_comma, write_key, write_string};
+use crate::editable::fits_double;
+use crate::json::{Value, write_comma, write_key, write_string};
 use crate::limits::{check_record_size, deeper};
 use crate::path::within;
 use crate::{Budget, Notation, Result, bail};
@@ -20,11 +23,19 @@ impl Schema {
             root @ Type { kind: Kind::Bytes, .. } => decoder.bytes(root, payload.len())?,
             _ => decoder.value(self.root, 0)?,
         }
-        if !decoder.rest.is_empty() {
-            bail!("{} bytes follow the end of the record", decoder.rest.len());
-        }
+        decoder.end()?;
         check_record_size(decoder.out.len())?;
         Ok(decoder.out)
+    }
+
+    /// Reads a record without printing it.
+    pub fn check(&self, payload: &[u8]) -> Result<()> {
+        if matches!(self.types[self.root].kind, Kind::Bytes) {
+            return Ok(());
+        }
+        let mut decoder = self.decoder(payload, Notation::Plain);
+        decoder.skip(self.root, 0)?;
+        decoder.end()
     }
 
     pub fn decode_next(&self, records: &mut &[u8]) -> Result<String> {
@@ -76,28 +87,74 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    fn skip(&mut self, id: TypeId, depth: usize) -> Result<()> {
+        self.budget.spend(1)?;
+        let this = &self.types[id];
+        match &this.kind {
+            Kind::Array(items) | Kind::Map(items) => {
+                while let count @ 1.. = self.block()? {
+                    for _ in 0..count {
+                        if matches!(this.kind, Kind::Map(_)) {
+                            self.skip_string()?;
+                        }
+                        self.skip(*items, deeper(depth)?)?;
+                    }
+                }
+            }
+            Kind::Union(branches) => {
+                let chosen = self.branch(branches)?;
+                self.skip(chosen, deeper(depth)?)?;
+            }
+            Kind::Record { fields, .. } => {
+                let depth = deeper(depth)?;
+                for (name, field) in fields {
+                    self.skip(field.type_id, depth).map_err(|error| within(error, name))?;
+                }
+            }
+            Kind::Boolean => _ = self.boolean()?,
+            Kind::Int | Kind::Long => _ = self.integer(this)?,
+            Kind::Float => _ = self.take(4)?,
+            Kind::Double => _ = self.take(8)?,
+            Kind::String => self.skip_string()?,
+            Kind::Bytes => _ = self.with_length()?,
+            Kind::Fixed(size) => _ = self.take(*size)?,
+            Kind::Enum { symbols, .. } => _ = self.symbol(symbols)?,
+            Kind::Null | Kind::Undefined => {}
+        }
+        Ok(())
+    }
+
+    fn skip_string(&mut self) -> Result<()> {
+        if str::from_utf8(self.with_length()?).is_err() {
+            bail!("a string is not UTF-8");
+        }
+        Ok(())
+    }
+
+    fn end(&self) -> Result<()> {
+        if !self.rest.is_empty() {
+            bail!("{} bytes follow the end of the record", self.rest.len());
+        }
+        Ok(())
+    }
+
     fn logical(&self, this: &Type) -> Option<Logical> {
         this.logical.filter(|_| self.notation != Notation::Avro)
     }
 
     fn scalar(&mut self, this: &Type) -> Result<()> {
         match &this.kind {
-            Kind::Boolean => match self.take(1)? {
-                [0] => self.out.push_str("false"),
-                [1] => self.out.push_str("true"),
-                _ => bail!("a boolean is neither 0 nor 1"),
-            },
+            Kind::Boolean => Value::Bool(self.boolean()?).write(&mut self.out),
             Kind::Int | Kind::Long => {
-                let number = self.long()?;
-                if matches!(this.kind, Kind::Int) && i32::try_from(number).is_err() {
-                    bail!("{number} is too large for an int");
-                }
+                let number = self.integer(this)?;
                 if let Some(Logical::Temporal(temporal, unit)) = self.logical(this)
                     && let Some(text) = temporal.format(number, unit)
                 {
                     write_string(&mut self.out, &text);
                 } else {
+                    let start = self.out.len();
                     _ = write!(self.out, "{number}");
+                    self.protect_number(start);
                 }
             }
             Kind::Float => {
@@ -115,15 +172,20 @@ impl<'a> Decoder<'a> {
             }
             Kind::Fixed(size) => self.bytes(this, *size)?,
             Kind::Enum { symbols, .. } => {
-                let index = self.length()?;
-                let Some(symbol) = symbols.get_index(index) else {
-                    bail!("the enum has no symbol {index}")
-                };
+                let symbol = self.symbol(symbols)?;
                 write_string(&mut self.out, symbol);
             }
             _ => self.out.push_str("null"),
         }
         Ok(())
+    }
+
+    /// Puts the number that was written from `start` on into quotes, if the notation asks for that.
+    fn protect_number(&mut self, start: usize) {
+        if self.notation == Notation::Editable && !fits_double(&self.out[start..]) {
+            self.out.insert(start, '"');
+            self.out.push('"');
+        }
     }
 
     fn float(&mut self, number: impl Debug + LowerExp) {
@@ -138,12 +200,8 @@ impl<'a> Decoder<'a> {
 
     fn blocks(&mut self, id: TypeId, is_map: bool, depth: usize) -> Result<()> {
         self.out.push(if is_map { '{' } else { '[' });
-        while let count @ (..=-1 | 1..) = self.long()? {
-            // A negative count is followed by the block's size, for readers that skip it.
-            if count < 0 {
-                self.length()?;
-            }
-            for _ in 0..count.unsigned_abs() {
+        while let count @ 1.. = self.block()? {
+            for _ in 0..count {
                 write_comma(&mut self.out);
                 if is_map {
                     self.string()?;
@@ -157,20 +215,20 @@ impl<'a> Decoder<'a> {
     }
 
     fn union(&mut self, branches: &[TypeId], depth: usize) -> Result<()> {
-        let index = self.length()?;
-        let Some(chosen) = branches.get(index) else { bail!("the union has no branch {index}") };
+        let chosen = self.branch(branches)?;
         let start = self.out.len();
-        self.value(*chosen, depth)?;
+        self.value(chosen, depth)?;
         let json = &self.out[start..];
         self.budget.spend(branches.len() / 4 + json.len() / 1024)?;
         let first_key = json.strip_prefix("{\"").and_then(|rest| rest.split('"').next());
         let is_ambiguous = branches.iter().any(|id| {
             let branch = &self.types[*id];
-            first_key == Some(branch.label()) || (id != chosen && may_encode(branch, json))
+            first_key == Some(branch.label())
+                || (*id != chosen && may_encode(branch, json, self.notation))
         });
         if is_ambiguous || self.notation == Notation::Avro && json != "null" {
             let mut head = "{".to_owned();
-            write_key(&mut head, self.types[*chosen].label());
+            write_key(&mut head, self.types[chosen].label());
             self.out.insert_str(start, &head);
             self.out.push('}');
         }
@@ -178,8 +236,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn string(&mut self) -> Result<()> {
-        let length = self.length()?;
-        let text = String::from_utf8_lossy(self.take(length)?);
+        let text = String::from_utf8_lossy(self.with_length()?);
         write_string(&mut self.out, &text);
         Ok(())
     }
@@ -187,11 +244,57 @@ impl<'a> Decoder<'a> {
     fn bytes(&mut self, this: &Type, length: usize) -> Result<()> {
         let bytes = self.take(length)?;
         if let Some(value) = self.logical(this).and_then(|logical| logical.decode(bytes)) {
+            let start = self.out.len();
             value.write(&mut self.out);
+            if value.as_number().is_some() {
+                self.protect_number(start);
+            }
             return self.budget.spend(length * length / 16);
         }
         write_string(&mut self.out, &bytes.iter().copied().map(char::from).collect::<String>());
         Ok(())
+    }
+
+    /// The number of items in the next block of an array or map.
+    fn block(&mut self) -> Result<u64> {
+        let count = self.long()?;
+        // A negative count is followed by the block's size, for readers that skip it.
+        if count < 0 {
+            self.length()?;
+        }
+        Ok(count.unsigned_abs())
+    }
+
+    fn branch(&mut self, branches: &[TypeId]) -> Result<TypeId> {
+        let index = self.length()?;
+        let Some(chosen) = branches.get(index) else { bail!("the union has no branch {index}") };
+        Ok(*chosen)
+    }
+
+    fn symbol<'s>(&mut self, symbols: &'s IndexSet<String>) -> Result<&'s str> {
+        let index = self.length()?;
+        let Some(symbol) = symbols.get_index(index) else {
+            bail!("the enum has no symbol {index}")
+        };
+        Ok(symbol)
+    }
+
+    fn boolean(&mut self) -> Result<bool> {
+        let [byte @ (0 | 1)] = self.take(1)? else { bail!("a boolean is neither 0 nor 1") };
+        Ok(*byte == 1)
+    }
+
+    fn integer(&mut self, this: &Type) -> Result<i64> {
+        let number = self.long()?;
+        if matches!(this.kind, Kind::Int) && i32::try_from(number).is_err() {
+            bail!("{number} is too large for an int");
+        }
+        Ok(number)
+    }
+
+    fn with_length(&mut self) -> Result<&'a [u8]> {
+        let length = self.length()?;
+        self.take(length)
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8]> {
@@ -229,9 +332,10 @@ pub fn long(bytes: &mut &[u8]) -> Result<Option<i64>> {
 }
 
 /// Whether the encoder takes this kind of JSON value for `branch`.
-fn may_encode(branch: &Type, json: &str) -> bool {
+fn may_encode(branch: &Type, json: &str, notation: Notation) -> bool {
     match (json.as_bytes(), &branch.kind) {
         ([b'"', ..], Kind::Float | Kind::Double) => is_non_finite(json.trim_matches('"')),
+        ([b'"', ..], Kind::Long) if notation == Notation::Editable => true,
         ([b'"', ..], Kind::Int | Kind::Long) => branch.logical.is_some(),
         ([b'"', ..], Kind::String | Kind::Bytes | Kind::Fixed(_) | Kind::Enum { .. })
         | ([b'{', ..], Kind::Map(_) | Kind::Record { .. })

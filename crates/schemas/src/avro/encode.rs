@@ -3,10 +3,11 @@
 //! A union takes `{"type": value}`, or a plain value for the first branch that it fits. A missing field
 //! gets its default; an unknown one is an error, since its value would be lost.
 //!
-//! Both notations are read alike, except for the one case in which they contradict each other: text in
-//! the place of a decimal.
+//! The notations are read alike, except where they contradict each other: text in the place of a decimal
+//! or of a long.
 
 use super::{Fields, Kind, Logical, Schema, Type, TypeId, is_non_finite};
+use crate::editable::fits_double;
 use crate::json::{MemberMap, Node};
 use crate::limits::{check_record_size, deeper};
 use crate::path::{mismatch, within};
@@ -120,10 +121,16 @@ impl Encoder<'_> {
     }
 
     fn integer(&self, this: &Type, value: &Node<'_>) -> Option<i64> {
+        let takes_digits = self.notation == Notation::Editable
+            && matches!(this.kind, Kind::Long)
+            && !self.is_default;
         match (value, self.logical(this)) {
+            // Fewer digits, such as "2026", are more likely meant as a date than as a count.
             (Node::String(text), Some(Logical::Temporal(temporal, unit))) => {
-                temporal.parse(text, unit)
+                let count = || text.parse().ok().filter(|_| takes_digits && !fits_double(text));
+                temporal.parse(text, unit).or_else(count)
             }
+            (Node::String(text), _) if takes_digits => text.parse().ok(),
             _ => value.as_number()?.parse().ok(),
         }
     }
@@ -138,7 +145,7 @@ impl Encoder<'_> {
             None => None,
         };
         let bytes = if let Some(bytes) = encoded {
-            if is_decimal_text {
+            if is_decimal_text && self.notation != Notation::Editable {
                 self.doubt(DoubtKind::DecimalAsDigits, value);
             }
             self.budget.spend(bytes.len().pow(2) / 16)?;

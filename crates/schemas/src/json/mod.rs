@@ -153,8 +153,19 @@ pub fn write_key(out: &mut String, key: &str) {
 
 /// Appends `text` in quotes, with the escapes of Java's Jackson.
 pub fn write_string(out: &mut String, text: &str) {
+    write_string_with(out, text, char::MAX, &|out, unit| _ = write!(out, "\\u{unit:04X}"));
+}
+
+/// `escape` writes the UTF-16 units of control characters, and of those after `last_plain`.
+pub(crate) fn write_string_with(
+    out: &mut String,
+    text: &str,
+    last_plain: char,
+    escape: &dyn Fn(&mut String, u16),
+) {
     out.push('"');
-    let (plain, rest) = text.split_at(plain_end(text.as_bytes(), 0));
+    let is_usual = last_plain == char::MAX || text.is_ascii() && !text.contains('\u{7f}');
+    let (plain, rest) = text.split_at(if is_usual { plain_end(text.as_bytes(), 0) } else { 0 });
     out.push_str(plain);
     for c in rest.chars() {
         match c {
@@ -165,7 +176,9 @@ pub fn write_string(out: &mut String, text: &str) {
             '\t' => out.push_str("\\t"),
             '\u{8}' => out.push_str("\\b"),
             '\u{c}' => out.push_str("\\f"),
-            ..' ' => _ = write!(out, "\\u{:04X}", u32::from(c)),
+            _ if c < ' ' || c > last_plain => {
+                c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| escape(out, *unit))
+            }
             _ => out.push(c),
         }
     }

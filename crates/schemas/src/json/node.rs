@@ -62,6 +62,17 @@ impl<'a> Node<'a> {
         if let Self::Number(text) = self { Some(text) } else { None }
     }
 
+    /// As `to_string`, but an array or object stays as it was written, which needs no work.
+    pub fn to_json(&self) -> Cow<'a, str> {
+        match self {
+            Self::Array(Items(text)) | Self::Object(Members(text)) => {
+                debug_assert!(text.starts_with(['[', '{']), "no item has been taken");
+                Cow::Borrowed(text)
+            }
+            _ => self.to_string().into(),
+        }
+    }
+
     /// Name and value, if this is an object with exactly one member.
     pub fn only_member(&self) -> Option<(Cow<'a, str>, Self)> {
         let Self::Object(members) = self else { return None };

@@ -12,8 +12,16 @@ use crate::limits::deeper;
 use crate::path::{mismatch, within};
 use crate::{Budget, Result, SchemaError, bail};
 
-pub(super) fn check(nodes: &[Node], value: &Value) -> Result<()> {
-    Checker { nodes, ..Checker::default() }.value(ROOT, value)
+/// Returns the first property that is allowed only because its object's schema says nothing of others.
+pub(super) fn check(
+    nodes: &[Node],
+    value: &Value,
+    patterns: &mut Patterns,
+) -> Result<Option<String>> {
+    let mut checker = Checker { nodes, patterns: std::mem::take(patterns), ..Checker::default() };
+    let result = checker.value(ROOT, value);
+    *patterns = checker.patterns;
+    result.map(|()| checker.unlisted)
 }
 
 /// The position of the first value that fits a node.
@@ -34,20 +42,23 @@ struct Checker<'a> {
     nodes: &'a [Node],
     /// Positions of the current value's properties or items that a schema has accepted.
     evaluated: Vec<usize>,
-    patterns: Patterns<'a>,
+    unlisted: Option<String>,
+    patterns: Patterns,
     depth: usize,
     budget: Budget,
 }
 
-impl<'a> Checker<'a> {
+impl Checker<'_> {
     fn value(&mut self, id: NodeId, value: &Value) -> Result<()> {
         self.budget.spend(1)?;
         self.depth = deeper(self.depth)?;
         let node = &self.nodes[id];
         let start = self.evaluated.len();
+        let had_unlisted = self.unlisted.is_some();
         let result = self.shape(node, value).and_then(|()| self.unevaluated(node, value, start));
         if result.is_err() {
             self.evaluated.truncate(start);
+            self.unlisted.take_if(|_| !had_unlisted);
         }
         self.depth -= 1;
         result
@@ -72,7 +83,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn shape(&mut self, node: &'a Node, value: &Value) -> Result<()> {
+    fn shape(&mut self, node: &Node, value: &Value) -> Result<()> {
         match (&node.shape, value) {
             (Shape::Ref(id), _) => self.value(*id, value),
             (Shape::Combined(Combinator::All, ids), _) => {
@@ -97,7 +108,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn scalar(&mut self, node: &'a Node, value: &Value) -> Result<()> {
+    fn scalar(&mut self, node: &Node, value: &Value) -> Result<()> {
         match (&node.shape, value) {
             (Shape::Null, Value::Null) | (Shape::Boolean, Value::Bool(_)) => {}
             (Shape::False, _) => bail!("the schema allows no value here"),
@@ -194,7 +205,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn properties(&mut self, shape: &'a ObjectShape, object: &Object, whole: &Value) -> Result<()> {
+    fn properties(&mut self, shape: &ObjectShape, object: &Object, whole: &Value) -> Result<()> {
         for (position, (name, value)) in object.iter().enumerate() {
             let mut ids = Vec::from_iter(shape.properties.get(name));
             for (pattern, id) in &shape.patterns {
@@ -204,6 +215,10 @@ impl<'a> Checker<'a> {
             }
             if ids.is_empty() {
                 ids.extend(&shape.rest);
+            }
+            // An object that lists no property is a map.
+            if ids.is_empty() && !shape.properties.is_empty() {
+                self.unlisted.get_or_insert_with(|| name.clone());
             }
             for id in ids {
                 self.member(*id, position, name, value)?;

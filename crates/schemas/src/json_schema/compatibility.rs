@@ -31,7 +31,7 @@ struct Graphs<'a> {
     reader: &'a [Node],
     writer: &'a [Node],
     policy: Policy,
-    patterns: Patterns<'a>,
+    patterns: Patterns,
 }
 
 /// What an object says about a property, or an array about a position.

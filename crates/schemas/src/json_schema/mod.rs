@@ -7,6 +7,7 @@
 mod check;
 mod compatibility;
 mod documents;
+mod editable;
 mod load;
 mod matching;
 mod patterns;
@@ -17,6 +18,7 @@ use std::cmp::Ordering;
 
 use indexmap::{IndexMap, IndexSet};
 
+pub use self::patterns::Patterns;
 use crate::json::{self, Decimal, Value};
 use crate::limits::check_record_size;
 use crate::{Budget, Policy, Reference, Result, bail};
@@ -235,14 +237,18 @@ impl Schema {
 
     pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
         let value = json::parse(json)?;
-        check::check(self.nodes()?, &value)?;
+        check::check(self.nodes()?, &value, &mut Patterns::default())?;
         Ok(value.to_string().into_bytes())
     }
 }
 
 /// A record is shown even if it does not fit its schema.
 pub fn decode(payload: &[u8]) -> Result<String> {
+    Ok(json::Node::parse(text_of(payload)?)?.to_string())
+}
+
+fn text_of(payload: &[u8]) -> Result<&str> {
     check_record_size(payload.len())?;
     let Ok(text) = str::from_utf8(payload) else { bail!("the record is not UTF-8") };
-    Ok(json::Node::parse(text)?.to_string())
+    Ok(text)
 }

@@ -30,20 +30,29 @@ enum Engine {
     Backtracking(Box<fancy_regex::Regex>, usize),
 }
 
-/// Compiled patterns by text and scale; `None` if it does not compile at that scale.
+/// Compiled patterns by text, for each scale that was tried; `None` if it does not compile at that scale.
+/// Compiling costs more than checking a record, so whoever checks many keeps this.
 #[derive(Default)]
-pub struct Patterns<'a>(IndexMap<(&'a str, usize), Option<Engine>>);
+pub struct Patterns(IndexMap<String, Vec<Option<Engine>>>);
 
-impl<'a> Patterns<'a> {
-    pub fn is_match(&mut self, pattern: &'a str, text: &str, budget: &mut Budget) -> Result<bool> {
-        for scale in SCALES {
+impl Patterns {
+    pub(super) fn is_match(
+        &mut self,
+        pattern: &str,
+        text: &str,
+        budget: &mut Budget,
+    ) -> Result<bool> {
+        let known = self.0.get_index_of(pattern);
+        let index = known.unwrap_or_else(|| self.0.insert_full(pattern.into(), Vec::new()).0);
+        let engines = &mut self.0[index];
+        for (attempt, scale) in SCALES.into_iter().enumerate() {
             budget.spend_on(pattern)?;
-            if !self.0.contains_key(&(pattern, scale)) {
+            if attempt == engines.len() {
                 budget.spend((500 + 10 * pattern.len()) * scale)?;
-                self.0.insert((pattern, scale), compile(pattern, scale));
+                engines.push(compile(pattern, scale));
             }
             let scan = (text.len() + 1).saturating_mul(4 * scale);
-            match &self.0[&(pattern, scale)] {
+            match &engines[attempt] {
                 Some(Engine::Linear(regex)) => {
                     return budget.spend(scan).map(|()| regex.is_match(text));
                 }

@@ -107,6 +107,10 @@ impl Schema {
         record::decode(self, payload, notation)
     }
 
+    pub fn check(&self, payload: &[u8]) -> Result<()> {
+        record::check(self, payload)
+    }
+
     pub fn root_messages(&self) -> Vec<String> {
         let mut used = IndexSet::new();
         for message in self.types.all() {

@@ -77,13 +77,20 @@ impl<'a> Reader<'a> {
     /// Reads up to the first field with a wanted number.
     pub fn has_field(&mut self, is_wanted: &dyn Fn(i32) -> bool) -> Result<bool> {
         let budget = &mut Budget::new(super::MAX_WIRE_FIELDS);
-        while !self.0.is_empty() {
-            let tag = self.tag()?;
-            if is_wanted(self.entry(tag, 0, budget)?.number) {
+        while let Some(entry) = self.next_entry(budget)? {
+            if is_wanted(entry.number) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    pub fn next_entry(&mut self, budget: &mut Budget) -> Result<Option<Entry<'a>>> {
+        if self.0.is_empty() {
+            return Ok(None);
+        }
+        let tag = self.tag()?;
+        self.entry(tag, 0, budget).map(Some)
     }
 
     fn entry(

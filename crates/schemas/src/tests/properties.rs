@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::Format::{Avro, Json};
-use crate::Notation;
+use crate::{Details, Notation, Patterns, Style};
 
 // Grammars with one alternative in each word. `@` is any alternative, and `%` a digit.
 const AVRO: &str = "'null' 'boolean' 'int' 'long' 'float' 'double' 'bytes' 'string' 'R%'
@@ -95,6 +95,69 @@ fn decoded_avro_can_be_encoded_again() {
         }
     }
     assert!(decoded > 6000, "{decoded}");
+}
+
+/// What jq 1.6 makes of JSON.
+fn through_doubles(json: &str) -> String {
+    let mut value = crate::json::parse(json).unwrap();
+    value.rewrite(&|value| {
+        if let crate::json::Value::Number(text) = value {
+            *text = text.parse::<f64>().unwrap().to_string();
+        }
+    });
+    value.to_string()
+}
+
+#[test]
+fn editable_avro_gives_its_bytes_back_also_through_doubles() {
+    let rng = &mut StdRng::seed_from_u64(6);
+    let patterns = &mut Patterns::default();
+    let mut texts = 0;
+    for schema in schemas(rng, Avro, 400) {
+        for _ in 0..200 {
+            let mut bytes = Vec::new();
+            for _ in 0..rng.random_range(0..4) {
+                match rng.random_range(0..4) {
+                    // A long, or a decimal with its length.
+                    0 => bytes.extend([0x81, 0x92, 0xa3, 0xb4, 0xc5, 0xd6, 0xe7, 0xf8, 0x11]),
+                    1 => bytes.extend([18].iter().chain(b"900719925")),
+                    _ => bytes.push(rng.random_range(0..3) * 2),
+                }
+            }
+            let decoded = schema.decode_editable(&bytes, patterns);
+            assert!(decoded.is_ok() || schema.misfit(&bytes, patterns).is_some(), "{bytes:?}");
+            // Other bytes are no serializer's, such as a decimal with needless zeros.
+            let plain = schema.decode(&bytes).and_then(|json| schema.encode(&json, None));
+            let (Ok((json, details)), true) = (decoded, plain.as_ref() == Ok(&bytes)) else {
+                continue;
+            };
+            assert_eq!(schema.misfit(&bytes, patterns), None);
+            let again = schema.encode_editable(&through_doubles(&json), &details, patterns);
+            assert_eq!(again.map(|it| it.bytes), plain, "{json} of {}", schema.text());
+            texts += usize::from(Ok(json) != schema.decode(&bytes));
+        }
+    }
+    assert!(texts > 200, "{texts}");
+}
+
+#[test]
+fn an_editable_document_gives_its_bytes_back_in_each_style() {
+    let grammar = format!("{VALUE} 900719925474099% 1%000000000000000% 0.1000000000000000%1 1e99%");
+    let rng = &mut StdRng::seed_from_u64(7);
+    let patterns = &mut Patterns::default();
+    let schema = valid(Json, "{}");
+    for style in Style::ALL.repeat(300) {
+        let details = Details { style, ..Details::default() };
+        let text = generate(rng, &grammar, 3);
+        let bytes = schema.encode_editable(&text, &details, patterns).unwrap().bytes;
+        let (json, details) = schema.decode_editable(&bytes, patterns).unwrap();
+        assert!(!json.contains("\\u"), "{json}");
+        assert_eq!(schema.encode_editable(&json, &details, patterns).unwrap().bytes, bytes);
+        // Only the spelling of a number can change, as from 1.0 to 1.
+        let again = schema.encode_editable(&through_doubles(&json), &details, patterns).unwrap();
+        let same = valid(Json, &format!("{{'const':{text}}}"));
+        assert_eq!(same.misfit(&again.bytes, patterns), None, "{text}");
+    }
 }
 
 #[test]

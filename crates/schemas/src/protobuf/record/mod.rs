@@ -3,6 +3,7 @@
 //! A record begins with the path to its message: a count, and an index for each level of nesting, all as
 //! zigzag varints. A count of 0 stands for the file's first message.
 
+mod check;
 mod decode;
 mod encode;
 mod sample;
@@ -21,6 +22,11 @@ pub fn decode(schema: &Schema, payload: &[u8], notation: crate::Notation) -> Res
     check_record_size(payload.len())?;
     let (message, rest) = split(schema, payload)?;
     decode::to_json(&schema.types, message, rest, notation)
+}
+
+pub fn check(schema: &Schema, payload: &[u8]) -> Result<()> {
+    let (message, rest) = split(schema, payload)?;
+    check::check(&schema.types, message, rest)
 }
 
 /// The message that the indexes at the start name, and the bytes after them.

@@ -1,0 +1,58 @@
+//! Whether bytes were written with a message, without printing them. `[P]`
+//!
+//! Readers pass over fields that they do not know. The writer's own schema knows all, so here they
+//! count as damage: the rest of a string whose length is wrong often looks like such a field.
+
+use crate::limits::deeper;
+use crate::protobuf::types::{Field, Kind, Scalar, Type, Types};
+use crate::protobuf::wire::{Entry, Reader, WireType, utf8};
+use crate::protobuf::{MAX_WIRE_FIELDS, within};
+use crate::{Budget, Result, bail};
+
+pub fn check(types: &Types, message: &Type, bytes: &[u8]) -> Result<()> {
+    Checker { types, budget: Budget::new(MAX_WIRE_FIELDS) }.message(message, bytes, 0)
+}
+
+struct Checker<'a> {
+    types: &'a Types,
+    budget: Budget,
+}
+
+impl Checker<'_> {
+    fn message(&mut self, message: &Type, bytes: &[u8], depth: usize) -> Result<()> {
+        let depth = deeper(depth)?;
+        let mut reader = Reader(bytes);
+        while let Some(entry) = reader.next_entry(&mut self.budget)? {
+            let Some(field) = message.fields.get(&entry.number) else {
+                bail!("{} has no field with the number {}", message.name, entry.number);
+            };
+            self.field(field, entry, depth).map_err(|error| within(&field.name, error))?;
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, field: &Field, entry: Entry<'_>, depth: usize) -> Result<()> {
+        let wire_type = field.kind.wire_type();
+        match field.kind {
+            _ if field.unknown_type.is_some() => {}
+            kind if entry.wire_type == WireType::Bytes
+                && field.is_repeated()
+                && kind.is_numeric() =>
+            {
+                let mut packed = Reader(entry.bytes);
+                while !packed.0.is_empty() {
+                    packed.value(wire_type)?;
+                }
+            }
+            kind if entry.wire_type != wire_type => {
+                bail!("the data is no {}", self.types.name(kind))
+            }
+            Kind::Message(id) | Kind::Group(id) => {
+                self.message(self.types.get(id), entry.bytes, depth)?
+            }
+            Kind::Scalar(Scalar::String) => _ = utf8(entry.bytes)?,
+            Kind::Scalar(_) | Kind::Enum(_) => {}
+        }
+        Ok(())
+    }
+}
