@@ -1,6 +1,7 @@
 //! The files in `records/`, whose lines are those of `ottla produce --json`.
 //!
-//! If a topic has the subject `TOPIC-key` or `TOPIC-value`, that part of a record is encoded:
+//! A part with `key_schema` or `value_schema` is encoded by the schema with that id. Otherwise it is
+//! encoded if the topic has the subject `TOPIC-key` or `TOPIC-value`:
 //!
 //! | written as | in a line with `offset`, as exports have | in other lines |
 //! |---|---|---|
@@ -17,7 +18,7 @@ use crate::client::producer::NewRecord;
 use crate::reader::{Form, JsonRecord, OrderCheck};
 use crate::records::record_sender::LIKELY_SECONDS;
 use crate::records::topic_options::check_partition;
-use crate::schemas::{Encoder, Part};
+use crate::schemas::{Encoder, Part, SchemasById};
 use crate::types::Timestamp;
 
 /// Gets each chunk. An error ends the reading.
@@ -42,17 +43,24 @@ impl Folder {
             return chunker.finish().into_iter().try_for_each(sink).map(|()| Vec::new());
         };
         let mut warnings = Warnings { path, given: Vec::new() };
-        let mut schemas =
-            [Part::Key, Part::Value].map(|part| PartSchema::of(&self.subjects, name, part));
+        let mut by_id = self.subjects.by_id(name);
+        // One warning is enough, so the first misfit ends the checks.
+        let mut checks_bytes = self.subjects.registry.subject_count() > 0;
+        let mut schemas = Part::BOTH.map(|part| PartSchema::of(&self.subjects, name, part));
         let unused_schema = self.subjects.loose.first().map(|subject| {
             format!("the value stays JSON. To encode it with a schema such as {subject}, name its file {name}-value")
         });
         let mut order = OrderCheck::default();
         read_objects(path, &mut |text, line| {
-            let mut json = JsonRecord::parse(text, line)?;
+            let mut json = JsonRecord::parse_in_folder(text, line)?;
             order.check(&mut json);
+            by_id.encode(&mut json)?.iter().for_each(|it| warnings.add(line, it));
             let mut buffers: [Buffers; 2] = Default::default();
             let mut record = json.record();
+            if checks_bytes && let Some(misfit) = misfit(&mut by_id, &json, &record) {
+                warnings.add(line, &misfit);
+                checks_bytes = false;
+            }
             for ((schema, form), buffers) in schemas.iter_mut().zip(json.forms).zip(&mut buffers) {
                 if let Some(schema) = schema {
                     let doubts =
@@ -102,6 +110,24 @@ impl Folder {
         }
         chunker.finish().into_iter().try_for_each(sink)
     }
+}
+
+impl Subjects {
+    pub(crate) fn by_id(&self, topic: &str) -> SchemasById<'_> {
+        SchemasById::new(self.client(), topic, &|subject| self.registry.has_subject(subject))
+    }
+}
+
+/// A warning about a part that is stored as it is written, and does not fit the schema of its id.
+fn misfit(
+    by_id: &mut SchemasById<'_>,
+    json: &JsonRecord,
+    record: &NewRecord<'_>,
+) -> Option<String> {
+    let is_as_written = |part: &Part| {
+        json.forms[*part as usize] != Form::Json && json.schemas[*part as usize].is_none()
+    };
+    Part::BOTH.into_iter().filter(is_as_written).find_map(|part| by_id.misfit(part, record))
 }
 
 /// Records without partition and key stay in their order, in partition 0.

@@ -150,6 +150,111 @@ fn a_mistake_names_its_file_and_line() {
     }
 }
 
+/// Loads records with these versions of `t-value`, which get the ids from 1 on.
+fn with_versions(schemas: &[(&str, &str)], records: &str) -> Result<Vec<String>> {
+    let lines = (1..).zip(schemas).map(|(id, (kind, schema))| {
+        let line = serde_json::json!(
+            {"subject": "t-value", "version": id, "id": id, "schemaType": kind, "schema": schema}
+        );
+        format!("{line}\n")
+    });
+    let other = r#"{"subject": "other", "version": 1, "id": 9, "schema": "\"long\""}"#;
+    of(&[(SUBJECTS, &(lines.collect::<String>() + other)), ("records/t.jsonl", records)])
+}
+
+const VERSIONS: [(&str, &str); 4] = [
+    ("AVRO", USER),
+    ("PROTOBUF", "syntax = \"proto3\"; message A { string a = 1; } message B { int32 b = 1; }"),
+    ("JSON", r#"{"properties": {"name": {"type": "string"}, "n": {"type": "integer"}}}"#),
+    ("AVRO", r#""string""#),
+];
+
+#[test]
+fn a_decoded_part_is_encoded_by_the_schema_of_its_id() {
+    for (record, expected) in [
+        (r#""value": {"name": "Bergen"}, "value_schema": {"id": 1}"#, r"\x01\x0cBergen"),
+        (r#""value": "a", "offset": 1, "value_schema": {"id": 4}"#, r"\x04\x02a"),
+        (
+            r#""value": {"b": 3}, "value_schema": {"id": 2, "message": "B"}"#,
+            r"\x02\x02\x02\x08\x03",
+        ),
+        (
+            r#""value": {"name": "ë", "n": {"$number": "9007199254740993"}}, "value_schema": {"id": 3, "style": "python"}"#,
+            r#"\x03{\"name\": \"\\u00eb\", \"n\": 9007199254740993}"#,
+        ),
+        (
+            r#""value": {"x": 1}, "value_schema": {"id": 3, "additionalProperties": true}"#,
+            r#"\x03{\"x\":1}"#,
+        ),
+    ] {
+        let lines = with_versions(&VERSIONS, &format!("{{{record}}}")).unwrap();
+        assert_eq!(lines, [format!(r"t-0 7 - \x00\x00\x00\x00{expected}")]);
+    }
+    let records = r#"{"value": null, "value_schema": {"id": 1}, "key": "9007199254740993", "key_schema": {"id": 9}}
+        {"value": {"b": 3}, "value_schema": {"id": 2, "message": "B"}, "headers": {"__value_schema_id": {"base64": "AAAAAAICAg=="}}}
+        {"value": 1, "value_schema": {"id": 9}}"#;
+    let lines = with_versions(&VERSIONS, records).unwrap();
+    assert_eq!(
+        lines[..2],
+        [r"t-0 7 \x00\x00\x00\x00\t\x82\x80\x80\x80\x80\x80\x80  -", r"t-0 7 - \x08\x03"]
+    );
+    assert!(lines[3].contains("line 3: schema 9 of the value is a version of other"), "{lines:?}");
+}
+
+#[test]
+fn a_mistake_in_a_decoded_part_names_its_line_and_field() {
+    const GUID: &str = r#"{"id": "e1dd9a1e-f98b-451b-5369-0370b393966b"}"#;
+    for (value, schema, expected) in [
+        (
+            r#"{"nmae": "a"}"#,
+            r#"{"id": 1}"#,
+            "does not fit schema 1: /nmae: the schema has no such",
+        ),
+        (r#"{"name": 1}"#, r#"{"id": 1}"#, "/name: expected string"),
+        (r#"{"c": 1}"#, r#"{"id": 2, "message": "B"}"#, "B has no field 'c'"),
+        ("{}", r#"{"id": 2}"#, "add \"message\" beside the id, one of A, B"),
+        (r#"{"nmae": "a"}"#, r#"{"id": 3}"#, "lists no property \"nmae\""),
+        (r#"{"n": {"$number": "x"}}"#, r#"{"id": 3}"#, "/n: expected a number"),
+        ("{}", r#"{"id": 5}"#, "the folder lacks schema 5"),
+        ("{}", r#"{"id": 1, "style": "java"}"#, "only for a JSON Schema"),
+        ("{}", r#"{"id": 3, "message": "A"}"#, "only a Protobuf schema"),
+        ("{}", r#"{"id": 3, "sytle": "java"}"#, "in `value_schema`: unknown field `sytle`"),
+        ("{}", "3", "expected an object such as"),
+        (r#"{"base64": ""}"#, r#"{"id": 3}"#, "needs no `value_schema`"),
+        ("1", GUID, "needs the header __value_schema_id"),
+        (
+            r#""a", "headers": {"__value_schema_id": {"base64": "AAAAAAE="}}"#,
+            r#"{"id": 4}"#,
+            "names another schema",
+        ),
+    ] {
+        let records = format!("\n{{\"value\": {value}, \"value_schema\": {schema}}}");
+        let error = with_versions(&VERSIONS, &records).unwrap_err();
+        assert!(error.contains("t.jsonl, line 2: ") && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn bytes_that_do_not_fit_their_schema_load_with_one_warning() {
+    let line = |value: &str| format!(r#"{{"value": "\u0000\u0000\u0000\u0000{value}"}}"#) + "\n";
+    for (value, expected) in [
+        (r"\u0001\bOslo", "2 bytes follow the end"),
+        (r"\u0002\u0000\n\u0004Oslo", "the data ends within a value"),
+        (r#"\u0003{\"name\": \"Oslo\"}"#, "/name: expected string"),
+    ] {
+        let edited = line(&value.replace(r#"\"Oslo\""#, "1").replace("Oslo", "Bergen"));
+        // The folder lacks the second id, and the last key is a number.
+        let fitting = line(value)
+            + &line(r"\u0008x")
+            + r#"{"key": {"base64": "AAAAAAH///8="}, "value": null}"#;
+        assert_eq!(with_versions(&VERSIONS, &fitting).unwrap().len(), 3);
+        let lines = with_versions(&VERSIONS, &(line(value) + &edited + &edited)).unwrap();
+        let [_, _, _, warning] = &lines[..] else { panic!("{lines:?}") };
+        assert!(warning.contains("line 2: the bytes of the value do not fit"), "{warning}");
+        assert!(warning.contains(expected), "{warning}");
+    }
+}
+
 #[test]
 fn what_is_left_out_has_a_warning() {
     let lines = of(&[

@@ -5,7 +5,8 @@ use serde::Deserialize;
 
 use super::own_line;
 
-const OUR_NAMES: &str = "key, value, headers, timestamp, partition, topic, offset";
+const OUR_NAMES: &str =
+    "key, value, headers, timestamp, partition, topic, offset, key_schema, value_schema";
 /// Only rpk ends a record so.
 const RPK_END: [Field; 3] = [Field::Timestamp, Field::Partition, Field::Offset];
 
@@ -18,6 +19,8 @@ pub enum Field {
     Partition,
     Topic,
     Offset,
+    KeySchema,
+    ValueSchema,
     // The rest are kcat's.
     Payload,
     Ts,
@@ -39,6 +42,8 @@ impl Field {
             b"partition" => Self::Partition,
             b"topic" => Self::Topic,
             b"offset" => Self::Offset,
+            b"key_schema" => Self::KeySchema,
+            b"value_schema" => Self::ValueSchema,
             b"payload" => Self::Payload,
             b"ts" => Self::Ts,
             b"tstype" => Self::Tstype,

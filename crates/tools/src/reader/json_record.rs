@@ -6,7 +6,7 @@
 //! | kcat | unchanged within the string | `"payload": null` | `[name, value, …]`, or an object |
 //! | rpk | lost: `\ufffd` | no `value` | as ours |
 //!
-//! `web_ui.rs` has the forms of other web UIs.
+//! `web_ui.rs` has the forms of other web UIs, and `schema_field.rs` what only a seed folder can have.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,14 +14,19 @@ use ottla_schemas::json::{Items, Members, Node};
 
 use super::fields::{Field, Fields};
 use super::own_line;
+use super::schema_field::SchemaField;
 use super::web_ui::WebUi;
 use crate::client::producer::NewRecord;
+use crate::schemas::Part;
 
 /// The most bytes of JSON for one byte of a record: `\u0000`.
 pub const MAX_EXPANSION: usize = 6;
 /// The memory for a record's headers, unless its text is longer than a third of that.
 const MAX_HEADER_BYTES: usize = 16 << 20;
 const NOT_UTF8: &str = "the text is not UTF-8";
+const ONLY_IN_FOLDER: &str = "the record has `key_schema` or `value_schema`, whose ids count only in the \
+    folder that `ottla export --decode` has written. Start a broker with that folder as --seed, and \
+    copy the topic from there";
 
 type Result<T, E = String> = std::result::Result<T, E>;
 type Header = (Vec<u8>, Option<Vec<u8>>);
@@ -59,6 +64,8 @@ pub struct JsonRecord {
     pub has_json_value: bool,
     /// How the key and the value are written.
     pub(crate) forms: [Form; 2],
+    /// A part that has one is the text of its JSON, also if that is a string, until it is encoded.
+    pub(crate) schemas: [Option<SchemaField>; 2],
     /// Why it may differ from the record that was exported.
     pub doubts: Vec<&'static str>,
     pub(super) is_from_web_ui: bool,
@@ -67,6 +74,16 @@ pub struct JsonRecord {
 impl JsonRecord {
     /// The text begins on `line` of its file.
     pub fn parse(text: &[u8], line: usize) -> Result<Self> {
+        let record = Self::parse_in_folder(text, line)?;
+        // In any other registry, the id may stand for another schema.
+        if record.schemas.iter().any(Option::is_some) {
+            return Err(ONLY_IN_FOLDER.into());
+        }
+        Ok(record)
+    }
+
+    /// The caller must encode the parts that have [`schemas`](Self::schemas).
+    pub(crate) fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
         own_line::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
     }
 
@@ -107,9 +124,13 @@ impl JsonRecord {
         }
         values.add_headers(fields.get(Field::Headers).unwrap_or(&Node::Null))?;
         let forms = [fields.get(Field::Key), value].map(Form::of);
+        let (key, key_schema) =
+            values.part(Part::Key, fields.get(Field::Key), fields.get(Field::KeySchema))?;
+        let (value, value_schema) =
+            values.part(Part::Value, value, fields.get(Field::ValueSchema))?;
         let mut record = Self {
-            key: values.content(fields.get(Field::Key).unwrap_or(&Node::Null))?,
-            value: values.content(value.unwrap_or(&Node::Null))?,
+            key,
+            value,
             headers: values.headers,
             timestamp: timestamp(fields.timestamp()?.unwrap_or(&Node::Null))?,
             partition: partition(fields.get(Field::Partition).unwrap_or(&Node::Null))?,
@@ -117,6 +138,7 @@ impl JsonRecord {
             offset: fields.get(Field::Offset).and_then(|it| it.as_number()?.parse().ok()),
             has_json_value: forms[1] == Form::Json,
             forms,
+            schemas: [key_schema, value_schema],
             doubts: Vec::new(),
             is_from_web_ui: false,
         };
@@ -156,6 +178,12 @@ impl JsonRecord {
             value: self.value.as_deref(),
             headers: headers.collect(),
         }
+    }
+
+    pub(crate) fn set_encoded(&mut self, part: Part, bytes: Vec<u8>) {
+        debug_assert!(self.schemas[part as usize].is_some());
+        *(if part == Part::Key { &mut self.key } else { &mut self.value }) = Some(bytes);
+        self.forms[part as usize] = Form::Bytes;
     }
 
     /// Leaves out those that are there already.
@@ -228,6 +256,30 @@ impl Values {
         match self.is_widened {
             true => text.chars().map(|it| u8::try_from(it).map_err(|_| NOT_UTF8.into())).collect(),
             false => Ok(text.into()),
+        }
+    }
+
+    /// A key or value with the field that can name its schema.
+    fn part(
+        &self,
+        part: Part,
+        json: Option<&Node<'_>>,
+        schema: Option<&Node<'_>>,
+    ) -> Result<(Option<Vec<u8>>, Option<SchemaField>)> {
+        let name = part.name();
+        let json = json.unwrap_or(&Node::Null);
+        let Some(schema) = schema.filter(|it| **it != Node::Null) else {
+            return Ok((self.content(json)?, None));
+        };
+        let schema =
+            SchemaField::parse(schema).map_err(|reason| format!("in `{name}_schema`: {reason}"))?;
+        match json {
+            // An edit has made it a tombstone.
+            Node::Null => Ok((None, None)),
+            _ if base64_member(json).is_some() => {
+                Err(format!("the {name} is base64, which needs no `{name}_schema`"))
+            }
+            _ => Ok((Some(self.bytes(&json.to_json())?), Some(schema))),
         }
     }
 

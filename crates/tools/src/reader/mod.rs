@@ -15,6 +15,7 @@ mod json_record;
 mod lines;
 mod own_line;
 mod redpanda_console;
+mod schema_field;
 #[cfg(test)]
 mod tests;
 mod utf16;
@@ -36,6 +37,7 @@ pub(crate) use self::json_record::Form;
 pub use self::json_record::{JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
 pub(crate) use self::lines::has_cr_lines;
+pub(crate) use self::schema_field::SchemaField;
 pub(crate) use self::utf16::Utf16;
 pub use self::web_ui::OrderCheck;
 

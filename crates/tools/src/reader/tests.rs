@@ -57,6 +57,13 @@ fn encodings(text: &str) -> [Vec<u8>; 3] {
 }
 
 #[test]
+fn the_id_of_a_decoded_record_is_not_trusted_outside_its_folder() {
+    let line = br#"{"key": "a", "key_schema": {"id": 1}, "value": null}"#;
+    assert!(JsonRecord::is_likely(line) && JsonRecord::parse_in_folder(line, 1).is_ok());
+    assert!(JsonRecord::parse(line, 1).unwrap_err().contains("--seed"));
+}
+
+#[test]
 fn each_layout_has_its_items_in_each_encoding() {
     for (layout, text, expected) in TEXTS {
         for bytes in encodings(text) {

@@ -9,7 +9,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::client::producer::NewRecord;
-use crate::escape::append_json_string;
+use crate::escape::{append_json, append_json_string};
+use crate::reader::SchemaField;
+use crate::schemas::Part;
 use crate::types::TopicPartition;
 
 /// Appends the line of a record.
@@ -20,11 +22,23 @@ pub fn append(
     record: &NewRecord<'_>,
     out: &mut Vec<u8>,
 ) {
+    append_decoded(name, offset, timestamp, record, [None; 2], out);
+}
+
+/// The same with JSON in place of the key or value, for a seed folder.
+pub(crate) fn append_decoded(
+    name: &TopicPartition,
+    offset: i64,
+    timestamp: i64,
+    record: &NewRecord<'_>,
+    decoded: [Option<&(String, SchemaField)>; 2],
+    out: &mut Vec<u8>,
+) {
     append_field(r#"{"topic":"#, Some(name.topic.as_bytes()), out);
     let partition = name.partition;
     let _ = write!(out, r#","partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
-    append_field(r#","key":"#, record.key, out);
-    append_field(r#","value":"#, record.value, out);
+    append_part(r#","key":"#, record.key, decoded[0], out);
+    append_part(r#","value":"#, record.value, decoded[1], out);
     out.extend_from_slice(br#","headers":["#);
     for (index, (key, value)) in record.headers.iter().enumerate() {
         out.extend((index > 0).then_some(b','));
@@ -32,7 +46,25 @@ pub fn append(
         append_field(r#","value":"#, *value, out);
         out.push(b'}');
     }
-    out.extend_from_slice(b"]}\n");
+    out.push(b']');
+    if let Some((_, schema)) = decoded[0] {
+        schema.append(Part::Key, out);
+    }
+    if let Some((_, schema)) = decoded[1] {
+        schema.append(Part::Value, out);
+    }
+    out.extend_from_slice(b"}\n");
+}
+
+fn append_part(
+    prefix: &str,
+    bytes: Option<&[u8]>,
+    decoded: Option<&(String, SchemaField)>,
+    out: &mut Vec<u8>,
+) {
+    let Some((json, _)) = decoded else { return append_field(prefix, bytes, out) };
+    out.extend_from_slice(prefix.as_bytes());
+    append_json(json, out);
 }
 
 fn append_field(prefix: &str, bytes: Option<&[u8]>, out: &mut Vec<u8>) {

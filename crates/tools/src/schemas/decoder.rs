@@ -110,7 +110,11 @@ impl<'t> Decoder<'t> {
         Some(Decoded { id, schema: schema.ok(), json, message })
     }
 
-    fn schema(&mut self, part: Part, id: SchemaId) -> Result<Rc<WriterSchema>, RegistryError> {
+    pub(super) fn schema(
+        &mut self,
+        part: Part,
+        id: SchemaId,
+    ) -> Result<Rc<WriterSchema>, RegistryError> {
         let now = self.clock.monotonic();
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(invalid("the records before it have used up the time for decoding"));

@@ -4,6 +4,7 @@
 //! a [`RegistryClient`] for that schema and prints the record as JSON; an [`Encoder`] does the reverse.
 //! The client speaks Confluent's REST API, to a [`RemoteRegistry`] or to one in this process.
 
+mod by_id;
 pub(crate) mod client;
 pub(crate) mod command;
 pub(crate) mod copier;
@@ -27,6 +28,7 @@ mod wire;
 
 pub use ottla_schemas::{Format, Notation};
 
+pub(crate) use self::by_id::SchemasById;
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;

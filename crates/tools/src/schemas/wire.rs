@@ -19,6 +19,9 @@ pub enum Part {
 }
 
 impl Part {
+    /// In the order of their numbers.
+    pub(crate) const BOTH: [Self; 2] = [Self::Key, Self::Value];
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -36,9 +39,16 @@ impl Part {
 
     /// [`split`] for this part of a record.
     pub(crate) fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
-        let header = record.headers.iter().rfind(|(name, _)| *name == self.header());
-        let bytes = if self == Self::Key { record.key } else { record.value };
-        split(bytes?, header.and_then(|(_, value)| *value))
+        split(self.of(record)?, self.id_header(record))
+    }
+
+    pub(crate) fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
+        if self == Self::Key { record.key } else { record.value }
+    }
+
+    /// The value of its last [header](Self::header).
+    pub(super) fn id_header<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
+        record.headers.iter().rfind(|(name, _)| *name == self.header())?.1
     }
 }
 
