@@ -60,7 +60,7 @@ impl Export<'_> {
             );
         }
         let subjects =
-            Subjects::read(&self.files.directory(), &mut Vec::new()).map_err(|reason| {
+            Subjects::read(&self.files.directory(), 0, &mut Vec::new()).map_err(|reason| {
                 Failure::Told(format!(
                     "Cannot decode the records: {reason}\nThe folder is unchanged."
                 ))

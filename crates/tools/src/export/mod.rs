@@ -9,6 +9,7 @@
 
 mod applications;
 mod copy;
+mod decode;
 mod late;
 mod moment;
 mod offsets;
@@ -45,7 +46,7 @@ const MAX_LISTED: usize = 10;
 #[derive(Debug, Parser)]
 #[command(mut_arg("no_schemas", |it| it.conflicts_with("schema_registry")))]
 #[command(after_help = "Examples:
-  ottla export kafka/ --command-config team.properties --last 1000
+  ottla export kafka/ --command-config team.properties --last 1000 --decode
   ottla export kafka/ --all-records-of 'countries|rates' --groups
   ottla export kafka/ --command-config team.properties --again
   ottla --dev --seed kafka/")]
@@ -138,6 +139,9 @@ impl Tool for Options {
                 "any schema",
                 &"the previous export has some. To remove them, add --no-schemas.",
             );
+        }
+        if selection.decode {
+            export.decode(subjects)?;
         }
         export.finish()?;
         let counts = summary(topics.partitions.len(), subjects, records, moment.offsets.len());

@@ -51,6 +51,9 @@ pub struct Selection {
     /// Takes the offsets of this group; may be repeated.
     #[arg(short, long, value_name = "NAME", conflicts_with = "groups")]
     pub group: Vec<String>,
+    /// Writes keys and values that have a schema as JSON, which you can read and edit.
+    #[arg(long, conflicts_with = "no_schemas")]
+    pub decode: bool,
     /// Takes no schemas, even if a registry is named.
     #[arg(long)]
     pub no_schemas: bool,

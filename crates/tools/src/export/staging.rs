@@ -6,7 +6,7 @@
 //! killed. Meanwhile `topics.txt` is missing, so that no mixture can be loaded.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
@@ -121,6 +121,31 @@ impl Staging {
         drop(source);
         at(unordered, fs::remove_file(unordered))?;
         target.finish()
+    }
+
+    /// Gives what a finished file has, and an empty one in its place for [`Self::finish_rewrite`].
+    pub fn begin_rewrite(&self, name: &str) -> Result<(BufReader<File>, StagedFile), Failure> {
+        let (path, old) = (self.directory().join(name), self.folder.join(UNORDERED));
+        at(&path, fs::rename(&path, &old))?;
+        Ok((
+            BufReader::with_capacity(256 << 10, at(&path, File::open(old))?),
+            StagedFile::create(path)?,
+        ))
+    }
+
+    pub fn finish_rewrite(&self, file: StagedFile) -> Result<(), Failure> {
+        let old = &self.folder.join(UNORDERED);
+        at(old, fs::remove_file(old))?;
+        file.finish()
+    }
+
+    /// Where the files are until the commit.
+    pub fn directory(&self) -> PathBuf {
+        self.folder.join(NEW)
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.written.iter()
     }
 
     pub fn write(&mut self, name: &str, bytes: &[u8]) -> Result<(), Failure> {

@@ -146,7 +146,7 @@ pub struct Subjects {
 
 impl Subjects {
     /// Versions without an id get one above `reserved`.
-    pub(super) fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
+    pub(crate) fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
         let path = &folder.join(SUBJECTS);
         let mut subjects = Self::default();
         let mut lines = Vec::new();
@@ -254,7 +254,7 @@ impl Subjects {
         Ok(registration.warnings.iter().map(|it| in_file(file, it)).collect())
     }
 
-    fn client(&self) -> RegistryClient<'_> {
+    pub(super) fn client(&self) -> RegistryClient<'_> {
         RegistryClient::new(Box::new(|method, target, body| {
             let response = self.registry.respond(method, target, body);
             Ok((response.status, response.body))

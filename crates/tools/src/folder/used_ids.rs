@@ -42,7 +42,7 @@ impl UsedIds {
 }
 
 fn ids_of(record: &NewRecord<'_>) -> impl Iterator<Item = (Part, i32)> {
-    [Part::Key, Part::Value].into_iter().filter_map(|part| match part.split(record)? {
+    Part::BOTH.into_iter().filter_map(|part| match part.split(record)? {
         (SchemaId::Number(id), _) => Some((part, id)),
         (SchemaId::Guid(_), _) => None,
     })
@@ -76,7 +76,7 @@ impl Folder {
                 continue;
             }
             read_objects(path, &mut |text, line| {
-                let json = JsonRecord::parse(text, line)?;
+                let json = JsonRecord::parse_in_folder(text, line)?;
                 let record = json.record();
                 used.add(&record);
                 has_clash |= ids_of(&record).any(|(part, id)| {
