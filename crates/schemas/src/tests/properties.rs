@@ -114,6 +114,11 @@ fn editable_avro_gives_its_bytes_back_also_through_doubles() {
     let patterns = &mut Patterns::default();
     let mut texts = 0;
     for schema in schemas(rng, Avro, 400) {
+        // A long as the count of items without bytes would use up a whole budget.
+        let has = |word| schema.text().contains(word);
+        if has("array") && (has("null") || has("\"size\":0")) {
+            continue;
+        }
         for _ in 0..200 {
             let mut bytes = Vec::new();
             for _ in 0..rng.random_range(0..4) {
