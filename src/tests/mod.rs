@@ -7,5 +7,6 @@ mod http;
 mod members;
 mod reports;
 mod scram;
+mod seed_keys;
 mod streams_groups;
 mod telemetry;

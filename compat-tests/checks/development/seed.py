@@ -96,9 +96,34 @@ def a_killed_load_is_refused_without_the_seed_and_repeated_with_it(directory: Pa
     with Seeded(directory, binary, 1) as cluster:
         with cluster.held_before_the_last_file():
             cluster.nodes[0].kill()
-        expect("has not finished", tool(binary, cluster.nodes[0].properties, "--override=ottla.seed.dir=", code=1).stdout)
+        refusal = tool(binary, cluster.nodes[0].properties, "--override=ottla.seed.dir=", code=1).stdout
+        expect("has not finished", refusal)
+        expect("To delete all topics (__consumer_offsets, _schemas, events, large, users, zone)", refusal)
         cluster.restart()
         cluster.expect_folder()
+
+
+def the_part_of_a_killed_load_can_be_kept(directory: Path, binary: Path) -> None:
+    with Seeded(directory, binary, 1) as cluster:
+        with cluster.held_before_the_last_file():
+            cluster.nodes[0].kill()
+        for settings in (["ottla.seed.dir=", "ottla.seed.partial.enable=true"], ["ottla.seed.partial.enable=false"], [cluster.setting]):
+            cluster.nodes[0].configure(*settings)
+            cluster.restart()
+            same((cluster.values("events"), cluster.values("zone")), (["e0", "e1", "e2"], []), "the records")
+
+
+def no_node_takes_the_settings_of_the_loader_from_a_client(directory: Path, binary: Path) -> None:
+    with ResettableCluster(directory, binary, 3).start() as cluster:
+        targets = [("--bootstrap-controller", cluster.controllers), *(("--bootstrap-server", node.address) for node in cluster.nodes)]
+        for target in targets:
+            for command in ("configs --alter --topic orders --add-config ottla.seed.retention.ms=1",
+                            "configs --alter --entity-type brokers --entity-default --add-config ottla.seed.loading=true"):
+                done = tool(binary, *command.split(), *target, code=1)
+                expect("only the load of a seed", done.stdout + done.stderr)
+        for node in cluster.nodes:
+            done = tool(binary, "topics", "--create", "--topic=t", "--config=ottla.seed.retention.ms=1", "--bootstrap-server", node.address, code=1)
+            expect("only the load of a seed", done.stdout + done.stderr)
 
 
 def a_cluster_loads_all_once_whichever_nodes_are_killed(directory: Path, binary: Path) -> None:
@@ -214,6 +239,7 @@ def a_cluster_says_at_each_later_start_that_it_loads_nothing(directory: Path, bi
 
 
 STEPS = [clients_wait_for_the_load, a_killed_load_is_refused_without_the_seed_and_repeated_with_it, a_cluster_loads_all_once_whichever_nodes_are_killed,
+         the_part_of_a_killed_load_can_be_kept, no_node_takes_the_settings_of_the_loader_from_a_client,
          a_mistake_names_its_line_and_leaves_nothing, existing_data_stays_and_old_records_last_until_their_retention_changes, a_reset_returns_to_the_folder,
          a_reset_outlasts_its_caller_and_a_killed_one_is_reported, a_secured_cluster_loads_it,
          the_flag_brings_the_registry_and_an_export_gives_the_folder_back, a_cluster_says_at_each_later_start_that_it_loads_nothing]

@@ -20,6 +20,30 @@ pub const RESETTING: &str = "ottla.seed.resetting";
 /// A setting of topics that have got records: their `retention.ms` at that time.
 pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";
 
+/// True for a key in the cluster's metadata that belongs to the loader. Clients neither see nor change it.
+pub fn is_loader_key(key: &str) -> bool {
+    key.starts_with("ottla.seed.")
+}
+
+/// Why nobody else may store this key, if it is the loader's.
+pub fn refusal_of_key(key: &str) -> Option<String> {
+    is_loader_key(key).then(|| {
+        format!("{key:.100} cannot be changed: only the load of a seed folder stores ottla.seed.*")
+    })
+}
+
+/// Some names for a message. Those of groups and subjects can be any text.
+pub fn listed(names: &[&str]) -> String {
+    const MAX_LISTED: usize = 10;
+    let shown = |name: &&str| format!("{:.250}", name.escape_debug().to_string());
+    let first = Vec::from_iter(names.iter().take(MAX_LISTED).map(shown)).join(", ");
+    match names.len() {
+        0 => "none".to_owned(),
+        1..=MAX_LISTED => first,
+        count => format!("{first} and {} more", count - MAX_LISTED),
+    }
+}
+
 /// The folder that a new cluster loads.
 pub fn folder(config: &Config) -> Option<PathBuf> {
     config.get(keys::OTTLA_SEED_DIR).filter(|it| !it.is_empty()).map(PathBuf::from)

@@ -10,6 +10,7 @@
 //! `--config` before a setting, quotes around values, and spaces after colons.
 
 use crate::properties::natural_lines;
+use crate::seed;
 
 /// A topic to create, unless it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +77,9 @@ fn parse(text: &str) -> Result<TopicAtStart, String> {
             return Err(format!("{setting:?} behind topic {name} is not [--config] KEY=VALUE"));
         };
         let key = unquoted(key);
+        if let Some(reason) = seed::refusal_of_key(&key) {
+            return Err(reason);
+        }
         settings.retain(|(earlier, _)| *earlier != key);
         settings.push((key, unquoted(value)));
     }

@@ -322,12 +322,18 @@ impl Core {
     }
 }
 
-/// Half of a seed must not be served as if it were whole.
+/// Half of a seed must not be served as if it were whole. Earlier releases have also taken the mark
+/// from administrators, so the topics may be somebody's only copy.
 fn check_seed(config: &Config, image: &ClusterImage) -> Result<(), StartError> {
-    if is_loading(image) && seed::folder(config).is_none() {
-        let reason = "the load of a seed folder has not finished. Start with --seed FOLDER or \
-                      ottla.seed.dir to load it again, or remove the data directory";
-        return Err(StartError::Storage(reason.to_owned()));
+    let keep = keys::OTTLA_SEED_PARTIAL_ENABLE;
+    if is_loading(image) && seed::folder(config).is_none() && !config.get(keep) {
+        return Err(StartError::Storage(format!(
+            "the load of a seed folder has not finished. To keep the cluster's topics as they are, \
+             start once with {}=true. To delete all topics ({}) and load the folder again, start \
+             with --seed FOLDER or ottla.seed.dir",
+            keep.name,
+            seed::listed(&Vec::from_iter(image.topics.keys().map(|name| &**name)))
+        )));
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ impl IgnoredMetadata {
             let Some((scope, owner)) = owner(config, resource) else { continue };
             for (key, text) in image.settings(resource).into_iter().flat_map(|all| all.iter()) {
                 if self.settings.len() < MAX_SETTINGS
-                    && ![seed::LOADING, seed::RESETTING].contains(&&**key)
+                    && !seed::is_loader_key(key)
                     && let Some(problem) = ignored::of_stored(config, scope, key, text)
                     && self.settings.insert(problem.clone())
                 {

@@ -63,6 +63,13 @@ impl Seeding {
     /// Finds most mistakes of a folder before the node writes anything.
     pub async fn open(config: &Config) -> Result<Self, StartError> {
         let Some(path) = seed::folder(config) else { return Ok(Self(None)) };
+        if config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
+            return Err(start_error(format!(
+                "{} keeps the topics of an unfinished load, which a seed would delete. Remove one \
+                 of the two",
+                keys::OTTLA_SEED_PARTIAL_ENABLE.name
+            )));
+        }
         if !config.node().is_broker {
             warn!(
                 "{} has no effect on a node that is only a controller",
@@ -96,8 +103,14 @@ impl Seeding {
 
     /// Returns when clients are served, with the warnings that it has logged.
     pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
-        let Some(Pending { folder, seed, opener }) = self.0 else { return Ok(Vec::new()) };
         let parts = &started.parts;
+        let Some(Pending { folder, seed, opener }) = self.0 else {
+            let config = parts.config.current();
+            if config.node().is_broker && config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
+                metadata::set_mark(parts, seed::LOADING, false).await.map_err(start_error)?;
+            }
+            return Ok(Vec::new());
+        };
         seed.started.get_or_init(|| Arc::downgrade(started));
         let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder)).await;
         let warnings = loaded.map_err(start_error)?;

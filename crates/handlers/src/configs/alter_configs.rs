@@ -4,9 +4,9 @@
 use super::alteration::{
     check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys, controller_resource,
 };
-use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
+use super::{dynamic_sasl, seed_keys};
 use crate::broker::authorizer::Operation;
 use crate::broker::events::{Event, RefusedSettings};
 use crate::controller::{AlterConfigs, ReplaceSettings, Results};
@@ -83,6 +83,7 @@ fn command(
     let kind = controller_resource(resource.resource_type)?;
     let name = &*resource.resource_name;
     authorize(context, Operation::AlterConfigs, (resource.resource_type, name))?;
+    seed_keys::check(context, resource.configs.iter().map(|c| &*c.name))?;
     let target = ConfigResource::new(kind, name);
     let pairs = resource.configs.iter();
     let settings: Vec<(String, String)> =

@@ -6,9 +6,9 @@ use super::alteration::{
     after_changes, check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys,
     controller_resource,
 };
-use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
+use super::{dynamic_sasl, seed_keys};
 use crate::broker::authorizer::Operation;
 use crate::broker::events::{Event, RefusedSettings};
 use crate::config::Scope;
@@ -107,6 +107,7 @@ fn command(
     }
     let kind = controller_resource(resource.resource_type)?;
     authorize(context, Operation::AlterConfigs, (resource.resource_type, name))?;
+    seed_keys::check(context, resource.configs.iter().map(|c| &*c.name))?;
     let changes = resource.configs.iter().map(change).collect::<Result<Vec<_>, _>>()?;
     let target = ConfigResource::new(kind, name);
     if kind == ResourceType::Broker && !context.is_for_controller() {

@@ -12,4 +12,5 @@ pub mod each_resource;
 pub mod incremental_alter_configs;
 pub mod list_config_resources;
 mod rights;
+pub mod seed_keys;
 pub mod view;

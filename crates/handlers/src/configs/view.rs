@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::alteration::base_name;
-use crate::config::seed::SUSPENDED_RETENTION;
+use crate::config::seed::is_loader_key;
 use crate::config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
 use crate::logging::loggers::LogLevel;
 use crate::types::{SortedMap, SortedSet};
@@ -111,7 +111,7 @@ pub fn logger_entries(levels: &BTreeMap<String, LogLevel>) -> Vec<Entry> {
 pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
     let settings = &config.behavior().to_shown(settings);
     // Tools copy the settings that they see to other clusters, or remove those that they do not know.
-    let keys = config.table().of(Scope::Topic).filter(|key| key.name != SUSPENDED_RETENTION);
+    let keys = config.table().of(Scope::Topic).filter(|key| !is_loader_key(key.name));
     let shown = keys.filter(|key| !key.internal || settings.contains_key(key.name));
     shown
         .map(|key| {
@@ -194,7 +194,8 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
         })
         .collect();
     let given: SortedMap<_, _> = config.others().map(|(name, text, _)| (name, text)).collect();
-    let names = own.keys().chain(all.keys()).map(|name| &**name).chain(given.keys().copied());
+    let stored = own.keys().chain(all.keys()).map(|name| &**name);
+    let names = stored.filter(|name| !is_loader_key(name)).chain(given.keys().copied());
     let others: SortedSet<_> =
         names.filter(|name| config.table().get(Scope::Broker, name).is_none()).collect();
     entries.extend(others.into_iter().map(|name| {
@@ -219,7 +220,7 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
 
 /// The dynamic defaults of all brokers.
 pub fn default_broker_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
-    let known = settings.iter().map(|(name, text)| {
+    let known = settings.iter().filter(|(name, _)| !is_loader_key(name)).map(|(name, text)| {
         let source = ConfigSource::DynamicDefaultBroker;
         let Some(key) = config.table().get(Scope::Broker, name) else {
             return other_entry(name, [(source, &**text)]);

@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use crate::RequestContext;
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::configs::seed_keys;
 use crate::controller::CreateTopic;
 use crate::coordinator::group::streams::{BeginTopicCreation, EndTopicCreation};
 use crate::protocol::messages::create_topics_request::CreatableTopic;
@@ -33,10 +34,13 @@ pub async fn create(context: &RequestContext<'_>, group: Arc<str>, topics: &[Cre
     if context.submit_to_group(&group, begin).await != Ok(Ok(true)) {
         return;
     }
-    let (admitted, throttled): (Vec<_>, Vec<_>) =
-        topics.iter().partition(|topic| mutations::admit_automatic(context, topic.num_partitions));
-    let quota_exceeded = ApiError::from(ErrorCode::ThrottlingQuotaExceeded);
-    let mut errors: Vec<_> = throttled.iter().map(|it| error(&it.name, &quota_exceeded)).collect();
+    let (mut admitted, mut errors) = (Vec::new(), Vec::new());
+    for topic in topics {
+        match admit(context, topic) {
+            Ok(()) => admitted.push(topic),
+            Err(reason) => errors.push(error(&topic.name, &reason)),
+        }
+    }
     let names: Vec<String> = admitted.iter().map(|topic| topic.name.to_string()).collect();
     let creation = auto_creation::create(context, admitted.into_iter().map(convert).collect());
     let broker = Arc::clone(context.broker);
@@ -66,6 +70,12 @@ pub async fn create(context: &RequestContext<'_>, group: Arc<str>, topics: &[Cre
         // If the group has moved, its new coordinator tries again.
         let _ = broker.groups.submit(&image, &group, end).await;
     });
+}
+
+fn admit(context: &RequestContext<'_>, topic: &CreatableTopic) -> Result<(), ApiError> {
+    seed_keys::refuse(topic.configs.iter().map(|it| &*it.name))?;
+    let is_admitted = mutations::admit_automatic(context, topic.num_partitions);
+    is_admitted.then_some(()).ok_or_else(|| ErrorCode::ThrottlingQuotaExceeded.into())
 }
 
 fn convert(topic: &CreatableTopic) -> CreateTopic {

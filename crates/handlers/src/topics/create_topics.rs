@@ -5,6 +5,7 @@ use crate::RequestContext;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::events::{Event, RefusedSettings};
 use crate::config::Config;
+use crate::configs::seed_keys;
 use crate::configs::view::topic_entries;
 use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::controller_call::{for_each, within};
@@ -25,6 +26,10 @@ pub async fn handle(
 ) -> CreateTopicsResponse {
     let (mut topics, mut refused) = sort_out(request.topics);
     refused.append(&mut authorize(context, &mut topics));
+    topics.retain(|topic| {
+        let checked = seed_keys::check(context, topic.settings.iter().map(|(key, _)| &**key));
+        checked.map_err(|error| refused.push(failed(&topic.name, &error))).is_ok()
+    });
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     // The controller takes the topics, and the events of refusals need them.
     let requested = if context.broker.is_observed { topics.clone() } else { Vec::new() };

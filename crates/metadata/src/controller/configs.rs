@@ -13,7 +13,7 @@ use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
 use crate::config::kafka3::NewValue;
 use crate::config::lists;
-use crate::config::seed::SUSPENDED_RETENTION;
+use crate::config::seed::is_loader_key;
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
@@ -108,7 +108,7 @@ impl ControllerMachine {
                 .collect();
             let given = |key: &str| wanted.settings.iter().any(|(name, _)| name == key);
             // A client cannot send back what it has never seen.
-            let gone = current.keys().filter(|key| !given(key) && ***key != *SUSPENDED_RETENTION);
+            let gone = current.keys().filter(|key| !given(key) && !is_loader_key(key));
             new.extend(gone.map(|key| (key.to_string(), None)));
             (&wanted.resource, Ok(new))
         });

@@ -1,0 +1,127 @@
+//! The settings that the loader of a seed stores are out of the reach of clients.
+
+use crate::cluster::{ConfigResource, ResourceType};
+use crate::config::Config;
+use crate::config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION};
+use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
+use crate::node::Broker;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::{
+    alter_configs_request as legacy, create_topics_request as creation, describe_configs_request,
+    incremental_alter_configs_request as incremental, requests,
+};
+use crate::testing::client::Client;
+use crate::testing::node::Node;
+
+const REFUSED: i16 = ErrorCode::InvalidConfig.code();
+const TOPIC: (ResourceType, &str) = (ResourceType::Topic, "t");
+const BROKERS: (ResourceType, &str) = (ResourceType::Broker, "");
+
+fn create(client: &mut Client, key: &str) -> i16 {
+    let value = Some("1".into());
+    let configs =
+        vec![creation::CreatableTopicConfig { name: key.into(), value, ..Default::default() }];
+    let topics = vec![creation::CreatableTopic {
+        name: "t".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs,
+        ..Default::default()
+    }];
+    let request = requests::CreateTopics { topics, timeout_ms: 60_000, ..Default::default() };
+    call(client, 7, &request).topics[0].error_code
+}
+
+fn call<Q: crate::protocol::Request>(
+    client: &mut Client,
+    version: i16,
+    request: &Q,
+) -> Q::Response {
+    client.call(version, request)
+}
+
+fn replace(client: &mut Client, (kind, name): (ResourceType, &str), key: &str) -> i16 {
+    let value = Some("1".into());
+    let resources = vec![legacy::AlterConfigsResource {
+        resource_type: kind.code(),
+        resource_name: name.into(),
+        configs: vec![legacy::AlterableConfig { name: key.into(), value, ..Default::default() }],
+        ..Default::default()
+    }];
+    let request = requests::AlterConfigs { resources, ..Default::default() };
+    call(client, 2, &request).responses[0].error_code
+}
+
+fn alter(client: &mut Client, (kind, name): (ResourceType, &str), key: &str, operation: i8) -> i16 {
+    let resources = vec![incremental::AlterConfigsResource {
+        resource_type: kind.code(),
+        resource_name: name.into(),
+        configs: vec![incremental::AlterableConfig {
+            name: key.into(),
+            config_operation: operation,
+            value: Some("1".into()),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }];
+    let request = requests::IncrementalAlterConfigs { resources, ..Default::default() };
+    call(client, 1, &request).responses[0].error_code
+}
+
+#[test]
+fn no_request_of_a_client_changes_them() {
+    let node = Node::start(&[]);
+    let mut clients = [node.client(), Client::connect(node.controller_address())];
+    for client in &mut clients {
+        assert_eq!(create(client, SUSPENDED_RETENTION), REFUSED);
+    }
+    assert_eq!(create(&mut clients[0], "retention.ms"), 0);
+    for client in &mut clients {
+        for (resource, key) in [
+            (TOPIC, SUSPENDED_RETENTION),
+            (BROKERS, LOADING),
+            (BROKERS, RESETTING),
+            (BROKERS, "ottla.seed.later"),
+        ] {
+            assert_eq!(replace(client, resource, key), REFUSED, "{key}");
+            assert_eq!([0, 1].map(|it| alter(client, resource, key, it)), [REFUSED; 2], "{key}");
+        }
+    }
+}
+
+#[test]
+fn no_topic_of_the_configuration_has_them() {
+    let topics = format!("t:1 {SUSPENDED_RETENTION}=1");
+    let error = Config::from_overrides(&[("ottla.create.topics", &topics)]).unwrap_err();
+    assert!(error.to_string().contains("only the load of a seed"), "{error}");
+}
+
+#[tokio::test]
+async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::from_overrides(&[
+        ("log.dirs", dir.path().to_str().unwrap()),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+    ]);
+    let broker = Broker::start(config.unwrap()).await.unwrap();
+    let (controller, resource) = (&broker.parts().controller, ConfigResource::all_brokers());
+    let changes = vec![(RESETTING.to_owned(), SettingChange::Set("true".into()))];
+    let resources = vec![AlterSettings { resource: resource.clone(), changes }];
+    controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await.unwrap();
+    let mut client = Client::connect(broker.addresses()[0]);
+    assert_eq!(replace(&mut client, BROKERS, "log.retention.ms"), 0);
+    assert!(controller.image().settings(&resource).unwrap().contains_key(RESETTING));
+    for name in ["", "1"] {
+        let resources = vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: ResourceType::Broker.code(),
+            resource_name: name.into(),
+            configuration_keys: None,
+            ..Default::default()
+        }];
+        let request = requests::DescribeConfigs { resources, ..Default::default() };
+        let shown = call(&mut client, 4, &request).results.remove(0).configs;
+        assert!(shown.iter().any(|it| &*it.name == "log.retention.ms"));
+        assert!(shown.iter().all(|it| &*it.name != RESETTING));
+    }
+    broker.stop().await;
+}
