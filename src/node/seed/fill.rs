@@ -12,7 +12,7 @@ use crate::broker::seed::SeedWriter;
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::Config;
-use crate::config::topic::{get, log_config};
+use crate::config::topic::{Overrides, get, log_config};
 use crate::types::SortedMap;
 
 /// With the delay, they outlast the session of a broker that has died.
@@ -86,12 +86,17 @@ pub async fn fill(
 
 fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {
     let own = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-    let log = log_config(&own, config);
+    target_for(&own, image.topic(name)?.partitions.len().try_into().ok()?, config)
+}
+
+/// Also for a topic that does not exist yet.
+pub fn target_for(own: &Overrides, partitions: i32, config: &Config) -> Option<Target> {
+    let log = log_config(own, config);
     let largest = log.max_message_bytes.min(log.segment_bytes.try_into().unwrap_or(usize::MAX));
     Some(Target {
-        partitions: image.topic(name)?.partitions.len().try_into().ok()?,
+        partitions,
         is_compacted: log.cleanup_policy.compact,
         max_plain_bytes: if log.retention_bytes < 0 { largest } else { 0 },
-        has_append_time: get::<String>("message.timestamp.type", &own, config)? == "LogAppendTime",
+        has_append_time: get::<String>("message.timestamp.type", own, config)? == "LogAppendTime",
     })
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_records::batch::batches;
 use ottla_records::compression::{Codec, Compression};
 
 use crate::client::producer::{Batch, NewRecord};
@@ -34,6 +35,13 @@ pub struct Chunk {
     pub records: i64,
     /// The groups that go on within or right after them, and how many of them each has read.
     pub groups: Vec<(String, i64)>,
+}
+
+impl Chunk {
+    /// In bytes.
+    pub fn largest_batch(&self) -> usize {
+        batches(&self.batches).flatten().map(|batch| batch.bytes().len()).max().unwrap_or(0)
+    }
 }
 
 #[derive(Default)]

@@ -137,7 +137,7 @@ fn is_of_topic(subject: &str) -> bool {
 #[derive(Default)]
 pub struct Subjects {
     pub registry: Draft,
-    messages: SortedMap<String, String>,
+    pub(super) messages: SortedMap<String, String>,
     /// The subjects from the names of files that can encode no topic's records.
     pub(super) loose: Vec<String>,
     /// The highest id of the lines. Higher ones were chosen here.
