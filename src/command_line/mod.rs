@@ -65,6 +65,9 @@ struct Settings {
     /// Start with the topics, schemas and records of this folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
+    /// If that folder has changed, discard the data and load it again.
+    #[arg(long)]
+    reseed: bool,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -137,6 +140,7 @@ impl Settings {
             dev: self.dev,
             breakpoints: self.breakpoints,
             seed: self.seed.as_deref(),
+            reseed: self.reseed,
             sasl_ssl: self.listeners.sasl_ssl.as_deref(),
             docker_port: self.listeners.docker_port,
             schema_registry: self.schema_registry,

@@ -160,7 +160,6 @@ def existing_data_stays_and_old_records_last_until_their_retention_changes(direc
             cluster.restart()
             same(cluster.values("zone"), ["last", "mine"], "the records")
             require("users" not in cluster.tool("topics list"), "a deleted topic is back")
-        expect("is not loaded now", cluster.nodes[0].log.read_text())
         require("ottla" not in cluster.tool("configs --describe --topic events --all"), "the topic has a setting that Kafka lacks")
         for retention, left in [(60000, 3), (60001, 0)]:
             tool(software.venv(*CONFLUENT), "-c", REPLACE_SETTINGS, cluster.address, retention)
@@ -231,18 +230,11 @@ def the_flag_brings_the_registry_and_an_export_gives_the_folder_back(directory: 
     expect("only one of", tool("env", f"KAFKA_OTTLA_SEED_DIR={folders[1]}", *cluster, code=1).stderr)
 
 
-def a_cluster_says_at_each_later_start_that_it_loads_nothing(directory: Path, binary: Path) -> None:
-    command = [binary, "cluster", "--nodes=1", "--directory", directory / "used", "--seed", write_folder(directory / "once", FILES)]
-    for is_later in (False, True, True):
-        with serving(command, directory / "used.log") as ready:
-            same("is not loaded now" in json.dumps(ready), is_later, "the warning")
-
-
 STEPS = [clients_wait_for_the_load, a_killed_load_is_refused_without_the_seed_and_repeated_with_it, a_cluster_loads_all_once_whichever_nodes_are_killed,
          the_part_of_a_killed_load_can_be_kept, no_node_takes_the_settings_of_the_loader_from_a_client,
          a_mistake_names_its_line_and_leaves_nothing, existing_data_stays_and_old_records_last_until_their_retention_changes, a_reset_returns_to_the_folder,
          a_reset_outlasts_its_caller_and_a_killed_one_is_reported, a_secured_cluster_loads_it,
-         the_flag_brings_the_registry_and_an_export_gives_the_folder_back, a_cluster_says_at_each_later_start_that_it_loads_nothing]
+         the_flag_brings_the_registry_and_an_export_gives_the_folder_back]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

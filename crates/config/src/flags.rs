@@ -37,6 +37,8 @@ pub struct Flags<'a> {
     pub breakpoints: bool,
     /// The folder that a new cluster loads.
     pub seed: Option<&'a str>,
+    /// Load it again if it has changed.
+    pub reseed: bool,
     /// USER:PASSWORD of an added listener with SASL_SSL.
     pub sasl_ssl: Option<&'a str>,
     /// The port of an added listener for clients in Docker Desktop.
@@ -82,6 +84,9 @@ impl Flags<'_> {
         }
         if self.breakpoints {
             enable(settings, keys::OTTLA_BREAKPOINTS_ENABLE.name, "--breakpoints");
+        }
+        if self.reseed {
+            enable(settings, keys::OTTLA_SEED_RELOAD_ENABLE.name, "--reseed");
         }
         self.set_values(settings)?;
         self.add_registry(settings);

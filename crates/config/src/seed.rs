@@ -11,11 +11,21 @@ pub const SCHEMAS: &str = "schemas";
 pub const SUBJECTS: &str = "subjects.jsonl";
 
 /// A dynamic default of all brokers from before the first write of a load until all is on disk. No
-/// client is served meanwhile, so it is the order to delete all topics if the load does not end.
+/// client is served meanwhile, so it is the order to delete all topics if the load does not end. Its
+/// value is the folder's digest, or in earlier releases `true`.
 pub const LOADING: &str = "ottla.seed.loading";
 
 /// The same for a reset. Clients are served meanwhile, so it only causes a warning.
 pub const RESETTING: &str = "ottla.seed.resetting";
+
+/// Another such default: the digest of the folder that the last whole load or reset has read.
+pub const DIGEST: &str = "ottla.seed.digest";
+
+/// With a number, the pieces of a text that lists that folder's contents.
+pub const CONTENTS_PREFIX: &str = "ottla.seed.contents.";
+
+/// With a broker's id, the folder that this broker wants in place of the cluster's data.
+pub const VOTE_PREFIX: &str = "ottla.seed.vote.";
 
 /// A setting of topics that have got records: their `retention.ms` at that time.
 pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";

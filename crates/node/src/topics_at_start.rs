@@ -88,7 +88,7 @@ pub async fn create_now(
 }
 
 /// Repeats a creation while there is no active controller, as after an election during the start.
-async fn until_decided<T, F: Future<Output = Result<Results<T>, ApiError>>>(
+pub async fn until_decided<T, F: Future<Output = Result<Results<T>, ApiError>>>(
     timeout: Duration,
     mut attempt: impl FnMut() -> F,
 ) -> Result<Results<T>, ApiError> {

@@ -181,6 +181,7 @@ fn shared_settings(
     for (key, is_on) in [
         (keys::OTTLA_DEV_ENABLE, arguments.dev),
         (keys::OTTLA_BREAKPOINTS_ENABLE, arguments.breakpoints),
+        (keys::OTTLA_SEED_RELOAD_ENABLE, arguments.reseed),
         (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
         (keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE, has_unasked_http),
     ] {

@@ -74,6 +74,9 @@ pub struct Arguments {
     /// Start with the topics, schemas and records of this folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
+    /// If that folder has changed, discard the data and load it again.
+    #[arg(long)]
+    reseed: bool,
     /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
     #[arg(long)]
     schema_registry: bool,

@@ -5,8 +5,8 @@ use std::io::{BufRead as _, BufReader};
 
 use super::processes::Processes;
 
-/// The warnings and errors of the seed's loggers. A node that comes after the load warns that it has
-/// found topics, so that only counts if no node has loaded them.
+/// The warnings and errors of the seed's loggers. Only the node that has loaded the folder knows all
+/// its warnings. Without a load, each node has the same.
 pub fn problems(processes: &Processes) -> Vec<String> {
     let of_nodes = Vec::from_iter(processes.ids().filter_map(|id| {
         let lines =

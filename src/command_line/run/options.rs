@@ -31,6 +31,9 @@ pub struct Options {
     /// Start with the topics, schemas and records of this folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
+    /// If that folder has changed, discard the data and load it again.
+    #[arg(long)]
+    reseed: bool,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -128,6 +131,7 @@ impl Options {
         }
         all.extend(self.breakpoints.then(|| "--breakpoints".into()));
         all.extend(self.seed.iter().map(|folder| format!("--seed={folder}").into()));
+        all.extend(self.reseed.then(|| "--reseed".into()));
         let AddedListeners { sasl_ssl, docker_port } = &self.listeners;
         all.extend(sasl_ssl.iter().map(|login| format!("--sasl-ssl={login}").into()));
         all.extend(docker_port.map(|port| format!("--docker-port={port}").into()));

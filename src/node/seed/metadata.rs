@@ -2,24 +2,26 @@
 //!
 //! The loading broker need not be the active controller, so each change is a command and a request.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_node::topics_at_start;
 use ottla_registry::TOPIC_CONFIGS;
-use ottla_tools::folder::Folder;
+use ottla_tools::folder::{Fingerprint, Folder};
 
+use super::memory::{self, Changes};
 use crate::broker::BrokerParts;
-use crate::broker::faults::actions::{TOPICS_PER_CREATION, TOPICS_PER_DELETION};
-use crate::broker::seed::{GROUP_TOPIC, REMOTE_METADATA_TOPIC, has_mark, is_internal, is_loading};
+use crate::broker::faults::actions::TOPICS_PER_DELETION;
+use crate::broker::seed::{GROUP_TOPIC, is_internal, is_loading};
 use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType, Topic};
+use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::seed::SUSPENDED_RETENTION;
 use crate::config::topic::retention_ms;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
+use crate::controller::seed::{data_topics, stored};
 use crate::controller::{
-    AlterSettings, Controller, DeleteTopics, IncrementalAlterConfigs, SettingChange, TopicRef,
+    AlterSettings, Controller, DeleteTopics, IncrementalAlterConfigs, RehearseSeed, SettingChange,
+    TopicRef,
 };
 use crate::handlers::automatic_topic;
 use crate::node::StartError;
@@ -38,11 +40,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-
-/// All but the one that a broker creates without any client.
-pub fn data_topics(image: &ClusterImage) -> impl Iterator<Item = &Arc<Topic>> {
-    image.topics.values().filter(|it| &*it.name != REMOTE_METADATA_TOPIC)
-}
 
 /// Refuses topics that the broker or its registry writes.
 pub fn check_names(folder: &Folder, config: &Config) -> Result<(), String> {
@@ -97,7 +94,7 @@ pub fn offsets_topic(folder: &Folder, parts: &BrokerParts) -> Option<TopicAtStar
 /// Creates those that are missing.
 pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart]) -> StepResult {
     let config = parts.config.current();
-    for topics in topics.chunks(TOPICS_PER_CREATION) {
+    for topics in topics.chunks(RehearseSeed::TOPICS_PER_CREATION) {
         topics_at_start::create_now(&parts.controller, &config, topics).await.map_err(|error| {
             let name = if let StartError::Topic { name, .. } = &error { &**name } else { "" };
             StepError::Failed(folder.topic_error(name, error.to_string()))
@@ -113,13 +110,38 @@ pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart
     }
 }
 
-enum Change {
-    Mark(&'static str, bool),
+type IsMade<'a> = &'a (dyn Fn(&ClusterImage) -> bool + Sync);
+
+#[derive(Clone, Copy)]
+enum Change<'a> {
+    Settings(&'a Changes, IsMade<'a>),
     DeleteUnfinished,
 }
 
 pub async fn set_mark(parts: &BrokerParts, key: &'static str, is_set: bool) -> Result<(), String> {
-    Change::Mark(key, is_set).make(&parts.controller).await
+    store(parts, &Changes::from_iter([(key.to_owned(), is_set.then(|| "true".to_owned()))])).await
+}
+
+/// Ends a load or reset: removes its mark, and remembers its folder in the same step.
+pub async fn remember(parts: &BrokerParts, mark: &str, print: &Fingerprint) -> Result<(), String> {
+    store(parts, &memory::end(&parts.controller.image(), mark, print)).await
+}
+
+/// Changes the loader's settings of the cluster, all or none.
+pub async fn store(parts: &BrokerParts, changes: &Changes) -> Result<(), String> {
+    let is_made = |image: &ClusterImage| {
+        changes.iter().all(|(key, value)| stored(image, key) == value.as_deref())
+    };
+    store_until(parts, changes, &is_made).await
+}
+
+/// The same for a change that another broker may undo before this one has seen it.
+pub async fn store_until(
+    parts: &BrokerParts,
+    changes: &Changes,
+    is_made: IsMade<'_>,
+) -> Result<(), String> {
+    Change::Settings(changes, is_made).make(&parts.controller).await
 }
 
 /// Deletes the topics of a load that has not ended.
@@ -127,7 +149,7 @@ pub async fn delete_unfinished(parts: &BrokerParts) -> Result<(), String> {
     Change::DeleteUnfinished.make(&parts.controller).await
 }
 
-impl Change {
+impl Change<'_> {
     /// Repeats it until this node sees its effect.
     async fn make(self, controller: &Controller) -> Result<(), String> {
         let mut images = controller.watch();
@@ -136,7 +158,7 @@ impl Change {
                 && !self.is_made(&image)
             {
                 let sent = match self {
-                    Self::Mark(key, is_set) => send_mark(controller, key, is_set).await,
+                    Self::Settings(changes, _) => send_settings(controller, changes).await,
                     Self::DeleteUnfinished => send_deletion(controller, &image).await,
                 };
                 if let Err(error) = sent
@@ -161,34 +183,37 @@ impl Change {
             .unwrap_or_else(|| Err("there is no active controller".into()))
     }
 
-    fn is_made(&self, image: &ClusterImage) -> bool {
+    fn is_made(self, image: &ClusterImage) -> bool {
         match self {
-            Self::Mark(key, is_set) => has_mark(image, key) == *is_set,
+            Self::Settings(_, is_made) => is_made(image),
             Self::DeleteUnfinished => !is_loading(image) || data_topics(image).next().is_none(),
         }
     }
 }
 
-async fn send_mark(controller: &Controller, key: &str, is_set: bool) -> Result<(), ApiError> {
+/// A single attempt.
+pub async fn send_settings(controller: &Controller, changes: &Changes) -> Result<(), ApiError> {
     if controller.is_active() {
-        let change = if is_set { SettingChange::Set("true".into()) } else { SettingChange::Delete };
+        let changes = changes.iter().map(|(key, value)| {
+            (key.clone(), value.clone().map_or(SettingChange::Delete, SettingChange::Set))
+        });
         let resources = vec![AlterSettings {
             resource: ConfigResource::all_brokers(),
-            changes: vec![(key.into(), change)],
+            changes: changes.collect(),
         }];
         let results =
             controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await?;
         return results.into_iter().collect();
     }
-    let configs = vec![AlterableConfig {
-        name: key.into(),
-        config_operation: if is_set { SET } else { DELETE },
-        value: is_set.then(|| "true".into()),
+    let configs = changes.iter().map(|(key, value)| AlterableConfig {
+        name: key.as_str().into(),
+        config_operation: if value.is_some() { SET } else { DELETE },
+        value: value.as_deref().map(Into::into),
         ..Default::default()
-    }];
+    });
     let resources = vec![AlterConfigsResource {
         resource_type: ResourceType::Broker as i8,
-        configs,
+        configs: configs.collect(),
         ..Default::default()
     }];
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };

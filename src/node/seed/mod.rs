@@ -2,13 +2,17 @@
 //!
 //! ```text
 //! start ─▶ turn: who loads? ─▶ mark ─▶ topics ─▶ fill ─▶ remove the mark ─▶ clients
+//! changed folder ─▶ rehearsal ─▶ votes ─▶ mark ─▶ delete all topics ─▶ as above
 //! reset ─▶ schemas ─▶ the usual reset ────────▶ fill
 //! ```
 //!
-//! The mark is in the cluster's metadata, so every broker sees that a load is running or was killed.
+//! The mark is in the cluster's metadata, so every broker sees that a load is running or was killed. The
+//! step that removes it also stores the folder's fingerprint, with which later starts compare theirs.
 
 mod fill;
+mod memory;
 mod metadata;
+mod reload;
 mod reset;
 mod schemas;
 mod start;
@@ -18,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_node::topics_at_start;
-use ottla_tools::folder::Folder;
+use ottla_tools::folder::{Fingerprint, Folder};
 use tokio::sync::Mutex;
 use tracing::warn;
 
@@ -44,6 +48,7 @@ pub struct Seeding(Option<Pending>);
 
 struct Pending {
     folder: Arc<Folder>,
+    print: Fingerprint,
     seed: Arc<NodeSeed>,
     /// If it is dropped unused, the clients that wait are disconnected.
     opener: watch::Sender<bool>,
@@ -62,7 +67,16 @@ struct NodeSeed {
 impl Seeding {
     /// Finds most mistakes of a folder before the node writes anything.
     pub async fn open(config: &Config) -> Result<Self, StartError> {
-        let Some(path) = seed::folder(config) else { return Ok(Self(None)) };
+        let Some(path) = seed::folder(config) else {
+            if config.get(keys::OTTLA_SEED_RELOAD_ENABLE) {
+                warn!(
+                    "--reseed and {} have no effect without --seed or {}",
+                    keys::OTTLA_SEED_RELOAD_ENABLE.name,
+                    keys::OTTLA_SEED_DIR.name
+                );
+            }
+            return Ok(Self(None));
+        };
         if config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
             return Err(start_error(format!(
                 "{} keeps the topics of an unfinished load, which a seed would delete. Remove one \
@@ -85,7 +99,8 @@ impl Seeding {
             resetting: Mutex::default(),
         });
         let folder = seed.read(config).await.map_err(start_error)?;
-        Ok(Self(Some(Pending { folder, seed, opener })))
+        let print = fingerprint(&folder).await.map_err(start_error)?;
+        Ok(Self(Some(Pending { folder, print, seed, opener })))
     }
 
     /// Until the load has ended, only other brokers are served.
@@ -104,7 +119,7 @@ impl Seeding {
     /// Returns when clients are served, with the warnings that it has logged.
     pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
         let parts = &started.parts;
-        let Some(Pending { folder, seed, opener }) = self.0 else {
+        let Some(Pending { folder, print, seed, opener }) = self.0 else {
             let config = parts.config.current();
             if config.node().is_broker && config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
                 metadata::set_mark(parts, seed::LOADING, false).await.map_err(start_error)?;
@@ -112,7 +127,7 @@ impl Seeding {
             return Ok(Vec::new());
         };
         seed.started.get_or_init(|| Arc::downgrade(started));
-        let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder)).await;
+        let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &print)).await;
         let warnings = loaded.map_err(start_error)?;
         warnings.iter().for_each(|it| warn!("{it}"));
         let config = parts.config.current();
@@ -145,6 +160,11 @@ fn on_thread<T: Send + 'static>(
         result
     });
     async { thread.await.map_err(|error| error.to_string())? }
+}
+
+async fn fingerprint(folder: &Arc<Folder>) -> Result<Fingerprint, String> {
+    let folder = Arc::clone(folder);
+    on_thread(move || folder.fingerprint()).await
 }
 
 impl NodeSeed {

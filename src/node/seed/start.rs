@@ -4,60 +4,144 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_node::topics_at_start::wait_for_brokers;
-use ottla_tools::folder::Folder;
+use ottla_tools::folder::{Fingerprint, Folder};
 use tracing::{error, info};
 
 use super::fill::{self, Filled};
-use super::metadata;
-use super::turn::{Turn, turn};
+use super::reload::{self, Decision};
+use super::turn::{Own, Turn, Verdict, endangered, turn, verdict};
+use super::{memory, metadata};
 use crate::broker::BrokerParts;
-use crate::broker::seed::{SeedWriter, has_mark, is_loading};
+use crate::broker::seed::{SeedWriter, has_mark, is_internal, is_loading};
 use crate::broker::steps::{StepError, StepResult};
+use crate::cluster::ClusterImage;
 use crate::config::keys;
-use crate::config::seed::{LOADING, RESETTING};
+use crate::config::seed::{LOADING, RESETTING, listed};
 use crate::config::topics_at_start::TopicAtStart;
 use crate::sys::clock::{sleep, within};
 
 /// Its lines are also in the short log of a terminal.
-const LOGGER: &str = "ottla::server";
+pub const LOGGER: &str = "ottla::server";
+
+const OPTION: &str = "--reseed (ottla.seed.reload.enable=true)";
 
 /// Returns warnings.
 pub async fn load_or_wait(
     parts: &BrokerParts,
     path: &Path,
     folder: &Arc<Folder>,
+    print: &Fingerprint,
 ) -> Result<Vec<String>, String> {
-    let shown = path.display();
-    let mut topics = metadata::topics(folder, &parts.config.current());
-    topics.extend(metadata::schemas_topic(folder, &parts.config.current()));
+    let (shown, config) = (path.display(), parts.config.current());
+    let mut topics = metadata::topics(folder, &config);
+    topics.extend(metadata::schemas_topic(folder, &config));
+    let own = Own {
+        node: parts.node_id,
+        digest: &print.digest(),
+        is_empty: topics.is_empty(),
+        may_reload: config.get(keys::OTTLA_SEED_RELOAD_ENABLE),
+    };
     let image = parts.controller.image();
-    let first = turn(&image, parts.node_id);
-    if first == Turn::Serve && has_mark(&image, RESETTING) {
-        return Ok(vec![format!(
-            "The cluster has only a part of the seed {shown}, because a reset has not finished. Run \
-             `ottla faults reset` again"
-        )]);
+    let others =
+        endangered(&image, &|name| folder.topics.contains_key(name) || is_internal(&config, name));
+    if !others.is_empty() {
+        return Err(format!(
+            "the cluster is marked with an unfinished load, but may have topics of its own: {}. To \
+             keep them, start once without the seed and with {}=true. To discard them, use an empty \
+             data directory",
+            listed(&others),
+            keys::OTTLA_SEED_PARTIAL_ENABLE.name
+        ));
     }
-    if first == Turn::Serve {
-        return Ok(vec![format!(
-            "The seed {shown} is not loaded now, because the cluster has topics already. To start \
-             from it, use --temporary or an empty data directory"
-        )]);
+    match verdict(&image, own) {
+        // What clients add from now on is on top of this seed, although it has nothing to load.
+        Verdict::NoData if own.is_empty && !is_loading(&image) => {
+            metadata::remember(parts, RESETTING, print).await?;
+            return Ok(vec![format!("The seed {shown} has no topics and no schemas")]);
+        }
+        Verdict::NoData => {}
+        Verdict::Refuse => {
+            return Err(format!(
+                "{OPTION} would discard data that no seed has filled, or a seed of an earlier \
+                 release, which left no proof. Start without that option to keep the data, or with \
+                 an empty data directory"
+            ));
+        }
+        Verdict::Vote => {
+            let all = [&topics[..], metadata::offsets_topic(folder, parts).as_slice()].concat();
+            if let Decision::Keep(reason) = reload::decide(parts, folder, &all, own).await? {
+                return Ok(warnings(&image, path, folder, print, own, Some(&reason)));
+            }
+            let differences = memory::differences(&image, print);
+            info!(target: LOGGER, "Discarding the data for the changed seed {shown}: {differences}");
+        }
+        Verdict::Unchanged | Verdict::WarnOfChange | Verdict::WarnOfOtherData => {
+            return Ok(warnings(&image, path, folder, print, own, None));
+        }
     }
-    // The other brokers would wait for a topic.
-    if topics.is_empty() && !is_loading(&image) {
-        return Ok(vec![format!("The seed {shown} has no topics and no schemas")]);
-    }
-    if wait_for_turn(parts, first).await? == Turn::Serve {
-        return Ok(Vec::new());
+    if wait_for_turn(parts, own).await? == Turn::Serve {
+        // The broker that has loaded may have another folder.
+        return Ok(warnings(&parts.controller.image(), path, folder, print, own, None));
     }
     info!(target: LOGGER, "Loading the seed {shown}");
-    let Filled { summary, warnings } = load(parts, folder, &topics).await?;
+    let Filled { summary, warnings } = load(parts, folder, &topics, own).await?;
+    // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
+    metadata::remember(parts, LOADING, print).await?;
     info!(target: LOGGER, "Loaded {summary} from {shown}");
     Ok([&folder.warnings[..], &warnings].concat())
 }
 
-async fn wait_for_turn(parts: &BrokerParts, mut now: Turn) -> Result<Turn, String> {
+/// For a broker that serves what the cluster has. `obstacle` has prevented a reload.
+fn warnings(
+    image: &ClusterImage,
+    path: &Path,
+    folder: &Folder,
+    print: &Fingerprint,
+    own: Own<'_>,
+    obstacle: Option<&str>,
+) -> Vec<String> {
+    let shown = path.display();
+    let missing = folder.topics.keys().filter(|name| image.topic(name).is_none());
+    let missing = Vec::from_iter(missing.map(String::as_str));
+    let lack = match missing.is_empty() {
+        true => String::new(),
+        false => format!(
+            " The cluster lacks {}, which a client may create with other partitions and settings.",
+            listed(&missing)
+        ),
+    };
+    let changed = |advice: &str| {
+        format!(
+            "The seed {shown} has changed since its load: {}.{lack} {advice}",
+            memory::differences(image, print)
+        )
+    };
+    let mut all = Vec::from_iter(match verdict(image, own) {
+        Verdict::Unchanged | Verdict::NoData => None,
+        Verdict::WarnOfChange => Some(changed(&format!(
+            "To discard the cluster's data and load the folder, start with {OPTION}"
+        ))),
+        Verdict::Vote => Some(changed(&format!(
+            "It is not loaded now, because {}. Stop all brokers, and start them with the same \
+             folder and {OPTION}",
+            obstacle.unwrap_or("another broker has loaded its own folder")
+        ))),
+        Verdict::WarnOfOtherData | Verdict::Refuse => Some(format!(
+            "The seed {shown} is not loaded now, because the cluster has topics already.{lack} To \
+             start from it, use --temporary or an empty data directory"
+        )),
+    });
+    if has_mark(image, RESETTING) {
+        all.push(format!(
+            "The cluster has only a part of the seed {shown}, because a reset has not finished. Run \
+             `ottla faults reset` again"
+        ));
+    }
+    all
+}
+
+async fn wait_for_turn(parts: &BrokerParts, own: Own<'_>) -> Result<Turn, String> {
+    let mut now = turn(&parts.controller.image(), own);
     let mut images = parts.controller.watch();
     // The other node may first wait so long for further ones.
     let timeout = 2 * parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
@@ -65,8 +149,8 @@ async fn wait_for_turn(parts: &BrokerParts, mut now: Turn) -> Result<Turn, Strin
         let verb = if has_begun { "finish" } else { "load" };
         info!(target: LOGGER, "Waiting for node {node} to {verb} the seed");
         let next = async {
-            let image = images.wait_for(|it| turn(it, parts.node_id) != now).await;
-            image.map(|it| turn(&it, parts.node_id)).map_err(|_| "the metadata log is closed")
+            let image = images.wait_for(|it| turn(it, own) != now).await;
+            image.map(|it| turn(&it, own)).map_err(|_| "the metadata log is closed")
         };
         now = match within(timeout, next).await.transpose()? {
             Some(Turn::WaitFor { has_begun: false, .. }) if has_begun => {
@@ -88,15 +172,15 @@ async fn load(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
+    own: Own<'_>,
 ) -> Result<Filled, String> {
     // So that they are asked whether they hold their clients back.
     let all = [topics, metadata::offsets_topic(folder, parts).as_slice()].concat();
     wait_for_brokers(&parts.controller, &parts.config.current(), &all).await;
     let mut reason = fill::UNSTABLE.to_owned();
     for _ in 0..fill::ATTEMPTS {
-        match attempt(parts, folder, topics).await {
-            // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
-            Ok(filled) => return metadata::set_mark(parts, LOADING, false).await.map(|()| filled),
+        match attempt(parts, folder, topics, own).await {
+            Ok(filled) => return Ok(filled),
             Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
             Err(StepError::Failed(lasting)) => {
                 reason = lasting;
@@ -119,13 +203,17 @@ async fn attempt(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
+    own: Own<'_>,
 ) -> StepResult<Filled> {
     SeedWriter::new(parts).await.begin().await?;
     // A broker without the seed may have served clients while this one waited.
-    if turn(&parts.controller.image(), parts.node_id) != Turn::Load {
+    let image = parts.controller.image();
+    if turn(&image, own) != Turn::Load {
         return Err(StepError::Failed("the cluster has got other topics meanwhile".into()));
     }
-    metadata::set_mark(parts, LOADING, true).await.map_err(StepError::Failed)?;
+    metadata::store(parts, &memory::beginning(&image, own.digest))
+        .await
+        .map_err(StepError::Failed)?;
     metadata::delete_unfinished(parts).await.map_err(StepError::Failed)?;
     metadata::set_mark(parts, RESETTING, false).await.map_err(StepError::Failed)?;
     info!("Creating the {} topics of the seed", topics.len());

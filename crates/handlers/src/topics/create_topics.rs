@@ -4,11 +4,12 @@ use super::timeout;
 use crate::RequestContext;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::events::{Event, RefusedSettings};
-use crate::config::Config;
+use crate::config::{Config, keys};
 use crate::configs::seed_keys;
 use crate::configs::view::topic_entries;
-use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
-use crate::controller_call::{for_each, within};
+use crate::controller::seed::{REHEARSAL_TAG, data_topics};
+use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC, RehearseSeed};
+use crate::controller_call::{check_active, for_each, within};
 use crate::duplicates::Named;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{
@@ -24,6 +25,11 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    if request.unknown_tagged_fields.iter().any(|field| field.tag == REHEARSAL_TAG)
+        && seed_keys::is_of_broker(context)
+    {
+        return rehearse_seed(context, request.topics).await;
+    }
     let (mut topics, mut refused) = sort_out(request.topics);
     refused.append(&mut authorize(context, &mut topics));
     topics.retain(|topic| {
@@ -53,6 +59,40 @@ pub async fn handle(
     answers.iter_mut().for_each(|answer| hide_settings(context, answer));
     answers.append(&mut refused);
     CreateTopicsResponse { topics: answers, ..Default::default() }
+}
+
+/// For a broker that is about to replace all topics. The results are in the order of the request.
+async fn rehearse_seed(
+    context: &RequestContext<'_>,
+    topics: Vec<CreatableTopic>,
+) -> CreateTopicsResponse {
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+    let rehearsal = async {
+        check_active(context)?;
+        // The load needs these rights, and must not miss them after it has begun.
+        let is_denied = |operation, name: &str| context.authorize_topic(operation, name).is_err();
+        let image = context.broker.controller.image();
+        if (!context.is_allowed_cluster_wide(Operation::Create)
+            && names.iter().any(|name| is_denied(Operation::Create, name)))
+            || (!context.is_allowed_cluster_wide(Operation::Delete)
+                && data_topics(&image).any(|topic| is_denied(Operation::Delete, &topic.name)))
+        {
+            let text = "Brokers need the rights to create and delete all topics.";
+            return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
+        } else if !context.broker.config.current().get(keys::DELETE_TOPIC_ENABLE) {
+            return Err(ErrorCode::TopicDeletionDisabled.into());
+        }
+        let topics = topics.into_iter().map(command).collect();
+        context.broker.controller.submit(RehearseSeed { topics }).await
+    };
+    let results = for_each(rehearsal.await, names.len());
+    let answers = names.into_iter().zip(results).map(|(name, result)| match result {
+        Ok(created) => {
+            CreatableTopicResult { name, num_partitions: created.partitions, ..Default::default() }
+        }
+        Err(error) => failed(&name, &error),
+    });
+    CreateTopicsResponse { topics: answers.collect(), ..Default::default() }
 }
 
 /// Removes the topics that the client may not create, and returns their errors.

@@ -26,6 +26,7 @@ commands! {
     for ControllerMachine;
 
     CreateTopics => CreatedTopics(Results<CreatedTopic>),
+    RehearseSeed => CreatedTopics(Results<CreatedTopic>),
     DeleteTopics => DeletedTopics(Results<DeletedTopic>),
     CreatePartitions => Each(Results<()>),
     ElectLeaders => Each(Results<()>),
@@ -59,6 +60,17 @@ commands! {
 pub struct CreateTopics {
     pub topics: Vec<CreateTopic>,
     pub validate_only: bool,
+}
+
+/// Validates the creation of topics as if all others had been deleted.
+#[derive(Clone, Debug)]
+pub struct RehearseSeed {
+    pub topics: Vec<CreateTopic>,
+}
+
+impl RehearseSeed {
+    /// As in the load, since some limits are those of a command.
+    pub const TOPICS_PER_CREATION: usize = 100;
 }
 
 /// Writes records that this node has derived itself, as an import does.

@@ -13,7 +13,7 @@ use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
 use crate::config::kafka3::NewValue;
 use crate::config::lists;
-use crate::config::seed::is_loader_key;
+use crate::config::seed::{LOADING, is_loader_key};
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
@@ -262,6 +262,9 @@ impl ControllerMachine {
         let refused = |text: String| Err(ApiError::new(ErrorCode::InvalidConfig, text));
         if resource.kind != ResourceType::Broker {
             return Ok(());
+        }
+        if let (LOADING, Some(digest)) = (key, value) {
+            self.check_load(digest)?;
         }
         if key == MIN_INSYNC_REPLICAS && self.elr_enabled() {
             if !resource.name.is_empty() {

@@ -276,9 +276,10 @@ impl ControllerMachine {
         })
     }
 
-    fn handle(&mut self, now: Now, command: Command) -> Result<Written, ApiError> {
+    pub(super) fn handle(&mut self, now: Now, command: Command) -> Result<Written, ApiError> {
         match command {
             Command::CreateTopics(it) => self.create_topics(&it.topics, it.validate_only),
+            Command::RehearseSeed(it) => self.rehearse_seed(now, &it),
             Command::DeleteTopics(it) => self.delete_topics(&it.0),
             Command::CreatePartitions(it) => self.create_partitions(&it.topics, it.validate_only),
             Command::ElectLeaders(it) => self.elect_leaders(it.kind, &it.partitions),

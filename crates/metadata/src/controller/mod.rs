@@ -25,6 +25,7 @@ mod publisher;
 mod quotas;
 mod reassignment;
 mod remote;
+pub mod seed;
 mod serving;
 mod sessions;
 mod setting_rules;

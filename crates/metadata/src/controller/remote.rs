@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::sys::watch;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::command::{
@@ -15,6 +16,7 @@ use super::command::{
     ProducerIdBlock, RegisterBroker, RegisterController, Results,
 };
 use super::not_controller;
+use super::seed::REHEARSAL_TAG;
 use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange, election_fields};
 use crate::network::client::{CallError, NodeClients, Transport};
 use crate::protocol::messages::{
@@ -30,7 +32,7 @@ use crate::protocol::messages::{
     create_topics_response::CreateTopicsResponse, envelope_request::EnvelopeRequest,
     envelope_response::EnvelopeResponse,
 };
-use crate::protocol::{ApiError, EncodeError, ErrorCode, Message};
+use crate::protocol::{ApiError, EncodeError, ErrorCode, Message, RawTaggedField};
 use crate::raft::{Raft, Standing};
 use crate::types::{BrokerId, LeaderEpoch, ProducerId, SortedMap};
 
@@ -181,6 +183,14 @@ impl RemoteController {
             Command::CreateTopics(CreateTopics { topics, validate_only }) => {
                 let request = creation(&topics, validate_only, self.timeout);
                 let response = self.call_with(&self.creations, &request).await?;
+                Ok(Answer::CreatedTopics(created(response)))
+            }
+            Command::RehearseSeed(it) => {
+                // To a controller that does not know the tag, topics that exist are an error.
+                let mut request = creation(&it.topics, true, self.timeout);
+                let tag = RawTaggedField { tag: REHEARSAL_TAG, data: Bytes::new() };
+                request.unknown_tagged_fields.push(tag);
+                let response = self.call_with(&self.forwarding, &request).await?;
                 Ok(Answer::CreatedTopics(created(response)))
             }
             _ => Err(not_controller()),

@@ -24,7 +24,7 @@ const PARTITIONS_PER_REQUEST: i64 = 10_000;
 const MAX_NAME_LENGTH: usize = 249;
 
 /// The topic that says which objects hold the remote records of all others.
-const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
+pub(super) const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
 
 const ALL_FENCED: &str = "All brokers are currently fenced or in controlled shutdown.";
 

@@ -5,6 +5,7 @@
 //! [`Folder::read_records`] hands them on in chunks.
 
 mod chunks;
+mod fingerprint;
 pub(crate) mod names;
 mod records;
 pub(crate) mod subjects;
@@ -21,6 +22,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 pub use self::chunks::{Chunk, Target};
+pub use self::fingerprint::Fingerprint;
 pub use self::records::Sink;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;

@@ -6,6 +6,7 @@ mod eligible_leaders;
 mod in_sync;
 mod moves;
 mod registrations;
+mod seed;
 pub mod start;
 mod users;
 

@@ -1,0 +1,252 @@
+//! What a folder has, in short: a checksum for each topic, file of records, subject and group.
+//!
+//! It is taken from what the loader has read, so paths, times, notes and line ends do not count, and
+//! imported schema files do. Clusters store it. If a release computed other checksums for the same
+//! folder, `--reseed` would discard their data.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::path::Path;
+
+use crc_fast::{CrcAlgorithm, Digest};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::{Folder, Result, in_file, names};
+use crate::config::seed::listed;
+use crate::types::{Sort as _, SortedMap};
+
+/// The name of each part in the stored text, and in a message.
+const PARTS: [(&str, &str); 4] = [
+    ("topics", "topics"),
+    ("records", "records of"),
+    ("schemas", "schemas of"),
+    ("offsets", "offsets of"),
+];
+/// Stands for the registry's own settings.
+const ALL_SUBJECTS: &str = "(all subjects)";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// Checksums by name, for each of [`PARTS`].
+#[derive(Debug, Default)]
+pub struct Fingerprint([SortedMap<String, u64>; 4]);
+
+impl Folder {
+    /// Reads all files of records. Call it before their load: an edit in between then counts as a
+    /// change at the next start.
+    pub fn fingerprint(&self) -> Result<Fingerprint> {
+        let mut print = Fingerprint::default();
+        let [topics, records, schemas, offsets] = &mut print.0;
+        for (name, topic) in &self.topics {
+            let definition = &topic.definition;
+            let counts = format!("{}:{}", definition.partitions, definition.replication_factor);
+            add(topics, name, counts.as_bytes());
+            let mut settings = definition.settings.clone();
+            settings.order();
+            for (key, value) in settings {
+                add(topics, name, format!("{key}={value}").as_bytes());
+            }
+            if let Some(path) = &topic.records {
+                records.insert(name.clone(), of_file(path).map_err(|it| in_file(path, it))?);
+            }
+            let rows = topic.offsets.iter().map(|row| (&row.group, row.name.partition, row.offset));
+            let mut rows = Vec::from_iter(rows);
+            rows.order();
+            for (group, partition, offset) in rows {
+                add(offsets, group, format!("{name},{partition},{offset}").as_bytes());
+            }
+        }
+        for (key, value) in self.subjects.registry.records() {
+            let fields: Value = serde_json::from_slice(&key).unwrap_or_default();
+            let subject = fields["subject"].as_str().unwrap_or(ALL_SUBJECTS);
+            add(schemas, subject, &[key, value.unwrap_or_default()].concat());
+        }
+        for (subject, message) in &self.subjects.messages {
+            add(schemas, subject, message.as_bytes());
+        }
+        Ok(print)
+    }
+}
+
+/// It only has to notice edits, and a reset should not wait for a slower function.
+fn checksum(pieces: &[&[u8]]) -> u64 {
+    let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
+    pieces.iter().for_each(|piece| digest.update(piece));
+    digest.finalize()
+}
+
+fn add(sums: &mut SortedMap<String, u64>, name: &str, bytes: &[u8]) {
+    let sum = sums.entry(name.to_owned()).or_default();
+    *sum = checksum(&[&sum.to_be_bytes(), bytes]);
+}
+
+/// Without carriage returns, which git may add, and which JSON only has as white space.
+fn of_file(path: &Path) -> io::Result<u64> {
+    // A pipe can be read only once.
+    if !fs::metadata(path)?.is_file() {
+        return Ok(0);
+    }
+    let mut file = BufReader::with_capacity(256 << 10, File::open(path)?);
+    let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
+    while let piece @ [_, ..] = file.fill_buf()? {
+        let (mut start, len) = (0, piece.len());
+        for end in memchr::memchr_iter(b'\r', piece) {
+            digest.update(&piece[start..end]);
+            start = end + 1;
+        }
+        digest.update(&piece[start..]);
+        file.consume(len);
+    }
+    Ok(digest.finalize())
+}
+
+/// `NAME=CHECKSUM,` for each.
+fn entries(sums: &SortedMap<String, u64>) -> String {
+    let entry =
+        |(name, sum): (&String, &u64)| format!("{}={sum:x},", utf8_percent_encode(name, ESCAPED));
+    sums.iter().map(entry).collect()
+}
+
+fn digest_of(text: &str) -> String {
+    format!("{:016x}", checksum(&[text.as_bytes()]))
+}
+
+impl Fingerprint {
+    /// Sixteen hexadecimal digits for the whole folder.
+    pub fn digest(&self) -> String {
+        digest_of(&self.0.each_ref().map(entries).join(";"))
+    }
+
+    /// ASCII of at most `max_bytes`: `PART:DIGEST:ENTRIES;` for each part. One whose entries do not fit
+    /// is only `PART:DIGEST;`.
+    pub fn to_text(&self, max_bytes: usize) -> String {
+        const MAX_HEAD_BYTES: usize = 32;
+        let mut room = max_bytes.saturating_sub(PARTS.len() * MAX_HEAD_BYTES);
+        let mut text = String::new();
+        for ((part, _), sums) in PARTS.iter().zip(&self.0) {
+            let entries = entries(sums);
+            text.extend([part, ":", &digest_of(&entries)]);
+            if let Some(left) = room.checked_sub(entries.len()) {
+                text.extend([":", &entries]);
+                room = left;
+            }
+            text.push(';');
+        }
+        text
+    }
+
+    /// Phrases such as `new topics: a, b` for what differs from an earlier [`Self::to_text`].
+    pub fn differences(&self, earlier: &str) -> Vec<String> {
+        let mut phrases = Vec::new();
+        for ((part, label), sums) in PARTS.iter().zip(&self.0) {
+            let stored = earlier.split(';').find_map(|it| it.strip_prefix(part)?.strip_prefix(':'));
+            let Some((_, stored_entries)) = stored.and_then(|it| it.split_once(':')) else {
+                if stored != Some(&digest_of(&entries(sums))) {
+                    phrases.push(format!("changed {part}, of which there are too many to name"));
+                }
+                continue;
+            };
+            let pairs = stored_entries.split(',').filter_map(|entry| entry.split_once('='));
+            let before: SortedMap<_, _> = pairs
+                .map(|(name, sum)| (names::decoded(name), u64::from_str_radix(sum, 16).ok()))
+                .collect();
+            let (mut new, mut changed) = (Vec::new(), Vec::new());
+            for (name, sum) in sums {
+                match before.get(name) {
+                    None => new.push(name.as_str()),
+                    Some(old) if *old != Some(*sum) => changed.push(name.as_str()),
+                    Some(_) => {}
+                }
+            }
+            let removed = before.keys().filter(|name| !sums.contains_key(*name));
+            let removed = removed.map(String::as_str).collect();
+            for (verb, names) in [("new", new), ("changed", changed), ("removed", removed)] {
+                if !names.is_empty() {
+                    phrases.push(format!("{verb} {label} {}", listed(&names)));
+                }
+            }
+        }
+        phrases
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::table;
+
+    const USER: &str = "{\"type\": \"record\", \"name\": \"U\",\n\"fields\": []}\n";
+    const FILES: [(&str, &str); 9] = [
+        ("seed/topics.txt", "a:2 retention.ms=1 segment.ms=2\nb\nc\n"),
+        ("seed/records/a.jsonl", "{\"value\": 1}\n{\"value\": 2}\n"),
+        ("seed/records/b.jsonl", "{\"value\": 1}\n"),
+        ("seed/offsets.csv", "g,a,0,1\ng,a,1,0\n\"h,;:=\",b,0,0\n"),
+        ("seed/subjects.jsonl", "{\"subject\": \"u\", \"file\": \"../src/u.avsc\"}\n"),
+        ("src/u.avsc", USER),
+        ("seed/schemas/p.proto", "syntax = \"proto3\";\nimport \"x/i.proto\";\nmessage P {}\n"),
+        ("seed/schemas/x/i.proto", "syntax = \"proto3\";\nmessage I {}\n"),
+        ("seed/README.md", "notes\n"),
+    ];
+
+    /// Each call has another directory.
+    fn fingerprint(edits: &[(&str, &str)], line_end: &str) -> Fingerprint {
+        let root = tempfile::tempdir().unwrap();
+        for (name, text) in FILES.iter().chain(edits) {
+            let path = root.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text.replace('\n', line_end)).unwrap();
+        }
+        Folder::open(&root.path().join("seed"), table()).unwrap().fingerprint().unwrap()
+    }
+
+    #[test]
+    fn only_what_the_loader_reads_counts() {
+        let first = fingerprint(&[], "\n");
+        assert_eq!(first.digest(), "GOLDEN", "clusters have stored it");
+        let edits = [
+            ("seed/topics.txt", "# reordered\nc\nb\na:2 segment.ms=2 retention.ms=1\n"),
+            ("seed/offsets.csv", "\"h,;:=\",b,0,0\ng,a,1,0\ng,a,0,1\n"),
+            ("seed/README.md", "more notes"),
+            ("seed/selection.json", "{}"),
+            ("seed/.exported", "topics.txt"),
+            ("seed/records/.a.jsonl.swp", "x"),
+        ];
+        let second = fingerprint(&edits, "\r\n");
+        assert_eq!(second.digest(), first.digest());
+        assert_eq!(second.differences(&first.to_text(1000)), [""; 0]);
+    }
+
+    #[test]
+    fn each_change_is_named() {
+        let first = fingerprint(&[], "\n");
+        let message = [FILES[4].1, "{\"subject\": \"p\", \"message\": \"P\"}"].concat();
+        let import = "syntax = \"proto3\";\nmessage J {}\n";
+        for (name, text, expected) in [
+            ("seed/topics.txt", "a:2\nb\nd", "new topics d; changed topics a; removed topics c"),
+            ("seed/records/a.jsonl", "{\"value\": 1}\n{\"value\": 3}\n", "changed records of a"),
+            ("seed/records/c.jsonl", "", "new records of c"),
+            ("seed/offsets.csv", "g,a,0,2", "changed offsets of g; removed offsets of h,;:="),
+            ("src/u.avsc", "\"int\"", "changed schemas of u"),
+            ("seed/schemas/x/i.proto", import, "changed schemas of x/i.proto"),
+            ("seed/subjects.jsonl", &message, "changed schemas of p"),
+        ] {
+            let second = fingerprint(&[(name, text)], "\n");
+            assert_ne!(second.digest(), first.digest(), "{name}");
+            assert_eq!(second.differences(&first.to_text(1000)).join("; "), expected);
+        }
+    }
+
+    #[test]
+    fn the_text_and_the_message_are_limited() {
+        let with_topics = |count: usize| {
+            let more = String::from_iter((0..count).map(|it| format!("t{it:04}\n")));
+            fingerprint(&[("seed/topics.txt", &[FILES[0].1, &more].concat())], "\n")
+        };
+        let (few, many) = (with_topics(0), with_topics(5000));
+        let phrases = many.differences(&few.to_text(1000));
+        assert!(phrases[0].ends_with("t0009 and 4990 more"), "{phrases:?}");
+        let text = many.to_text(1000);
+        assert!(text.len() <= 1000 && many.differences(&text).is_empty());
+        assert_eq!(few.differences(&text), ["changed topics, of which there are too many to name"]);
+    }
+}

@@ -1,0 +1,56 @@
+//! What a cluster remembers of the folder that has filled it. `[P]`
+//!
+//! It is in the dynamic defaults of all brokers, which Kafka and earlier releases keep and ignore.
+
+use ottla_tools::folder::Fingerprint;
+
+use crate::cluster::{ClusterImage, ConfigResource};
+use crate::config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, VOTE_PREFIX};
+use crate::controller::seed::stored;
+use crate::types::SortedMap;
+
+/// A setting can have 32,767 bytes.
+const PIECE_BYTES: usize = 32_000;
+/// Together about 20,000 names. Beyond that, a change is still noticed, but not named.
+const MAX_PIECES: usize = 32;
+
+/// New values of keys, which change together. `None` removes one.
+pub type Changes = SortedMap<String, Option<String>>;
+
+/// Marks the beginning of a load, from which on the cluster has no folder's contents.
+pub fn beginning(image: &ClusterImage, digest: &str) -> Changes {
+    let mut changes = forgetting(image);
+    changes.insert(LOADING.to_owned(), Some(digest.to_owned()));
+    changes
+}
+
+/// Remembers the folder, and removes the mark of its load or reset.
+pub fn end(image: &ClusterImage, mark: &str, print: &Fingerprint) -> Changes {
+    let mut changes = Changes::new();
+    let digest = print.digest();
+    if stored(image, DIGEST) != Some(&digest) {
+        changes = forgetting(image);
+        changes.insert(DIGEST.to_owned(), Some(digest));
+        let text = print.to_text(MAX_PIECES * PIECE_BYTES);
+        debug_assert!(text.is_ascii(), "it is cut anywhere");
+        for (index, piece) in text.as_bytes().chunks(PIECE_BYTES).enumerate() {
+            let piece = String::from_utf8_lossy(piece).into_owned();
+            changes.insert(format!("{CONTENTS_PREFIX}{index}"), Some(piece));
+        }
+    }
+    changes.insert(mark.to_owned(), None);
+    changes
+}
+
+fn forgetting(image: &ClusterImage) -> Changes {
+    let keys = image.settings(&ConfigResource::all_brokers()).into_iter().flat_map(|it| it.keys());
+    let is_memory =
+        |key: &str| [DIGEST, CONTENTS_PREFIX, VOTE_PREFIX].iter().any(|it| key.starts_with(it));
+    keys.filter(|key| is_memory(key)).map(|key| (key.to_string(), None)).collect()
+}
+
+/// How the folder differs from the remembered one.
+pub fn differences(image: &ClusterImage, print: &Fingerprint) -> String {
+    let pieces = (0..).map_while(|index| stored(image, &format!("{CONTENTS_PREFIX}{index}")));
+    print.differences(&pieces.collect::<String>()).join("; ")
+}

@@ -1,0 +1,175 @@
+//! What comes before a changed folder may replace a cluster's data: a rehearsal of the whole load, and
+//! the vote of all brokers. Nothing here deletes anything. Its end is the mark of a load, after which
+//! all goes on as after a load that was killed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_node::topics_at_start::{until_decided, wait_for_brokers};
+use ottla_tools::folder::{Chunk, Folder};
+use tracing::info;
+
+use super::start::LOGGER;
+use super::turn::{Ballot, Own, ballot};
+use super::{fill, memory, metadata, on_thread};
+use crate::broker::BrokerParts;
+use crate::broker::seed::SeedWriter;
+use crate::broker::steps::{StepError, StepResult};
+use crate::cluster::ClusterImage;
+use crate::config::keys;
+use crate::config::topic::log_config;
+use crate::config::topics_at_start::TopicAtStart;
+use crate::controller::seed::{stored, vote_setting};
+use crate::controller::{CreateTopic, RehearseSeed};
+use crate::sys::clock::within;
+
+/// The other brokers are asked again after this time, or when the ballot changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A broker that is still starting leaves the question unanswered.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// In place of a digest.
+const WITHDRAWN: &str = "withdrawn";
+
+pub enum Decision {
+    /// The load has begun, here or on another broker.
+    Replace,
+    /// With the reason.
+    Keep(String),
+}
+
+/// `topics` are all that the load creates. An error is a mistake in the folder, or the like.
+pub async fn decide(
+    parts: &BrokerParts,
+    folder: &Arc<Folder>,
+    topics: &[TopicAtStart],
+    own: Own<'_>,
+) -> Result<Decision, String> {
+    // A broker that returns to a running cluster does so at once, whatever its folder has.
+    if let Err(StepError::Failed(reason)) = all_hold_clients(parts).await {
+        return Ok(Decision::Keep(reason));
+    }
+    if !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
+        return Err("a reload deletes topics, which delete.topic.enable=false forbids".into());
+    }
+    info!(target: LOGGER, "The seed has changed. Checking it before it replaces the data");
+    rehearse(parts, folder, topics).await.map_err(|reason| {
+        format!("{}. The cluster keeps its data", reason.trim_end_matches('.'))
+    })?;
+    cast(parts, own, own.digest).await?;
+    let Some(obstacle) = wait_for_votes(parts, own).await else { return Ok(Decision::Replace) };
+    // The mark may still come first. Once the withdrawal is in the log, it cannot.
+    cast(parts, own, WITHDRAWN).await?;
+    Ok(match ballot(&parts.controller.image(), own) {
+        Ballot::Closed => Decision::Replace,
+        _ => Decision::Keep(obstacle),
+    })
+}
+
+async fn all_hold_clients(parts: &BrokerParts) -> StepResult {
+    let asked = within(POLL_TIMEOUT, async { SeedWriter::new(parts).await.begin().await }).await;
+    match asked.unwrap_or(Err(StepError::Retry)) {
+        Err(StepError::Failed(_)) => Err(StepError::Failed("another broker serves clients".into())),
+        result => result,
+    }
+}
+
+/// Finds all that would make the load fail.
+async fn rehearse(
+    parts: &BrokerParts,
+    folder: &Arc<Folder>,
+    topics: &[TopicAtStart],
+) -> Result<(), String> {
+    let (controller, config) = (&parts.controller, parts.config.current());
+    wait_for_brokers(controller, &config, topics).await;
+    let command = RehearseSeed { topics: topics.iter().map(CreateTopic::from).collect() };
+    let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+    let results = until_decided(timeout, || controller.submit(command.clone())).await;
+    let results = results.map_err(|error| format!("the controller refuses its topics: {error}"))?;
+    let mut checks = Vec::new();
+    for (topic, result) in topics.iter().zip(results) {
+        let name = topic.name.clone();
+        let created = result.map_err(|error| {
+            folder.topic_error(&name, format!("topic {name} cannot be created: {error}"))
+        })?;
+        let own =
+            topic.settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
+        let own = own.collect();
+        let target = fill::target_for(&own, created.partitions, &config);
+        let target = target.ok_or_else(|| format!("topic {name} has invalid settings"))?;
+        checks.push((name, target, log_config(&own, &config).segment_bytes));
+    }
+    let (folder, now) = (Arc::clone(folder), parts.clock.wall());
+    on_thread(move || {
+        for (name, target, segment_bytes) in checks {
+            let Some(topic) = folder.topics.get(&name) else { continue };
+            let limit = segment_bytes.try_into().unwrap_or(usize::MAX);
+            folder.read_records(
+                topic,
+                target,
+                now,
+                &mut |chunk: Chunk| match chunk.largest_batch() > limit {
+                    true => Err(format!("a record of {} exceeds segment.bytes", chunk.name)),
+                    false => Ok(()),
+                },
+            )?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns when this node sees its vote, or the load.
+async fn cast(parts: &BrokerParts, own: Own<'_>, digest: &str) -> Result<(), String> {
+    let (key, value) = vote_setting(parts.node_id, parts.incarnation_id, digest);
+    let is_done = |image: &ClusterImage| {
+        stored(image, &key) == Some(&value) || ballot(image, own) == Ballot::Closed
+    };
+    let changes = memory::Changes::from_iter([(key.clone(), Some(value.clone()))]);
+    metadata::store_until(parts, &changes, &is_done).await
+}
+
+/// Returns why the load does not begin, or `None` when it has.
+async fn wait_for_votes(parts: &BrokerParts, own: Own<'_>) -> Option<String> {
+    let patience = parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+    let mut deadline = parts.clock.monotonic() + patience;
+    let mut images = parts.controller.watch();
+    let mut announced = None;
+    loop {
+        let image = parts.controller.image();
+        let state = ballot(&image, own);
+        let awaited = match state {
+            Ballot::Closed => return None,
+            Ballot::Against(node) => {
+                return Some(format!("node {node} has another folder, or has stopped waiting"));
+            }
+            Ballot::Lacks(node) | Ballot::Agreed(node) => node,
+        };
+        match all_hold_clients(parts).await {
+            Err(StepError::Failed(reason)) => return Some(reason),
+            // A refusal means that a vote was withdrawn, which the next image shows.
+            Ok(()) if state == Ballot::Agreed(own.node) => {
+                let mark = memory::beginning(&image, own.digest);
+                let _ = metadata::send_settings(&parts.controller, &mark).await;
+            }
+            // All are running, and one still checks a large folder.
+            Ok(())
+                if state == Ballot::Lacks(awaited)
+                    && image.brokers.values().all(|it| !it.fenced) =>
+            {
+                deadline = parts.clock.monotonic() + patience;
+            }
+            Ok(()) | Err(StepError::Retry) => {}
+        }
+        if parts.clock.monotonic() >= deadline {
+            return Some(format!("node {awaited} has not joined the reload"));
+        }
+        let changes = async { images.wait_for(|it| ballot(it, own) != state).await.is_ok() };
+        match within(POLL_INTERVAL, changes).await {
+            Some(false) => return Some("the metadata log is closed".to_owned()),
+            None if announced.replace(awaited) != Some(awaited) => {
+                info!(target: LOGGER, "Waiting for node {awaited} to join the reload of the seed");
+            }
+            _ => {}
+        }
+    }
+}
