@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use ottla_tools::folder::Folder;
 use tracing::warn;
 
-use super::{NodeSeed, fill, metadata, on_thread};
+use super::{NodeSeed, fill, fingerprint, metadata, on_thread};
 use crate::broker::BrokerParts;
 use crate::broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
 use crate::broker::steps::{StepError, StepResult};
@@ -35,6 +35,7 @@ impl NodeSeed {
         kind.check(parts).await?;
         let config = parts.config.current();
         let folder = self.read(&config).await.map_err(failed)?;
+        let print = fingerprint(&folder).await.map_err(failed)?;
         self.restore_schemas(&folder, kind).await.map_err(failed)?;
         let own = metadata::topics(&folder, &config);
         let others =
@@ -54,7 +55,7 @@ impl NodeSeed {
                             .await
                             .map_err(failed)?;
                     }
-                    return metadata::set_mark(parts, RESETTING, false).await.map_err(failed);
+                    return metadata::remember(parts, RESETTING, &print).await.map_err(failed);
                 }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(failed(reason)),
