@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn only_what_the_loader_reads_counts() {
         let first = fingerprint(&[], "\n");
-        assert_eq!(first.digest(), "GOLDEN", "clusters have stored it");
+        assert_eq!(first.digest(), "a313beaaaf837989", "clusters have stored it");
         let edits = [
             ("seed/topics.txt", "# reordered\nc\nb\na:2 segment.ms=2 retention.ms=1\n"),
             ("seed/offsets.csv", "\"h,;:=\",b,0,0\ng,a,1,0\ng,a,0,1\n"),
