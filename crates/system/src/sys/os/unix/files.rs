@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, DirEntry, File, Metadata};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Access, FlockOperation, access, fcntl_lock};
 use rustix::io::Errno;
@@ -73,6 +74,14 @@ pub fn id_at(path: &Path) -> io::Result<FileId> {
 
 fn id_in(metadata: Metadata) -> FileId {
     FileId { device: metadata.dev(), inode: metadata.ino() }
+}
+
+/// When the contents or attributes were last changed. Unlike the time of modification, no tool sets it.
+pub fn change_time(file: &File) -> io::Result<SystemTime> {
+    let metadata = file.metadata()?;
+    let seconds = Duration::from_secs(metadata.ctime().try_into().map_err(io::Error::other)?);
+    let time = seconds + Duration::from_nanos(metadata.ctime_nsec().unsigned_abs());
+    SystemTime::UNIX_EPOCH.checked_add(time).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// Total and usable bytes of a directory's volume.

@@ -8,6 +8,7 @@ use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
 use std::os::windows::io::{AsRawHandle as _, HandleOrInvalid, OwnedHandle};
 use std::path::Path;
 use std::ptr::null_mut;
+use std::time::{Duration, SystemTime};
 
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_DELETE_PENDING, ERROR_LOCK_VIOLATION, ERROR_NO_SYSTEM_RESOURCES,
@@ -15,8 +16,8 @@ use windows_sys::Win32::Foundation::{
     ERROR_USER_MAPPED_FILE, GENERIC_WRITE,
 };
 use windows_sys::Win32::Storage::FileSystem::{
-    DELETE, FILE_FLAG_BACKUP_SEMANTICS, FILE_SHARE_DELETE, FILE_SHARE_READ, FILE_SHARE_WRITE,
-    GetDiskFreeSpaceExW, ReOpenFile,
+    DELETE, FILE_BASIC_INFO, FILE_FLAG_BACKUP_SEMANTICS, FILE_SHARE_DELETE, FILE_SHARE_READ,
+    FILE_SHARE_WRITE, FileBasicInfo, GetDiskFreeSpaceExW, GetFileInformationByHandleEx, ReOpenFile,
 };
 
 use crate::sys::os::{FileId, OtherOwner};
@@ -127,6 +128,24 @@ pub fn id(file: &File) -> io::Result<FileId> {
 
 pub fn id_at(path: &Path) -> io::Result<FileId> {
     id(&open_with(path, 0)?)
+}
+
+/// An error on FAT, which has no such time.
+#[expect(unsafe_code, reason = "no library of ours has GetFileInformationByHandleEx")]
+pub fn change_time(file: &File) -> io::Result<SystemTime> {
+    /// Windows counts in 100 ns from the year 1601.
+    const UNIX_EPOCH: i64 = 116_444_736_000_000_000;
+    let mut info = FILE_BASIC_INFO::default();
+    let (handle, size) = (file.as_raw_handle(), size_of::<FILE_BASIC_INFO>() as u32);
+    // SAFETY: the handle is borrowed, and the result has a place of this class and size.
+    if unsafe { GetFileInformationByHandleEx(handle, FileBasicInfo, (&raw mut info).cast(), size) }
+        == 0
+    {
+        return Err(io::Error::last_os_error());
+    }
+    let ticks =
+        u64::try_from(info.ChangeTime.saturating_sub(UNIX_EPOCH)).map_err(io::Error::other)?;
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_nanos(ticks.saturating_mul(100)))
 }
 
 #[expect(unsafe_code, reason = "no library of ours has GetDiskFreeSpaceExW")]
