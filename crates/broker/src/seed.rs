@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource};
@@ -20,8 +21,9 @@ pub use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{Commit, Identity, PartitionCommit};
 use crate::coordinator::shard_of;
 use crate::error_code::partition_error;
-use crate::faults::FaultError;
 use crate::faults::actions::{ResetKind, topics};
+use crate::faults::loaded::Survey;
+use crate::faults::{FaultError, readers};
 use crate::network::client::NodeClients;
 use crate::partition::PartitionError;
 use crate::protocol::{ErrorCode, RawTaggedField};
@@ -97,6 +99,11 @@ enum Step {
     /// With the topics, partitions and offsets at which the seed ends.
     Replicate(Vec<(String, i32, i64)>),
     Sync,
+    /// Changes nothing; see [`readers::report`].
+    Report {
+        topics: Vec<String>,
+        with_groups: bool,
+    },
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -131,7 +138,8 @@ impl<'p> SeedWriter<'p> {
     /// Returns the offset of the first record, or without batches the end of the log.
     pub async fn append(&self, name: &TopicPartition, batches: Bytes) -> StepResult<i64> {
         let step = Step::Append(name.topic.to_string(), name.partition);
-        self.send(self.leader(&name.topic, name.partition)?, step, batches).await
+        let first = self.send(self.leader(&name.topic, name.partition)?, step, batches).await?;
+        serde_json::from_value(first).map_err(failed)
     }
 
     /// A group with members keeps its offsets.
@@ -142,7 +150,7 @@ impl<'p> SeedWriter<'p> {
     }
 
     /// Waits until consumers can read all that was appended, and it is on each replica's disk.
-    pub async fn finish(self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
+    pub async fn finish(&self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
         let ends = ends.iter().map(|(name, end)| (name.topic.to_string(), name.partition, *end));
         self.everywhere(Step::Replicate(ends.collect())).await?;
         self.everywhere(Step::Sync).await?;
@@ -152,19 +160,34 @@ impl<'p> SeedWriter<'p> {
             .ok_or(StepError::Retry)
     }
 
+    /// The state of these topics on all brokers. `with_groups` also asks where live groups have commits.
+    pub async fn survey(&self, topics: Vec<String>, with_groups: bool) -> StepResult<Survey> {
+        let step = Step::Report { topics, with_groups };
+        let mut reports = Vec::new();
+        for broker in self.brokers() {
+            let report = self.send(broker, step.clone(), Bytes::new()).await?;
+            reports.extend(serde_json::from_value::<Vec<_>>(report).map_err(failed)?);
+        }
+        let survey = Survey::new(self.parts.controller.image(), reports);
+        survey.has_brokers_of(&self.image).then_some(survey).ok_or(StepError::Retry)
+    }
+
+    fn brokers(&self) -> Vec<BrokerId> {
+        self.image.unfenced_brokers().map(|it| it.id).collect()
+    }
+
     fn leader(&self, topic: &str, partition: i32) -> StepResult<BrokerId> {
         self.image.partition(topic, partition).and_then(|it| it.leader).ok_or(StepError::Retry)
     }
 
     async fn everywhere(&self, step: Step) -> StepResult {
-        let brokers = Vec::from_iter(self.image.unfenced_brokers().map(|it| it.id));
-        for broker in brokers {
+        for broker in self.brokers() {
             self.send(broker, step.clone(), Bytes::new()).await?;
         }
         Ok(())
     }
 
-    async fn send(&self, broker: BrokerId, step: Step, batches: Bytes) -> StepResult<i64> {
+    async fn send(&self, broker: BrokerId, step: Step, batches: Bytes) -> StepResult<Value> {
         let order = Order { step, metadata_offset: self.image.offset.0 };
         if broker == self.parts.node_id {
             return carry_out(self.parts, order, batches).await;
@@ -194,8 +217,8 @@ pub async fn respond(parts: &BrokerParts, field: &RawTaggedField) -> Option<RawT
     Some(RawTaggedField { tag: TAG, data: serde_json::to_vec(&result).ok()?.into() })
 }
 
-/// The number only has a meaning for an append.
-async fn carry_out(parts: &BrokerParts, order: Order, batches: Bytes) -> StepResult<i64> {
+/// Only an append and a report have a result. Earlier releases expect a number from the others.
+async fn carry_out(parts: &BrokerParts, order: Order, batches: Bytes) -> StepResult<Value> {
     let work = async {
         applied(parts, Offset(order.metadata_offset)).await;
         match order.step {
@@ -203,12 +226,18 @@ async fn carry_out(parts: &BrokerParts, order: Order, batches: Bytes) -> StepRes
             Step::Begin => {
                 return Err(failed(format!("node {} serves clients already", parts.node_id)));
             }
-            Step::Append(topic, partition) => return append(parts, &topic, partition, &batches),
+            Step::Append(topic, partition) => {
+                return append(parts, &topic, partition, &batches).map(Value::from);
+            }
             Step::Commit(group, offsets) => commit(parts, group.into(), offsets).await?,
             Step::Replicate(ends) => replicate(parts, &ends).await?,
             Step::Sync => sync(parts).await?,
+            Step::Report { topics, with_groups } => {
+                let report = readers::report(parts, topics, with_groups).await?;
+                return serde_json::to_value(report).map_err(failed);
+            }
         }
-        Ok(0)
+        Ok(0.into())
     };
     within(TIMEOUT, Box::pin(work)).await.unwrap_or(Err(StepError::Retry))
 }

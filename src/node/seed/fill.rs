@@ -8,12 +8,13 @@ use tokio::sync::mpsc;
 
 use super::{metadata, on_thread, schemas};
 use crate::broker::BrokerParts;
+use crate::broker::faults::loaded::{LoadedTopics, Written};
 use crate::broker::seed::SeedWriter;
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::Config;
 use crate::config::topic::{Overrides, get, log_config};
-use crate::types::SortedMap;
+use crate::config::{Config, keys};
+use crate::types::{SortedMap, TopicPartition};
 
 /// With the delay, they outlast the session of a broker that has died.
 pub const ATTEMPTS: usize = 40;
@@ -29,17 +30,47 @@ pub struct Filled {
     pub warnings: Vec<String>,
 }
 
-/// At a reset, the registry that runs restores its schemas.
-pub async fn fill(
+/// What a load can leave out, and what it must know so that the next one can.
+pub struct Plan {
+    /// These have their records, and lack only the offsets of their groups.
+    pub spared: LoadedTopics,
+    /// See [`Folder::sources`].
+    pub sources: SortedMap<String, u64>,
+    /// The other topics were just created.
+    pub are_new: bool,
+    /// At a reset, the registry that runs restores its schemas.
+    pub writes_schemas: bool,
+}
+
+/// The first load.
+pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<Filled> {
+    let sources = sources(parts, folder).await;
+    let plan = Plan { spared: LoadedTopics::new(), sources, are_new: true, writes_schemas: true };
+    fill_as_planned(parts, folder, &plan).await
+}
+
+/// Empty on a broker that has no resets.
+pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<String, u64> {
+    if parts.faults.is_none() {
+        return SortedMap::new();
+    }
+    let (folder, now) = (Arc::clone(folder), parts.clock.wall());
+    on_thread(move || Ok(folder.sources(now))).await.unwrap_or_default()
+}
+
+pub async fn fill_as_planned(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
-    writes_schemas: bool,
+    plan: &Plan,
 ) -> StepResult<Filled> {
     metadata::create(parts, folder, metadata::offsets_topic(folder, parts).as_slice()).await?;
     let writer = SeedWriter::new(parts).await;
     let config = parts.config.current();
-    let targets = folder.topics.keys().map(|name| target(&writer.image, &config, name));
-    let targets: Vec<_> = targets.collect::<Option<_>>().ok_or(StepError::Retry)?;
+    let names = folder.topics.keys().filter(|name| !plan.spared.contains_key(*name));
+    let targets = names.map(|name| Some((name.clone(), target(&writer.image, &config, name)?)));
+    let targets: SortedMap<_, _> = targets.collect::<Option<_>>().ok_or(StepError::Retry)?;
+    let mut written =
+        SortedMap::from_iter(targets.keys().map(|it| (it.clone(), Written::default())));
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let now = parts.clock.wall();
     let source = Arc::clone(folder);
@@ -47,41 +78,74 @@ pub async fn fill(
         let sink =
             &mut |chunk| sender.blocking_send(chunk).map_err(|_| "the load has ended".to_owned());
         let mut warnings = Vec::new();
-        for (topic, target) in source.topics.values().zip(targets) {
-            warnings.extend(source.read_records(topic, target, now, sink)?);
+        for (name, target) in targets {
+            warnings.extend(source.read_records(&source.topics[&name], target, now, sink)?);
         }
         Ok(warnings)
     });
-    let mut offsets = SortedMap::<String, Vec<_>>::new();
-    let mut ends = SortedMap::new();
     let mut total = 0;
-    while let Some(Chunk { name, batches, records, groups }) = chunks.recv().await {
+    while let Some(Chunk { name, batches, records, newest, groups }) = chunks.recv().await {
         let first = writer.append(&name, batches).await?;
-        for (group, read) in groups {
-            offsets.entry(group).or_default().push((
-                name.topic.to_string(),
-                name.partition,
-                first + read,
-            ));
-        }
+        let Some(topic) = written.get_mut(&*name.topic) else { continue };
+        topic.add(name.partition, first, records);
+        // A record without a timestamp has got `now`, and must be as young after each reset.
+        topic.is_unique |= newest >= Some(now);
+        let commit = |(group, read)| (group, name.partition, first + read);
+        topic.commits.extend(groups.into_iter().map(commit));
         total += records as usize;
-        ends.insert(name, first + records);
     }
     let warnings = reading.await.map_err(StepError::Failed)?;
-    if writes_schemas {
+    if plan.writes_schemas {
         schemas::write(parts, folder).await?;
     }
-    let summary = summary(
-        folder.topics.len(),
-        folder.subjects.registry.subject_count(),
-        total,
-        offsets.len(),
-    );
-    for (group, offsets) in offsets {
-        writer.commit(&group, offsets).await?;
-    }
-    writer.finish(&ends).await?;
+    let spared = plan.spared.iter().map(|(name, topic)| (name, &topic.written));
+    let groups = finish(&writer, written.iter().chain(spared).collect()).await?;
+    let summary = summary(written.len(), folder.subjects.registry.subject_count(), total, groups);
+    remember(parts, &writer, folder, plan, written).await;
     Ok(Filled { summary, warnings })
+}
+
+/// Commits the offsets of groups, and returns the number of groups when all is on disk.
+async fn finish(writer: &SeedWriter<'_>, topics: Vec<(&String, &Written)>) -> StepResult<usize> {
+    let mut offsets = SortedMap::<&str, Vec<_>>::new();
+    let mut ends = SortedMap::new();
+    for (name, written) in topics {
+        for (group, partition, offset) in &written.commits {
+            offsets.entry(group).or_default().push((name.clone(), *partition, *offset));
+        }
+        for (partition, range) in &written.partitions {
+            ends.insert(TopicPartition::new(&**name, *partition), range.end);
+        }
+    }
+    let groups = offsets.len();
+    for (group, offsets) in offsets {
+        writer.commit(group, offsets).await?;
+    }
+    writer.finish(&ends).await.map(|()| groups)
+}
+
+/// Notes how the load leaves its topics. If that fails, the next reset loads them again.
+async fn remember(
+    parts: &BrokerParts,
+    writer: &SeedWriter<'_>,
+    folder: &Folder,
+    plan: &Plan,
+    written: SortedMap<String, Written>,
+) {
+    let Some(faults) = &parts.faults else { return };
+    let mut loaded = plan.spared.clone();
+    if let Ok(survey) = writer.survey(written.keys().cloned().collect(), false).await {
+        let default = parts.config.current().get(keys::NUM_PARTITIONS);
+        for (name, written) in written {
+            let Some(source) = plan.sources.get(&name) else { continue };
+            let line = &folder.topics[&name].definition;
+            let partitions = if line.partitions > 0 { line.partitions } else { default };
+            let created = plan.are_new.then_some(partitions);
+            let topic = survey.loaded(&writer.image, line, created, *source, written);
+            loaded.extend(topic.map(|topic| (name, Arc::new(topic))));
+        }
+    }
+    *faults.loaded.lock() = loaded;
 }
 
 fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {

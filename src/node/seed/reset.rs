@@ -1,13 +1,18 @@
 //! The reset of a seeded cluster, which runs on its active controller.
+//!
+//! It loads only the topics that may have changed; `faults::loaded` has the rules.
 
 use std::sync::{Arc, Weak};
 
 use ottla_tools::folder::Folder;
-use tracing::warn;
+use tracing::{info, warn};
 
-use super::{NodeSeed, fill, fingerprint, metadata, on_thread};
+use super::fill::{self, Plan};
+use super::{NodeSeed, fingerprint, metadata, on_thread};
 use crate::broker::BrokerParts;
 use crate::broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
+use crate::broker::faults::loaded::LoadedTopics;
+use crate::broker::seed::SeedWriter;
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::ConfigResource;
 use crate::config::seed::RESETTING;
@@ -16,6 +21,7 @@ use crate::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSe
 use crate::faults::FaultError;
 use crate::protocol::ApiError;
 use crate::sys::clock::sleep;
+use crate::types::SortedSet;
 
 /// Also in the log, since the caller may have stopped waiting.
 fn failed(reason: String) -> FaultError {
@@ -42,11 +48,14 @@ impl NodeSeed {
             config.topics_at_start().iter().filter(|it| !folder.topics.contains_key(&it.name));
         let topics = Vec::from_iter(own.iter().chain(others).cloned());
         metadata::set_mark(parts, RESETTING, true).await.map_err(failed)?;
+        let mut plan = plan(parts, &folder, kind).await;
         for _ in 0..fill::ATTEMPTS {
-            kind.run(parts, &topics).await?;
+            clear(parts, kind, &topics, &mut plan.spared).await?;
+            let changed = own.iter().filter(|it| !plan.spared.contains_key(&it.name));
+            let changed = Vec::from_iter(changed.cloned());
             let refill = async {
-                restore_definitions(parts, &own).await?;
-                fill::fill(parts, &folder, false).await
+                restore_definitions(parts, &changed).await?;
+                fill::fill_as_planned(parts, &folder, &plan).await
             };
             match refill.await {
                 Ok(_) => {
@@ -55,6 +64,7 @@ impl NodeSeed {
                             .await
                             .map_err(failed)?;
                     }
+                    info!("Loaded {} of the seed's {} topics again", changed.len(), own.len());
                     return metadata::remember(parts, RESETTING, &print).await.map_err(failed);
                 }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
@@ -74,6 +84,43 @@ impl NodeSeed {
         on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Whole))
             .await
     }
+}
+
+/// Spares, for now, the topics for which the folder has the same as at their load.
+async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> Plan {
+    let sources = fill::sources(parts, folder).await;
+    let mut spared = parts.faults.as_ref().map(|it| it.loaded.lock().clone()).unwrap_or_default();
+    spared.retain(|name, topic| sources.get(name).is_some_and(|source| topic.is_from(*source)));
+    Plan { spared, sources, are_new: kind == ResetKind::Whole, writes_schemas: false }
+}
+
+/// The usual reset, for all but those of `spared` that are unchanged both before and after it.
+async fn clear(
+    parts: &Arc<BrokerParts>,
+    kind: ResetKind,
+    topics: &[TopicAtStart],
+    spared: &mut LoadedTopics,
+) -> Result<(), FaultError> {
+    retain_unchanged(parts, kind, spared).await;
+    loop {
+        let names: SortedSet<_> = spared.keys().cloned().collect();
+        kind.run_sparing(parts, topics, &names).await?;
+        // An aborted transaction writes markers, and clients go on meanwhile.
+        retain_unchanged(parts, kind, spared).await;
+        if spared.len() == names.len() {
+            return Ok(());
+        }
+    }
+}
+
+async fn retain_unchanged(parts: &BrokerParts, kind: ResetKind, topics: &mut LoadedTopics) {
+    if topics.is_empty() {
+        return;
+    }
+    let writer = SeedWriter::new(parts).await;
+    let names = topics.keys().cloned().collect();
+    let survey = writer.survey(names, kind == ResetKind::KeepingTopics).await;
+    topics.retain(|_, topic| survey.as_ref().is_ok_and(|it| it.can_spare(topic, kind)));
 }
 
 /// A topic that was kept can have other settings, or have been created again with fewer partitions.

@@ -218,5 +218,5 @@ async fn attempt(
     metadata::set_mark(parts, RESETTING, false).await.map_err(StepError::Failed)?;
     info!("Creating the {} topics of the seed", topics.len());
     metadata::create(parts, folder, topics).await?;
-    fill::fill(parts, folder, true).await
+    fill::fill(parts, folder).await
 }

@@ -8,7 +8,9 @@ pub mod apis;
 pub mod emptied;
 mod handle;
 pub mod json;
+pub mod loaded;
 pub mod names;
+pub mod readers;
 pub mod recent;
 pub mod rule;
 pub mod rule_set;
@@ -39,6 +41,9 @@ pub struct FaultState {
     emptied: Mutex<emptied::Emptied>,
     /// Where the records of the last load of a seed end, by topic and partition.
     pub(crate) seed_ends: Mutex<HashMap<(TopicId, i32), Offset>>,
+    /// The topics that this node has loaded from a seed, and that a reset may spare.
+    pub loaded: Mutex<loaded::LoadedTopics>,
+    read_topics: Mutex<readers::ReadTopics>,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -63,6 +68,8 @@ impl FaultState {
                 is_armed: false.into(),
                 emptied: Mutex::default(),
                 seed_ends: Mutex::default(),
+                loaded: Mutex::default(),
+                read_topics: Mutex::default(),
                 recent,
                 stopping,
             })

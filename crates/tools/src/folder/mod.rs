@@ -8,6 +8,7 @@ mod chunks;
 mod fingerprint;
 pub(crate) mod names;
 mod records;
+mod sources;
 pub(crate) mod subjects;
 #[cfg(test)]
 mod tests;

@@ -14,13 +14,13 @@ use super::topics::restore_topics_at_start;
 use super::{FaultError, TIMEOUT, applied, in_time, leftovers, logs};
 use crate::BrokerParts;
 use crate::config::topics_at_start::TopicAtStart;
-use crate::faults::emptied;
+use crate::faults::{emptied, readers};
 use crate::log_manager::LogStore;
 use crate::network::client::NodeClients;
 use crate::protocol::RawTaggedField;
 use crate::steps::{self, StepError, StepResult, keeps_leaders};
 use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedSet};
 
 /// The tagged field of DescribeCluster with an `Order` or its `StepResult` as JSON.
 pub const RESET_TAG: u32 = 10_010;
@@ -41,18 +41,22 @@ enum Step {
     Finish,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 struct Order {
     step: Step,
     /// The broker must know these metadata, or it could overlook a partition that it leads.
     metadata_offset: i64,
+    /// The topics that keep their records.
+    #[serde(default)]
+    spared: Vec<String>,
 }
 
-/// Deletes all records, open transactions, and groups without connected members.
+/// Deletes all records but those of `spared`, open transactions, and groups without connected members.
 /// Creates those of `topics` that are missing.
 pub async fn reset_keeping_topics(
     parts: &Arc<BrokerParts>,
     topics: &[TopicAtStart],
+    spared: &SortedSet<String>,
 ) -> Result<(), FaultError> {
     let cause =
         "a broker does not respond, or a partition has no leader or too few replicas in sync";
@@ -62,7 +66,7 @@ pub async fn reset_keeping_topics(
     in_time(cause, async {
         loop {
             restore_topics_at_start(parts, topics).await?;
-            match all_steps(parts, &clients).await {
+            match all_steps(parts, &clients, spared).await {
                 Ok(()) => break,
                 Err(StepError::Retry) => sleep(RESTART_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(FaultError::Conflict(reason)),
@@ -74,16 +78,21 @@ pub async fn reset_keeping_topics(
     .await
 }
 
-async fn all_steps(parts: &Arc<BrokerParts>, clients: &Arc<NodeClients>) -> StepResult {
+async fn all_steps(
+    parts: &Arc<BrokerParts>,
+    clients: &Arc<NodeClients>,
+    spared: &SortedSet<String>,
+) -> StepResult {
     let image = parts.controller.image();
     for step in [Step::Begin, Step::Transactions, Step::Groups, Step::Records, Step::Finish] {
         if !keeps_leaders(&image, &parts.controller.image()) {
             return Err(StepError::Retry);
         }
-        let order = Order { step, metadata_offset: image.offset.0 };
+        let spared = spared.iter().cloned().collect();
+        let order = Order { step, metadata_offset: image.offset.0, spared };
         let mut brokers = JoinSet::new();
         for broker in image.unfenced_brokers() {
-            brokers.spawn(send(Arc::clone(parts), Arc::clone(clients), broker.id, order));
+            brokers.spawn(send(Arc::clone(parts), Arc::clone(clients), broker.id, order.clone()));
         }
         brokers.join_all().await.into_iter().collect::<StepResult>()?;
     }
@@ -126,6 +135,7 @@ pub async fn respond_to_reset(
 
 async fn carry_out(parts: &Arc<BrokerParts>, order: Order) -> StepResult {
     applied(parts, Offset(order.metadata_offset)).await;
+    let spared = SortedSet::from_iter(order.spared);
     match order.step {
         Step::Begin => {}
         Step::Transactions => leftovers::end_transactions(parts).await?,
@@ -133,9 +143,10 @@ async fn carry_out(parts: &Arc<BrokerParts>, order: Order) -> StepResult {
             leftovers::delete_abandoned_groups(parts).await?;
             emptied::begin(parts, TIMEOUT);
         }
-        Step::Records => logs::delete_all_records(parts).await?,
+        Step::Records => logs::delete_all_records(parts, &spared).await?,
         Step::Finish => {
             emptied::finish(parts);
+            readers::forget(parts, &spared);
             logs::on_disk(parts, LogStore::write_log_starts_now).await?;
             leftovers::raise_commits(parts).await?;
         }

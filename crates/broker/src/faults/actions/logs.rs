@@ -16,7 +16,7 @@ use crate::other_replicas::OtherReplicas;
 use crate::steps::{StepError, StepResult, committed};
 use crate::sys::clock::{sleep, within};
 use crate::sys::tasks::blocking;
-use crate::types::{Offset, Sort as _, TopicPartition};
+use crate::types::{Offset, Sort as _, SortedSet, TopicPartition};
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
 const MIN_AGE: Duration = Duration::from_millis(2);
@@ -81,12 +81,17 @@ pub async fn run_compaction(
 }
 
 /// Empties the partitions that this node leads, and waits until their followers have done so.
-pub(super) async fn delete_all_records(parts: &BrokerParts) -> StepResult {
+pub(super) async fn delete_all_records(
+    parts: &BrokerParts,
+    spared: &SortedSet<String>,
+) -> StepResult {
     let config = parts.config.current();
     let mut led = parts.partitions.online();
     led.retain(|replica| {
         let topic = &replica.name().topic;
-        replica.is_leader() && !is_internal(topic) && !survives_reset(&config, topic)
+        let stays =
+            is_internal(topic) || survives_reset(&config, topic) || spared.contains(&**topic);
+        replica.is_leader() && !stays
     });
     within(PEER_TIMEOUT, committed(&led)).await.ok_or(StepError::Retry)?;
     let names: Vec<_> = led.iter().map(|replica| replica.name().clone()).collect();

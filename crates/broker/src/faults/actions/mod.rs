@@ -26,7 +26,7 @@ use crate::protocol::messages::describe_quorum_request::{
 };
 use crate::steps::applied;
 use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset, Sort as _};
+use crate::types::{BrokerId, Offset, Sort as _, SortedSet};
 
 /// Maximum duration of an action. The HTTP server gives up later, with a less helpful error.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,10 +53,20 @@ impl ResetKind {
         parts: &Arc<BrokerParts>,
         topics: &[TopicAtStart],
     ) -> Result<(), FaultError> {
+        self.run_sparing(parts, topics, &SortedSet::new()).await
+    }
+
+    /// As [`Self::run`], but the topics `spared` stay as they are. Their groups and transactions do not.
+    pub async fn run_sparing(
+        self,
+        parts: &Arc<BrokerParts>,
+        topics: &[TopicAtStart],
+        spared: &SortedSet<String>,
+    ) -> Result<(), FaultError> {
         self.check(parts).await?;
         match self {
-            Self::Whole => topics::reset(parts, topics).await,
-            Self::KeepingTopics => keep_topics::reset_keeping_topics(parts, topics).await,
+            Self::Whole => topics::reset(parts, topics, spared).await,
+            Self::KeepingTopics => keep_topics::reset_keeping_topics(parts, topics, spared).await,
         }
     }
 }

@@ -28,7 +28,7 @@ use crate::seed::is_seeded_controller;
 use crate::sys::clock::{sleep, within};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::blocking;
-use crate::types::{BrokerId, Sort as _, TopicId};
+use crate::types::{BrokerId, Sort as _, SortedSet, TopicId};
 use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
 
 const NO_QUORUM: &str = "the controllers have no majority";
@@ -59,17 +59,21 @@ impl ResetKind {
     }
 }
 
-/// Deletes all topics but those of `survives_reset`, and creates `topics` again.
+/// Deletes all topics but those of `survives_reset` and `spared`, and creates `topics` again.
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
-pub async fn reset(parts: &Arc<BrokerParts>, topics: &[TopicAtStart]) -> Result<(), FaultError> {
+pub async fn reset(
+    parts: &Arc<BrokerParts>,
+    topics: &[TopicAtStart],
+    spared: &SortedSet<String>,
+) -> Result<(), FaultError> {
     in_time(NO_QUORUM, async {
         let (mut deleted, mut created) = (HashSet::default(), HashSet::default());
         // Repeated if a client has created one of the topics first, with other settings.
         loop {
             check_active(parts).await?;
-            match replace_topics(parts, topics, &mut deleted, &mut created).await {
+            match replace_topics(parts, topics, spared, &mut deleted, &mut created).await {
                 Ok(()) => break,
                 Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
                 Err(error) => check_retriable(&error).await?,
@@ -104,12 +108,14 @@ pub fn survives_reset(config: &Config, topic: &str) -> bool {
 async fn replace_topics(
     parts: &BrokerParts,
     at_start: &[TopicAtStart],
+    spared: &SortedSet<String>,
     deleted: &mut HashSet<TopicId>,
     created: &mut HashSet<TopicId>,
 ) -> Result<(), ApiError> {
     let (config, image) = (parts.config.current(), parts.controller.image());
     let mut old: Vec<_> = image.topics.values().collect();
-    old.retain(|topic| !survives_reset(&config, &topic.name));
+    let stays = |name: &str| survives_reset(&config, name) || spared.contains(name);
+    old.retain(|topic| !stays(&topic.name));
     // Transactions end first, so that they write no markers to the new topics.
     old.order_by_key(|topic| !is_internal(&topic.name));
     deleted.extend(old.iter().map(|topic| topic.id));
@@ -120,9 +126,7 @@ async fn replace_topics(
         parts.controller.submit(DeleteTopics(ids)).await?;
     }
     let mut wanted: Vec<_> = at_start.iter().map(CreateTopic::from).collect();
-    wanted.retain(|topic| {
-        !survives_reset(&config, &topic.name) || image.topic(&topic.name).is_none()
-    });
+    wanted.retain(|topic| !stays(&topic.name) || image.topic(&topic.name).is_none());
     create_topics(parts, wanted, created).await
 }
 

@@ -1,0 +1,135 @@
+//! Notes which topics the clients of a seeded broker read, and reports on topics for [`super::loaded`].
+//!
+//! A consumer needs no group, and keeps its position while it is paused or disconnected. So a topic
+//! counts as read from the first request that could give a position until it is emptied.
+
+use std::sync::Arc;
+
+use ottla_groups::Kind;
+
+use super::loaded::{Readers, Replica, TopicReport};
+use crate::BrokerParts;
+use crate::cluster::ClusterImage;
+use crate::coordinator::group::command::{FetchOffsets, List};
+use crate::partition::Partition;
+use crate::protocol::apis::Api;
+use crate::steps::StepResult;
+use crate::sys::hash::HashMap;
+use crate::types::{SortedMap, SortedSet, TopicId};
+
+/// It has no more entries than the cluster has had topics and replicas at a time.
+#[derive(Debug, Default)]
+pub(super) struct ReadTopics {
+    requested: HashMap<TopicId, Readers>,
+    /// The bytes that each replica had sent to consumers when it was emptied. A fetch that has waited
+    /// since before then gets the new records without another request.
+    sent: HashMap<(TopicId, i32), u64>,
+}
+
+/// For each topic of a client's request.
+pub fn note_request(parts: &BrokerParts, api: Api, topic: Option<&str>) {
+    let readers = match api {
+        Api::Fetch | Api::ListOffsets | Api::OffsetFetch => Readers::Consumers,
+        Api::ShareFetch => Readers::ShareGroups,
+        _ => return,
+    };
+    let (Some(faults), Some(_), Some(name)) = (&parts.faults, parts.seed.get(), topic) else {
+        return;
+    };
+    let requested = &mut faults.read_topics.lock().requested;
+    // Under the lock, so that it has each topic that is noted and not deleted.
+    let image = parts.image.borrow();
+    let Some(topic) = image.topic(name) else { return };
+    let known = requested.entry(topic.id).or_default();
+    *known = readers.max(*known);
+    if requested.len() > image.topics.len() {
+        requested.retain(|id, _| image.topic_by_id(*id).is_some());
+    }
+}
+
+/// After all topics but `spared` were emptied: no position is past their new starts.
+pub(super) fn forget(parts: &BrokerParts, spared: &SortedSet<String>) {
+    let Some(faults) = &parts.faults else { return };
+    let image = Arc::clone(&parts.image.borrow());
+    let is_spared = |id| image.topic_by_id(id).is_some_and(|it| spared.contains(&*it.name));
+    let mut emptied = Vec::new();
+    for replica in parts.partitions.online() {
+        if let Some(topic) = image.topic(&replica.name().topic).filter(|it| !is_spared(it.id)) {
+            let sent = replica.figures().traffic.bytes_out;
+            emptied.push(((topic.id, replica.name().partition), sent));
+        }
+    }
+    let mut read = faults.read_topics.lock();
+    read.requested.retain(|id, _| is_spared(*id));
+    read.sent.retain(|(id, _), _| is_spared(*id));
+    read.sent.extend(emptied);
+}
+
+/// What this broker knows of these topics. `with_groups` also counts the commits of groups with members.
+pub(crate) async fn report(
+    parts: &BrokerParts,
+    topics: Vec<String>,
+    with_groups: bool,
+) -> StepResult<Vec<(String, TopicReport)>> {
+    let image = Arc::clone(&parts.image.borrow());
+    let committed =
+        if with_groups { of_live_groups(parts, &image).await? } else { SortedSet::new() };
+    let mut reports =
+        SortedMap::from_iter(topics.into_iter().map(|it| (it, TopicReport::default())));
+    let mut sent = Vec::new();
+    for partition in parts.partitions.online() {
+        let name = partition.name();
+        if let Some(report) = reports.get_mut(&*name.topic) {
+            report.replicas.push(replica(parts, &partition));
+            sent.push((name.clone(), partition.figures().traffic.bytes_out));
+        }
+    }
+    // A broker without failures on demand refuses each reset.
+    let Some(faults) = &parts.faults else { return Ok(Vec::new()) };
+    let read = faults.read_topics.lock();
+    for (name, bytes) in sent {
+        let key = image.topic(&name.topic).map(|it| (it.id, name.partition));
+        if bytes != key.and_then(|key| read.sent.get(&key).copied()).unwrap_or(0)
+            && let Some(report) = reports.get_mut(&*name.topic)
+        {
+            report.readers = Readers::Consumers;
+        }
+    }
+    for (name, report) in &mut reports {
+        let requested = image.topic(name).and_then(|it| read.requested.get(&it.id)).copied();
+        let of_group = committed.contains(&**name).then_some(Readers::Consumers);
+        report.readers = requested.into_iter().chain(of_group).fold(report.readers, Ord::max);
+    }
+    Ok(reports.into_iter().collect())
+}
+
+fn replica(parts: &BrokerParts, partition: &Partition) -> Replica {
+    let figures = partition.figures();
+    let offsets = figures.offsets;
+    let is_compacted = partition.in_log(|log| log.marks().cleaned_to()) > Some(offsets.log_start);
+    // A follower learns of the high watermark later.
+    let is_readable = !figures.is_leader || offsets.last_stable == offsets.log_end;
+    Replica {
+        partition: figures.name.partition,
+        node: parts.node_id.0,
+        offsets: offsets.log_start.0..offsets.log_end.0,
+        bytes: figures.size,
+        segments: figures.segments,
+        is_intact: figures.is_online && !figures.is_damaged && !is_compacted && is_readable,
+    }
+}
+
+/// The topics in which groups with members have commits. Those outlast a reset that keeps topics.
+async fn of_live_groups(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+) -> StepResult<SortedSet<Arc<str>>> {
+    let mut topics = SortedSet::new();
+    let listed = parts.groups.submit_to_all(image, || List).await?.into_iter().flatten();
+    for listing in listed.filter(|it| it.members > 0 && it.kind != Kind::Share) {
+        let fetch = FetchOffsets { group: listing.group.clone(), partitions: None };
+        let commits = parts.groups.submit(image, &listing.group, fetch).await??;
+        topics.extend(commits.into_iter().map(|it| it.topic));
+    }
+    Ok(topics)
+}

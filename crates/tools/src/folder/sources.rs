@@ -1,0 +1,76 @@
+//! Tells whether the folder still has the same for a topic, without reading its records.
+//!
+//! As git does, it goes by a file's identity, size and times. The time of the last change is one that
+//! no tool can set, so a copy that keeps size and modification time is noticed too.
+
+use std::fs::File;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use super::{Folder, Topic};
+use crate::sys::os::files;
+use crate::types::{SortedMap, Timestamp};
+
+/// Two changes within one tick of a file system's clock get the same time, so a younger file proves nothing.
+const TICK: Duration = Duration::from_millis(50);
+/// Of file systems that store no fractions of seconds.
+const COARSE_TICK: Duration = Duration::from_secs(3);
+
+impl Folder {
+    /// For each topic, a number that changes with all that decides its contents. It holds only in this process,
+    /// and for records that are read after this call. A topic has none if its next change could go unnoticed.
+    pub fn sources(&self, now: Timestamp) -> SortedMap<String, u64> {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now.0.try_into().unwrap_or(0));
+        // Records can use any schema.
+        let mut schemas = DefaultHasher::new();
+        self.subjects.registry.records().for_each(|record| record.hash(&mut schemas));
+        self.subjects.messages.hash(&mut schemas);
+        let of_topic =
+            |(name, topic): (&String, _)| Some((name.clone(), source(topic, &schemas, now)?));
+        self.topics.iter().filter_map(of_topic).collect()
+    }
+}
+
+fn source(topic: &Topic, schemas: &DefaultHasher, now: SystemTime) -> Option<u64> {
+    let mut hasher = schemas.clone();
+    let line = &topic.definition;
+    (line.partitions, line.replication_factor, &line.settings, &topic.records).hash(&mut hasher);
+    for row in &topic.offsets {
+        (&row.group, row.name.partition, row.offset).hash(&mut hasher);
+    }
+    if let Some(path) = &topic.records {
+        hash_version(path, &mut hasher, now)?;
+    }
+    Some(hasher.finish())
+}
+
+fn hash_version(path: &Path, hasher: &mut DefaultHasher, now: SystemTime) -> Option<()> {
+    // Opening a named pipe would wait. Opening a file makes NFS ask its server.
+    let file = path.is_file().then(|| File::open(path))?.ok()?;
+    let metadata = file.metadata().ok()?;
+    let (modified, changed) = (metadata.modified().ok()?, files::change_time(&file).ok()?);
+    (files::id(&file).ok()?, metadata.len(), modified, changed).hash(hasher);
+    is_settled(changed.max(modified), now).then_some(())
+}
+
+fn is_settled(changed: SystemTime, now: SystemTime) -> bool {
+    let has_fraction =
+        changed.duration_since(SystemTime::UNIX_EPOCH).is_ok_and(|it| it.subsec_nanos() > 0);
+    now.duration_since(changed).is_ok_and(|age| age > if has_fraction { TICK } else { COARSE_TICK })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_proves_nothing_within_a_tick_of_its_change() {
+        let at = |millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
+        let cases =
+            [(1001, 1020, false), (1001, 1100, true), (2000, 3900, false), (2000, 5100, true)];
+        for (changed, now, expected) in cases.into_iter().chain([(9001, 1000, false)]) {
+            assert_eq!(is_settled(at(changed), at(now)), expected, "{changed} at {now}");
+        }
+    }
+}
