@@ -64,7 +64,8 @@ async fn for_other_node(
     request: &DescribeClusterRequest,
 ) -> Option<RawTaggedField> {
     let is_query = |it: &&RawTaggedField| {
-        it.tag == seed::TAG || it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES
+        matches!(it.tag, seed::TAG | RESET_TAG)
+            || it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES
     };
     let query = request.unknown_tagged_fields.iter().find(is_query)?;
     context

@@ -31,6 +31,7 @@ use super::{Call, FREE_MEMORY, serve};
 use crate::broker::events::Event;
 use crate::broker::faults::FaultState;
 use crate::broker::faults::apis::is_client_id_of_nodes;
+use crate::broker::faults::readers::note_request;
 use crate::broker::faults::recent::Summary;
 use crate::broker::faults::rule::{Effect, Part};
 use crate::broker::faults::rule_set::{Candidate, Hit};
@@ -159,7 +160,11 @@ fn decide(
 ) -> Plan {
     let context = call.context();
     let image = context.image();
-    request.for_each_part(&mut |part| entry.summary.note(named(&image, part)));
+    request.for_each_part(&mut |part| {
+        let part = named(&image, part);
+        entry.summary.note(part);
+        note_request(&call.parts, context.api, part.topic);
+    });
     if !state.is_armed() {
         return Plan::Serve(None);
     }
