@@ -23,6 +23,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             Set.of("org.opentest4j.TestAbortedException", "org.junit.internal.AssumptionViolatedException", "org.testng.SkipException");
 
     private final BrokerProcess process;
+    private final ClassPathSeeds seeds;
     private final boolean isCluster;
     private final String authorization;
     private final TestWindow window;
@@ -30,8 +31,9 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     /** Null until the broker is closed. */
     private volatile String finalReport;
 
-    private OttlaBroker(BrokerProcess process, boolean isCluster, String authorization) {
+    private OttlaBroker(BrokerProcess process, ClassPathSeeds seeds, boolean isCluster, String authorization) {
         this.process = process;
+        this.seeds = seeds;
         this.isCluster = isCluster;
         this.authorization = authorization;
         this.window = new TestWindow(process, authorization);
@@ -194,6 +196,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             finalReport = report();
         } finally {
             process.stop();
+            seeds.close();
         }
     }
 
@@ -234,6 +237,9 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
 
     /** What to start: by default one broker without topics. */
     public static final class Builder {
+        private static final String SEED_FLAG = "--seed";
+        private static final String SEED_SETTING = "ottla.seed.dir";
+
         private final Map<String, Object> settings = new LinkedHashMap<>(Map.of("ottla.faults.enable", true));
         private final List<String> topics = new ArrayList<>();
         private final Map<String, String> flags = new LinkedHashMap<>();
@@ -283,7 +289,12 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
 
         /** Starts with the topics, schemas and records of this folder, as {@code ottla --seed} does. */
         public Builder withSeed(Path folder) {
-            flags.put("--seed", folder.toString());
+            return withSeed(folder.toString());
+        }
+
+        /** The same for a path, or for a folder on the class path, also in a jar: {@code "classpath:kafka"}. */
+        public Builder withSeed(String folder) {
+            flags.put(SEED_FLAG, folder);
             return this;
         }
 
@@ -328,7 +339,15 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             for (String topic : topics) {
                 overrides.merge("ottla.create.topics", topic, (earlier, next) -> earlier + "," + next);
             }
+            var seeds = new ClassPathSeeds();
             try {
+                Map<String, String> given = new LinkedHashMap<>(flags);
+                if (flags.containsKey(SEED_FLAG)) {
+                    given.put(SEED_FLAG, seeds.folder(flags.get(SEED_FLAG)));
+                }
+                if (settings.containsKey(SEED_SETTING)) {
+                    overrides.put(SEED_SETTING, seeds.folder(String.valueOf(settings.get(SEED_SETTING))));
+                }
                 List<String> command = new ArrayList<>(List.of(Binary.find()));
                 command.addAll(subcommand);
                 command.add("--port=" + port);
@@ -340,12 +359,13 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 if (schemaRegistry) {
                     command.add("--schema-registry");
                 }
-                flags.forEach((flag, value) -> command.add(flag + "=" + value));
+                given.forEach((flag, value) -> command.add(flag + "=" + value));
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));
                 BrokerProcess process = BrokerProcess.start(command, START_TIMEOUT);
                 process.logWarnings();
-                return new OttlaBroker(process, !subcommand.isEmpty(), authorization);
+                return new OttlaBroker(process, seeds, !subcommand.isEmpty(), authorization);
             } catch (IOException error) {
+                seeds.close();
                 throw new UncheckedIOException(error.getMessage(), error);
             }
         }

@@ -65,7 +65,13 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
         return this;
     }
 
-    /** See {@link OttlaBroker.Builder#withSeed}. */
+    /** See {@link OttlaBroker.Builder#withSeed(String)}. */
+    public OttlaExtension withSeed(String folder) {
+        builder().withSeed(folder);
+        return this;
+    }
+
+    /** See {@link OttlaBroker.Builder#withSeed(Path)}. */
     public OttlaExtension withSeed(Path folder) {
         builder().withSeed(folder);
         return this;

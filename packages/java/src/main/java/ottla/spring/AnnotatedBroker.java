@@ -3,7 +3,6 @@ package ottla.spring;
 import java.io.IOException;
 import java.io.StringReader;
 import java.io.UncheckedIOException;
-import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
@@ -47,7 +46,7 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
             builder.withSchemaRegistry();
         }
         if (!annotation.seed().isEmpty()) {
-            builder.withSeed(Path.of(placeholders.apply(annotation.seed())));
+            builder.withSeed(placeholders.apply(annotation.seed()));
         }
         if (!annotation.saslSsl().isEmpty()) {
             builder.withSaslSsl(placeholders.apply(annotation.saslSsl()));

@@ -37,7 +37,7 @@ public @interface EmbeddedOttla {
     /** Serves clients at localhost:PORT; in a cluster, node 1 does. Unlike with {@link #ports}, the other nodes have free ports. */
     int port() default 0;
 
-    /** The path of a folder with topics, schemas and records to start with, as for {@code ottla --seed}. Can have placeholders. */
+    /** A folder with topics, schemas and records to start with: a path, or {@code "classpath:kafka"}. Can have placeholders. */
     String seed() default "";
 
     /** {@code "USER:PASSWORD"}. Adds a listener with SASL_SSL, and sets Spring's properties for it. Can have placeholders. */

@@ -75,6 +75,19 @@ class ConstructedBrokerTest {
         }
     }
 
+    @Test
+    void aSystemPropertyNamesASeedOnTheClassPath() {
+        var broker = new EmbeddedKafkaKraftBroker(1, 1);
+        System.setProperty("ottla.adapter.seed", "classpath:kafka");
+        try {
+            broker.afterPropertiesSet();
+            assertThat(broker.addTopicsWithResults("seeded").get("seeded")).hasMessageContaining("already exists");
+        } finally {
+            System.clearProperty("ottla.adapter.seed");
+            broker.destroy();
+        }
+    }
+
     private static String rebalanceDelay(Map<String, String> properties) throws Exception {
         var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperties(properties);
         broker.afterPropertiesSet();
