@@ -96,6 +96,7 @@ impl Broker {
             ("Clients", files.java_file.display().to_string()),
             ("Clients", files.librdkafka_file.display().to_string()),
             ("CA", files.ca_file.display().to_string()),
+            ("CA", files.truststore_file().display().to_string()),
         ];
         let config = self.config();
         let all = config.node().listeners.iter().chain(&config.node().controller_listeners);

@@ -70,6 +70,15 @@ def with_mechanism(file: str | Path, mechanism: str) -> Path:
     return copy
 
 
+def with_truststore(listener: dict[str, str], *lines: str) -> Path:
+    """The settings of an application that has a truststore and its password."""
+    store = Path(listener["ca_file"]).with_name("sasl-ssl-ca.p12")
+    copy = with_lines(listener["java_file"])
+    own = [f"ssl.truststore.location={store}", "ssl.truststore.password=changeit", *lines]
+    copy.write_text(re.sub(r"(?m)^ssl\.truststore.*\n", "", copy.read_text()) + "\n".join(own))
+    return copy
+
+
 def topics(file: str | Path, *options: str) -> str:
     return ottla("topics", "--list", "--command-config", file, *options)
 
@@ -134,15 +143,19 @@ def only_a_new_host_or_damage_changes_the_ca(directory: Path) -> None:
     ca = ca_file.read_text()
     # What a kill between two files can leave.
     ca_file.rename(directory / "data/sasl-ssl.tmp")
+    # Earlier releases did not write it.
+    ca_file.with_suffix(".p12").unlink()
     with node(directory, login="app:new") as started:
         listener = started["sasl_ssl"]
         require(ca_file.read_text() == ca, "the CA has changed")
+        expect("^orders", topics(with_truststore(listener)))
         for mechanism in MECHANISMS:
             expect("^orders", topics(with_mechanism(listener["java_file"], mechanism)))
             expect("Authentication failed", topics(with_mechanism(old_file, mechanism), "--bootstrap-server", listener["bootstrap_servers"]))
     for reason in "not valid for kafka.test", "damaged":
         with node(directory, "--override=ottla.sasl.ssl.hosts=localhost,kafka.test") as started:
             require(certificate(started["sasl_ssl"], "kafka.test"), "the new name is missing")
+            expect("^orders", topics(with_truststore(started["sasl_ssl"])))
         expect(f"WARN.*replaced, because it is {reason}", (directory / "log").read_text())
         os.truncate(directory / "data/sasl-ssl-server.pem", 900)
 
@@ -167,7 +180,7 @@ def the_image_takes_a_variable(directory: Path) -> None:
 
 
 def a_command_gets_variables_and_a_cluster_refuses(_directory: Path) -> None:
-    script = ('ls "$OTTLA_SASL_SSL_CA_FILE" "$OTTLA_SASL_SSL_LIBRDKAFKA_FILE" && '
+    script = ('ls "$OTTLA_SASL_SSL_CA_FILE" "$OTTLA_SASL_SSL_TRUSTSTORE_FILE" "$OTTLA_SASL_SSL_LIBRDKAFKA_FILE" && '
               '"$0" topics create made -b "$KAFKA_BOOTSTRAP_SERVERS" && "$0" schemas list; false')
     expect("(?s)Created topic made.*SUBJECT.*The broker's report",
            ottla("run", "--port=0", "--schema-registry", f"--sasl-ssl=app:{PASSWORD}", "--", "sh", "-c", script, software.ottla()))
@@ -184,6 +197,19 @@ def java_takes_its_file(directory: Path) -> None:
             output(*software.kafka_command("org.apache.kafka.tools.ConsoleProducer", *options), text=f"{mechanism}\n")
         consumer = software.kafka_command("org.apache.kafka.tools.consumer.ConsoleConsumer", *options, "--from-beginning", "--max-messages", 3)
         expect("\n".join(MECHANISMS), output(*consumer))
+
+
+def java_takes_the_truststore_with_any_password(directory: Path) -> None:
+    software.need("openssl")
+    with node(directory) as started:
+        listener = started["sasl_ssl"]
+        for lines in [], ["ssl.truststore.type=PKCS12"]:
+            options = ["--bootstrap-server", listener["bootstrap_servers"], "--list", "--command-config", with_truststore(listener, *lines)]
+            expect("^orders", output(*software.kafka_command("org.apache.kafka.tools.TopicCommand", *options)))
+    store = directory / "data/sasl-ssl-ca.p12"
+    expect("(?s)contains 1 entry.*trustedCertEntry", output("keytool", "-J-Duser.language=en", "-list", "-keystore", store, "-storepass", "another"))
+    expect("subject=CN ?= ?Ottla development CA", output("openssl", "pkcs12", "-in", store, "-nomacver", "-passin", "pass:"))
+    require(store.stat().st_mode == Path(listener["ca_file"]).stat().st_mode, "not all who can read the CA can read the truststore")
 
 
 def client(row: str) -> Callable[[Path], None]:
@@ -221,7 +247,8 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
-    steps = QUICK if arguments.quick else [*QUICK, java_takes_its_file, *map(client, ROWS), kafka_opens_the_directory]
+    steps = QUICK if arguments.quick else [*QUICK, java_takes_its_file, java_takes_the_truststore_with_any_password, *map(client, ROWS),
+                                           kafka_opens_the_directory]
     counts = []
     for step in select_steps(steps, arguments.step):
         with tempfile.TemporaryDirectory(prefix="ottla-sasl-ssl-") as directory:

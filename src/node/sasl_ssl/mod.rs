@@ -55,6 +55,11 @@ impl SaslSsl {
             librdkafka_file: added_listeners::file(config, "librdkafka.properties"),
         })
     }
+
+    /// The CA in PKCS12. Java's library finds it in the same way.
+    pub(crate) fn truststore_file(&self) -> PathBuf {
+        self.ca_file.with_extension("p12")
+    }
 }
 
 impl Broker {
@@ -97,7 +102,7 @@ pub fn prepare_keys(config: &Config) -> Result<Option<GeneratedStore>, StartErro
         Err(error) => return Err(failed(&path, &error)),
     }
     let store = GeneratedStore::new(&hosts, now).map_err(|error| failed(&path, &error))?;
-    replace(config, &path, store.text(), Readers::Owner)?;
+    replace(config, &path, store.text().as_bytes(), Readers::Owner)?;
     Ok(Some(store))
 }
 
@@ -119,10 +124,13 @@ pub fn write_client_files(
         registry: registry.map(|it| registry::url(config, it)),
         registry_has_same_ca: added_listeners::serves_https(config),
     };
-    // A container with another user must be able to mount it.
-    replace(config, &listener.ca_file, &format!("{}\n", store.ca()), Readers::All)?;
-    replace(config, &listener.java_file, &settings.for_java(), Readers::Owner)?;
-    replace(config, &listener.librdkafka_file, &settings.for_librdkafka(), Readers::Owner)
+    let truststore_file = listener.truststore_file();
+    let truststore = store.truststore().map_err(|error| failed(&truststore_file, &error))?;
+    // A container with another user must be able to mount these two.
+    replace(config, &listener.ca_file, format!("{}\n", store.ca()).as_bytes(), Readers::All)?;
+    replace(config, &truststore_file, &truststore, Readers::All)?;
+    replace(config, &listener.java_file, settings.for_java().as_bytes(), Readers::Owner)?;
+    replace(config, &listener.librdkafka_file, settings.for_librdkafka().as_bytes(), Readers::Owner)
 }
 
 #[derive(Clone, Copy)]
@@ -131,8 +139,8 @@ enum Readers {
     All,
 }
 
-/// Nobody sees a part of the text. The temporary file has a fixed name, so kills do not pile them up.
-fn replace(config: &Config, path: &Path, text: &str, readers: Readers) -> Result<(), StartError> {
+/// Nobody sees a part of the bytes. The temporary file has a fixed name, so kills do not pile them up.
+fn replace(config: &Config, path: &Path, bytes: &[u8], readers: Readers) -> Result<(), StartError> {
     const TEMPORARY: &str = "sasl-ssl.tmp";
     let directory = &config.node().metadata_log_dir;
     let write = || -> io::Result<()> {
@@ -143,7 +151,7 @@ fn replace(config: &Config, path: &Path, text: &str, readers: Readers) -> Result
             Readers::Owner => builder.tempfile_in(directory)?,
             Readers::All => builder.make_in(directory, |path| File::create_new(path))?,
         };
-        file.write_all(text.as_bytes())?;
+        file.write_all(bytes)?;
         if !config.is_temporary() {
             file.as_file().sync_all()?;
         }

@@ -12,7 +12,7 @@ use rustls::pki_types::UnixTime;
 
 use super::names::check_host;
 use super::stores::Keys;
-use super::{TlsError, pem, server_name};
+use super::{TlsError, pem, pkcs12, server_name};
 
 const DAY: u64 = 86_400;
 
@@ -66,6 +66,11 @@ impl GeneratedStore {
         let last = self.0.rfind("-----BEGIN CERTIFICATE").map_or("", |start| &self.0[start..]);
         last.split_inclusive(END).next().unwrap_or_default()
     }
+
+    /// The same in PKCS12, for any password.
+    pub fn truststore(&self) -> Result<Vec<u8>, TlsError> {
+        pkcs12::truststore(self.ca())
+    }
 }
 
 fn generate(hosts: &[String], now: Duration) -> Result<String, rcgen::Error> {
@@ -100,6 +105,16 @@ mod tests {
 
     fn day(number: u64) -> Duration {
         Duration::from_secs(number * DAY)
+    }
+
+    #[test]
+    fn the_truststore_has_only_the_ca_whatever_the_password() {
+        let store = GeneratedStore::new(&["localhost".into()], day(NOW)).unwrap();
+        for password in [None, Some(""), Some("changeit")] {
+            let contents = pkcs12::read(&store.truststore().unwrap(), password).unwrap();
+            assert_eq!(contents.trusted, pem::certificates(store.ca()).unwrap());
+            assert!(contents.keys.is_empty());
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Reads PKCS12 stores into the entries that Java sees in them. `[P]`
+//! Reads PKCS12 stores into the entries that Java sees in them, and writes a truststore. `[P]`
 
 use aws_lc_rs::hmac;
 use pkcs12::cms::encrypted_data::EncryptedData;
@@ -8,12 +8,12 @@ use pkcs12::safe_bag::{SafeBag, SafeContents};
 use pkcs12::{AuthenticatedSafe, CertBag, MacData};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::der::{Decode as _, Encode as _};
+use x509_cert::der::{self, Decode as _, Encode as _, Length};
 
-use super::TlsError;
-use super::certificate::{Certificate, fields};
+use super::certificate::{Certificate, OID, SEQUENCE, fields};
 use super::encryption::{check_iterations, decrypt, terminated_utf16};
 use super::stores::{Contents, KeyEntry, StoredKey, wrong_store_password};
+use super::{TlsError, pem};
 
 const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
 const ENCRYPTED_DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.6");
@@ -22,6 +22,15 @@ const LOCAL_KEY_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113
 /// Java trusts only the certificates that have this attribute, and those of keys.
 const TRUSTED_USAGE: ObjectIdentifier =
     ObjectIdentifier::new_unwrap("2.16.840.1.113894.746875.1.1");
+const ANY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
+const DESCRIPTION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.13");
+const X509: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.22.1");
+
+const INTEGER: u8 = 0x02;
+const OCTET_STRING: u8 = 0x04;
+const UTF8_STRING: u8 = 0x0c;
+const SET: u8 = 0x31;
+const EXPLICIT_0: u8 = 0xa0;
 
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
@@ -92,7 +101,7 @@ fn bags(bytes: &[u8], password: Option<&str>) -> Result<Vec<SafeBag>, TlsError> 
 }
 
 fn verify_mac(mac: &MacData, content: &[u8], password: &str) -> Result<(), TlsError> {
-    type Derive = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> x509_cert::der::Result<Vec<u8>>;
+    type Derive = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> der::Result<Vec<u8>>;
     let (derive, algorithm): (Derive, _) = match mac.mac.algorithm.oid {
         SHA1 => (derive_key::<sha1::Sha1>, hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
         SHA256 => (derive_key::<sha2::Sha256>, hmac::HMAC_SHA256),
@@ -131,4 +140,34 @@ fn chain(
         }
     }
     chain.into_iter().cloned().collect()
+}
+
+/// A truststore with the first certificate of `text`, which is in PEM.
+///
+/// It has neither a MAC nor encryption, so Java opens it with any password, also as the type JKS.
+/// An attribute repeats `text`, which is where Kafka's clients find it if their type is PEM.
+pub fn truststore(text: &str) -> Result<Vec<u8>, TlsError> {
+    let typed = |id: ObjectIdentifier, tag, content: &[u8]| {
+        encode(SEQUENCE, &[encode(OID, id.as_bytes())?, encode(tag, content)?].concat())
+    };
+    let octets = |id, bytes: &[u8]| typed(id, EXPLICIT_0, &encode(OCTET_STRING, bytes)?);
+    // DER sorts a set, so the shorter one is first.
+    let attributes = [
+        typed(TRUSTED_USAGE, SET, &encode(OID, ANY_USAGE.as_bytes())?)?,
+        typed(DESCRIPTION, SET, &encode(UTF8_STRING, format!("\n{text}\n").as_bytes())?)?,
+    ];
+    let bag = [
+        encode(OID, pkcs12::PKCS_12_CERT_BAG_OID.as_bytes())?,
+        encode(EXPLICIT_0, &octets(X509, &pem::certificates(text)?[0])?)?,
+        encode(SET, &attributes.concat())?,
+    ];
+    let bags = encode(SEQUENCE, &encode(SEQUENCE, &bag.concat())?)?;
+    let safes = encode(SEQUENCE, &octets(DATA, &bags)?)?;
+    let version = encode(INTEGER, &[3])?;
+    Ok(encode(SEQUENCE, &[version, octets(DATA, &safes)?].concat())?)
+}
+
+fn encode(tag: u8, content: &[u8]) -> der::Result<Vec<u8>> {
+    let length = Length::try_from(content.len())?.to_der()?;
+    Ok([&[tag], length.as_slice(), content].concat())
 }

@@ -14,6 +14,11 @@ public record SaslSsl(String bootstrapServers, Path caFile, Path javaFile, Path 
                 Path.of(json.getString("librdkafka_file")));
     }
 
+    /** The CA for {@code ssl.truststore.location}. It fits the types JKS and PKCS12 with any password, and PEM. */
+    public Path truststoreFile() {
+        return caFile.resolveSibling("sasl-ssl-ca.p12");
+    }
+
     /** Those of {@link #javaFile}, as Kafka's clients take them. */
     public Properties settings() {
         try (var file = Files.newInputStream(javaFile)) {

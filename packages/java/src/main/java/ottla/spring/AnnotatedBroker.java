@@ -79,7 +79,9 @@ record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String
             servers = settings.remove("bootstrap.servers");
             // A location replaces that of the application. Kafka would refuse certificates beside it.
             settings.remove("ssl.truststore.certificates");
-            settings.put("ssl.truststore.location", broker.saslSsl().caFile().toString());
+            settings.put("ssl.truststore.location", broker.saslSsl().truststoreFile().toString());
+            // With PEM, Kafka would refuse the application's password.
+            settings.put("ssl.truststore.type", "PKCS12");
             settings.forEach((key, value) -> properties.put("spring.kafka.properties." + key, value));
         }
         if (!annotation.bootstrapServersProperty().isBlank()) {

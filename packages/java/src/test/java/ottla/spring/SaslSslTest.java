@@ -3,6 +3,7 @@ package ottla.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.UnaryOperator;
@@ -28,9 +29,24 @@ class SaslSslTest {
     }
 
     @Test
-    void theAnnotationSetsThemForSpring() throws Exception {
+    void theTruststoreFitsTheTypeAndPasswordOfAnApplication() throws Exception {
+        for (String type : List.of("JKS", "PKCS12", "PEM")) {
+            var settings = OTTLA.saslSsl().settings();
+            settings.remove("ssl.truststore.certificates");
+            settings.putAll(Map.of("ssl.truststore.type", type, "ssl.truststore.location", OTTLA.saslSsl().truststoreFile().toString()));
+            if (!type.equals("PEM")) {
+                settings.put("ssl.truststore.password", "of the team");
+            }
+            try (var admin = Admin.create(settings)) {
+                assertEquals(Set.of("orders"), admin.listTopics().names().get(), type);
+            }
+        }
+    }
+
+    @Test
+    void theAnnotationSetsThemForSpringBesideAPassword() throws Exception {
         var started = AnnotatedBroker.start(Annotated.class.getAnnotation(EmbeddedOttla.class), UnaryOperator.identity());
-        Map<String, Object> settings = new HashMap<>();
+        Map<String, Object> settings = new HashMap<>(Map.of("ssl.truststore.password", "of the team"));
         started.properties().forEach((key, value) -> settings.put(key.replace("spring.kafka.properties.", ""), value));
         settings.put("bootstrap.servers", settings.get("spring.kafka.bootstrap-servers"));
         try (var broker = started.broker(); var admin = Admin.create(settings)) {
