@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from checks.development.run_frameworks import APPLICATIONS
+from checks.development.run_frameworks import APPLICATIONS, BOOT_VERSIONS, BY_THEMSELVES, OF_THE_TEAM, SASL_SSL, SECURED_MAIN, YAML_JAR
 from rig import add_option, network, software, wire
 from rig.broker import free_ports
 from rig.seeds import write_folder
@@ -395,6 +395,37 @@ def the_variables_of_the_manual_lead_frameworks_away_from_another_broker(binary:
             same(re.findall(r"No Kafka client (.*?) \S+:(\d+)", output), [("connected to", "9092")], str(application.variables))
 
 
+def connect_spring_boot(binary: Path, version: str, applications: dict[str, str], password: str = "secret", prefix: str = "") -> str:
+    """Returns a line for each application, with its mechanism and how it logs in to the registry. `prefix` comes before `java`."""
+    class_path = f".:{software.jars(*BOOT_VERSIONS[version])}/*:{software.jars(YAML_JAR)}/*"
+    package = "autoconfigure.kafka" if version < "4" else "kafka.autoconfigure"
+    with new_user(binary) as user:
+        write_folder(user.home, {**applications, "team.jks": "", "Main.java": SECURED_MAIN % f'"org.springframework.boot.{package}.KafkaProperties"'})
+        software.sh(["javac", "-proc:none", "-cp", class_path, "Main.java"], cwd=user.home)
+        [port] = free_ports(1)
+        flags = [f"--port={port}", f"--sasl-ssl=app:{password}", "--data-dir=not a URL 100%#", "--override=ottla.sasl.ssl.port=0",
+                 "--override=ottla.schema.registry.listener=127.0.0.1:0"]
+        script = f'cp "$OTTLA_SASL_SSL_CA_FILE" ca.pem; cp "$OTTLA_SASL_SSL_JAVA_FILE" java.properties; PLAIN_LISTENER=localhost:{port} {prefix} "$@"'
+        command = ["sh", "-c", script, "sh", *software.JVM, "-cp", class_path, "Main", *applications]
+        output = software.sh([binary, "run", *flags, "--", *command], cwd=user.home, timeout=600)
+    lines = "\n".join(re.findall(r"(?m)^(?:connected|failed) .*", output))
+    require(re.findall(r"(?m)^connected (\S+)", lines) == list(applications), f"Spring Boot {version}:\n{lines or output}")
+    return lines
+
+
+def spring_boot_gets_the_ca_and_the_login(binary: Path) -> None:
+    for version in BOOT_VERSIONS:
+        lines = connect_spring_boot(binary, version, OF_THE_TEAM, password='a "b\\${HOME}${c:d}${e')
+        expect("(?s)only-protocol.properties PLAIN USER_INFO.*jks.properties SCRAM-SHA-512.*brackets.yml SCRAM-SHA-512", lines)
+    connect_spring_boot(binary, "4.0", {"empty.properties": ""}, prefix="SPRING_KAFKA_SECURITY_PROTOCOL=SASL_SSL")
+
+
+def spring_boot_can_still_pass_them_by_itself(binary: Path) -> None:
+    for version in BOOT_VERSIONS:
+        connect_spring_boot(binary, version, BY_THEMSELVES)
+    connect_spring_boot(binary, "4.0", {"in-code.properties": SASL_SSL}, prefix="env -u OTTLA_SASL_SSL_TRUSTSTORE_URL")
+
+
 QUICK_STEPS = [
     the_tools_find_a_ready_broker_and_the_output_is_the_commands,
     only_options_configure_the_broker,
@@ -414,7 +445,8 @@ QUICK_STEPS = [
 ]
 OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables,
                ctrl_c_arrives_once_through_the_launcher_of_npm, no_use_of_the_broker_is_denied, the_report_has_all_topics_that_were_created_automatically,
-               only_a_broker_that_keeps_its_data_writes_files_as_it_stops, the_variables_of_the_manual_lead_frameworks_away_from_another_broker]
+               only_a_broker_that_keeps_its_data_writes_files_as_it_stops, the_variables_of_the_manual_lead_frameworks_away_from_another_broker,
+               spring_boot_gets_the_ca_and_the_login, spring_boot_can_still_pass_them_by_itself]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -55,3 +55,104 @@ APPLICATIONS = [
     Application(MICRONAUT_JARS, MICRONAUT, ["kafka.bootstrap.servers"], []),
     Application(MICRONAUT_JARS, MICRONAUT, [], ["BROKERS"], "kafka.producers.orders.bootstrap.servers=${BROKERS:`localhost:9092`}"),
 ]
+
+# Spring Boot 3.2 has another parser of placeholders than 3.4 and later.
+BOOT_VERSIONS = {
+    "3.2": ["org.springframework.boot:spring-boot-autoconfigure:3.2.12", "org.springframework.kafka:spring-kafka:3.1.10"],
+    "3.5": ["org.springframework.boot:spring-boot-autoconfigure:3.5.6", "org.springframework.kafka:spring-kafka:3.3.16"],
+    "4.0": BOOT_JARS,
+}
+YAML_JAR = "org.yaml:snakeyaml:2.4"
+# Starts an application for each file of settings, and connects each kind of client.
+SECURED_MAIN = """
+import java.util.*;
+import org.apache.kafka.clients.admin.Admin;
+import org.springframework.kafka.core.*;
+
+@org.springframework.boot.autoconfigure.EnableAutoConfiguration
+public class Main {
+    public static void main(String[] files) throws Exception {
+        for (String file : files) {
+            String servers = file.contains("plain") ? "--spring.kafka.bootstrap-servers=" + System.getenv("PLAIN_LISTENER") : "--unused";
+            try (var context = org.springframework.boot.SpringApplication.run(Main.class, "--spring.config.location=" + file, servers)) {
+                Object kafka = context.getBean(context.getBeanNamesForType(Class.forName(%s))[0]);
+                var build = Arrays.stream(kafka.getClass().getMethods()).filter(method -> method.getName().equals("buildStreamsProperties"))
+                        .max(Comparator.comparing(method -> method.getParameterCount())).get();
+                var bundles = context.getBean(org.springframework.boot.ssl.SslBundles.class);
+                var clients = new ArrayList<Map>(List.of(context.getBean(ProducerFactory.class).getConfigurationProperties(),
+                        context.getBean(ConsumerFactory.class).getConfigurationProperties(), context.getBean(KafkaAdmin.class).getConfigurationProperties()));
+                // Only a running Kafka Streams gets a bundle.
+                if (!file.contains("bundle")) {
+                    clients.add((Map<String, Object>) build.invoke(kafka, Arrays.copyOf(new Object[] {bundles}, build.getParameterCount())));
+                }
+                for (var client : clients) {
+                    var settings = new Properties();
+                    settings.putAll(client);
+                    if (file.contains("in-code")) {
+                        settings.load(new java.io.FileInputStream(System.getenv("OTTLA_SASL_SSL_JAVA_FILE")));
+                    }
+                    try (var admin = Admin.create(settings)) {
+                        admin.listTopics(new org.apache.kafka.clients.admin.ListTopicsOptions().timeoutMs(20_000)).names().get();
+                    }
+                }
+                var producer = clients.get(0);
+                if (producer.get("basic.auth.user.info") instanceof String login) {
+                    var registry = new java.net.URL(producer.get("schema.registry.url") + "/subjects").openConnection();
+                    registry.setRequestProperty("Authorization", "Basic " + Base64.getEncoder().encodeToString(login.getBytes()));
+                    registry.getInputStream().close();
+                }
+                System.out.println("connected " + file + " " + producer.get("sasl.mechanism") + " " + producer.get("basic.auth.credentials.source"));
+            } catch (Exception error) {
+                Throwable cause = error;
+                while (cause.getCause() != null) {
+                    cause = cause.getCause();
+                }
+                System.out.println("failed " + file + " " + cause);
+            }
+        }
+    }
+}
+"""
+CLIENTS = ("producer", "consumer", "admin", "streams")
+
+
+def settings(*lines: str, of: tuple[str, ...] = ("",)) -> str:
+    """Properties below `spring.kafka`, or below each of these clients."""
+    return "".join(f"spring.kafka.{client}{'.' if client else ''}{line}\n" for client in of for line in lines)
+
+
+SASL_SSL = settings("security.protocol=SASL_SSL")
+TEAM_LOGIN = 'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="team" password="other";'
+IMPORT = "spring.config.import=file:java.properties\n"
+OWN_LOGIN = IMPORT + SASL_SSL + settings("properties.sasl.mechanism=PLAIN", "properties.sasl.jaas.config=${sasl.jaas.config}")
+# Applications with the settings of their team's cluster, by the name of their file.
+OF_THE_TEAM = {
+    "only-protocol.properties": SASL_SSL,
+    "jks.properties": SASL_SSL + settings("ssl.trust-store-location=classpath:team.jks", "ssl.trust-store-password=changeit",
+                                          "properties.sasl.mechanism=SCRAM-SHA-512", f"properties.{TEAM_LOGIN}"),
+    "pkcs12.properties": settings("properties.security.protocol=SASL_SSL", "properties.ssl.truststore.location=/absent/team.p12",
+                                  "properties.ssl.truststore.password=changeit", "properties.ssl.truststore.type=PKCS12",
+                                  "properties.sasl.mechanism=SCRAM-SHA-256", f"properties.{TEAM_LOGIN}"),
+    "pem.properties": SASL_SSL + settings("ssl.trust-store-location=file:/absent/team.pem", "ssl.trust-store-type=PEM"),
+    "each-client.properties": settings("security.protocol=SASL_SSL", "ssl.trust-store-location=classpath:absent.jks", "ssl.trust-store-password=changeit",
+                                       "properties.sasl.mechanism=SCRAM-SHA-512", f"properties.{TEAM_LOGIN}", of=CLIENTS),
+    "brackets.yml": """
+spring.kafka:
+  ssl: {trustStoreLocation: "file:/absent/team.jks", trustStorePassword: changeit, trustStoreType: JKS}
+  properties: {"[security.protocol]": SASL_SSL, "[sasl.mechanism]": SCRAM-SHA-512, "[sasl.jaas.config]": "${ABSENT}"}
+""",
+}
+# Applications that need no variable of Spring besides the address.
+BY_THEMSELVES = {
+    "ca-file.properties": OWN_LOGIN + settings("ssl.trust-store-type=PEM", "ssl.trust-store-location=file:ca.pem"),
+    "ca-variable.properties": OWN_LOGIN + settings("properties.ssl.truststore.type=PEM", "properties.ssl.truststore.location=${OTTLA_SASL_SSL_CA_FILE}"),
+    "certificates.properties": OWN_LOGIN + settings("ssl.trust-store-type=PEM", "ssl.trust-store-certificates=${ssl.truststore.certificates}"),
+    "camel-case.properties": OWN_LOGIN + settings("ssl.trustStoreType=PEM", "ssl.trustStoreCertificates=${ssl.truststore.certificates}"),
+    "kafkas-keys.properties": OWN_LOGIN + settings("properties.ssl.truststore.type=PEM",
+                                                   "properties.ssl.truststore.certificates=${ssl.truststore.certificates}"),
+    "own-brackets.properties": OWN_LOGIN + settings("properties[ssl.truststore.type]=PEM",
+                                                    "properties[ssl.truststore.certificates]=${ssl.truststore.certificates}", of=CLIENTS),
+    "bundle.properties": OWN_LOGIN + settings("ssl.bundle=kafka") + "spring.ssl.bundle.pem.kafka.truststore.certificate=file:ca.pem",
+    "in-code.properties": "",
+    "plain.properties": "",
+}

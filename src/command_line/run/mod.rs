@@ -1,11 +1,12 @@
 //! `ottla run -- COMMAND`: a temporary broker for the time of one command.
 //!
 //! This process is a test library for programs that have none. `options.rs` chooses the broker's
-//! settings, `broker.rs` runs it as a child, `variables.rs` tells the command where it is, and
-//! `sys/os/*/foreground.rs` passes on signals and the exit code.
+//! settings, `broker.rs` runs it as a child, `variables.rs` tells the command where it is,
+//! `spring.rs` how Spring Boot logs in, and `sys/os/*/foreground.rs` passes on signals and the exit code.
 
 mod broker;
 mod options;
+mod spring;
 mod variables;
 
 use std::ffi::OsString;
@@ -90,7 +91,7 @@ fn run_with_broker(
     }
     let http = ready.http().map(|address| format!("{}://{address}", options.http_scheme()));
     let mut command = foreground::command(program);
-    command.args(arguments).envs(variables::for_command(options, &ready, http.as_deref()));
+    command.args(arguments).envs(variables::for_command(options, &ready, http.as_deref())?);
     let result = foreground.run(&mut command);
     let status = match result {
         Ok(status) if !foreground.was_interrupted(status) => status,

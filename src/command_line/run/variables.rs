@@ -1,9 +1,13 @@
 //! The environment of the command.
 
+use std::{fs, io};
+
 use ottla_config::explanation;
 
 use super::broker::Ready;
 use super::options::Options;
+use super::spring;
+use crate::node::sasl_ssl::SaslSsl;
 
 const SERVERS: [&str; 4] = [
     "OTTLA_BOOTSTRAP_SERVER",
@@ -24,29 +28,45 @@ const REGISTRY: [&str; 3] = [
 const HTTP: &str = "OTTLA_FAULTS_URL";
 
 /// The variables that are added or replaced.
-pub fn for_command<'a>(
-    options: &'a Options,
-    ready: &'a Ready,
-    http: Option<&'a str>,
-) -> Vec<(&'a str, &'a str)> {
+pub fn for_command(
+    options: &Options,
+    ready: &Ready,
+    http: Option<&str>,
+) -> io::Result<Vec<(String, String)>> {
     let mut all = Vec::from(SERVERS.map(|name| (name, ready.servers())));
     // The tools refuse an empty value. Without any, `ottla faults reset` could reach another broker.
     all.push((HTTP, http.unwrap_or_default()));
     if let Some(url) = &ready.schema_registry {
         all.extend(REGISTRY.map(|name| (name, url.as_str())));
     }
+    let mut all = Vec::from_iter(all.into_iter().map(|(name, value)| (name.into(), value.into())));
     if let Some(listener) = &ready.sasl_ssl {
-        let files = [
-            ("OTTLA_COMMAND_CONFIG", &listener.java_file),
-            ("OTTLA_SASL_SSL_CA_FILE", &listener.ca_file),
-            ("OTTLA_SASL_SSL_JAVA_FILE", &listener.java_file),
-            ("OTTLA_SASL_SSL_LIBRDKAFKA_FILE", &listener.librdkafka_file),
-        ];
-        // They were read from JSON, so they are UTF-8.
-        all.extend(files.map(|(name, path)| (name, path.to_str().unwrap_or_default())));
+        all.extend(of_sasl_ssl(listener, ready.schema_registry.is_some())?);
     }
-    all.extend(options.variables.iter().map(|name| (name.as_str(), ready.servers())));
-    all
+    all.extend(options.variables.iter().map(|name| (name.clone(), ready.servers().to_owned())));
+    Ok(all)
+}
+
+fn of_sasl_ssl(listener: &SaslSsl, has_registry: bool) -> io::Result<Vec<(String, String)>> {
+    let truststore = listener.truststore_file();
+    let files = [
+        ("OTTLA_COMMAND_CONFIG", &listener.java_file),
+        ("OTTLA_SASL_SSL_CA_FILE", &listener.ca_file),
+        ("OTTLA_SASL_SSL_TRUSTSTORE_FILE", &truststore),
+        ("OTTLA_SASL_SSL_JAVA_FILE", &listener.java_file),
+        ("OTTLA_SASL_SSL_LIBRDKAFKA_FILE", &listener.librdkafka_file),
+    ];
+    // They were read from JSON, so they are UTF-8.
+    let mut all = Vec::from(files.map(|(name, path)| (name.into(), path.display().to_string())));
+    // Only the broker knows the login, since an override can take it from a file or a variable.
+    let settings = fs::read_to_string(&listener.librdkafka_file)?;
+    let value = |key| settings.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    let (user, password) = (value("sasl.username="), value("sasl.password="));
+    all.extend(spring::for_clients(&truststore.to_string_lossy(), user, password));
+    if has_registry {
+        all.extend(spring::for_registry(user, password));
+    }
+    Ok(all)
 }
 
 /// A warning about the variables that the user may have meant for the broker. Others, such as
