@@ -61,7 +61,7 @@ struct NodeSeed {
     /// It owns the broker's parts, which own this.
     started: OnceLock<Weak<Started>>,
     /// Two resets at once would load the records twice.
-    resetting: Mutex<()>,
+    resetting: Mutex<Option<reset::LastRead>>,
 }
 
 impl Seeding {

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Weak};
 
-use ottla_tools::folder::Folder;
+use ottla_tools::folder::{Fingerprint, Folder};
 use tracing::{info, warn};
 
 use super::fill::{self, Plan};
@@ -21,13 +21,36 @@ use crate::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSe
 use crate::faults::FaultError;
 use crate::protocol::ApiError;
 use crate::sys::clock::sleep;
-use crate::types::SortedSet;
+use crate::types::{SortedMap, SortedSet};
 
 /// Also in the log, since the caller may have stopped waiting.
 fn failed(reason: String) -> FaultError {
     let text = format!("The seed cannot be loaded: {reason}.");
     warn!("{text}");
     FaultError::Conflict(text)
+}
+
+/// The folder at the last reset.
+#[derive(Debug)]
+pub(super) struct LastRead {
+    sources: SortedMap<String, u64>,
+    print: Fingerprint,
+}
+
+impl LastRead {
+    /// A fingerprint reads all records, which a reset must not do while no file has changed.
+    async fn fingerprint<'l>(
+        last: &'l mut Option<Self>,
+        folder: &Arc<Folder>,
+        plan: &Plan,
+    ) -> Result<&'l Fingerprint, String> {
+        let covers_all = !plan.sources.is_empty() && plan.sources.len() == folder.topics.len();
+        let read = match last.take().filter(|it| covers_all && it.sources == plan.sources) {
+            Some(unchanged) => unchanged,
+            None => Self { sources: plan.sources.clone(), print: fingerprint(folder).await? },
+        };
+        Ok(&last.insert(read).print)
+    }
 }
 
 impl NodeSeed {
@@ -37,18 +60,18 @@ impl NodeSeed {
         parts: &Arc<BrokerParts>,
         kind: ResetKind,
     ) -> Result<(), FaultError> {
-        let _alone = self.resetting.lock().await;
+        let mut last_read = self.resetting.lock().await;
         kind.check(parts).await?;
         let config = parts.config.current();
         let folder = self.read(&config).await.map_err(failed)?;
-        let print = fingerprint(&folder).await.map_err(failed)?;
+        let mut plan = plan(parts, &folder, kind).await;
+        let print = LastRead::fingerprint(&mut last_read, &folder, &plan).await.map_err(failed)?;
         self.restore_schemas(&folder, kind).await.map_err(failed)?;
         let own = metadata::topics(&folder, &config);
         let others =
             config.topics_at_start().iter().filter(|it| !folder.topics.contains_key(&it.name));
         let topics = Vec::from_iter(own.iter().chain(others).cloned());
         metadata::set_mark(parts, RESETTING, true).await.map_err(failed)?;
-        let mut plan = plan(parts, &folder, kind).await;
         for _ in 0..fill::ATTEMPTS {
             clear(parts, kind, &topics, &mut plan.spared).await?;
             let changed = own.iter().filter(|it| !plan.spared.contains_key(&it.name));
@@ -65,7 +88,7 @@ impl NodeSeed {
                             .map_err(failed)?;
                     }
                     info!("Loaded {} of the seed's {} topics again", changed.len(), own.len());
-                    return metadata::remember(parts, RESETTING, &print).await.map_err(failed);
+                    return metadata::remember(parts, RESETTING, print).await.map_err(failed);
                 }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(failed(reason)),
