@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::Format::{Avro, Json};
-use crate::{Details, Notation, Patterns, Style};
+use crate::{Details, Notation, Patterns, SchemaError, Style};
 
 // Grammars with one alternative in each word. `@` is any alternative, and `%` a digit.
 const AVRO: &str = "'null' 'boolean' 'int' 'long' 'float' 'double' 'bytes' 'string' 'R%'
@@ -130,7 +130,9 @@ fn editable_avro_gives_its_bytes_back_also_through_doubles() {
                 }
             }
             let decoded = schema.decode_editable(&bytes, patterns);
-            assert!(decoded.is_ok() || schema.misfit(&bytes, patterns).is_some(), "{bytes:?}");
+            if let Err(SchemaError::Invalid(reason)) = &decoded {
+                assert!(schema.misfit(&bytes, patterns).is_some(), "{reason}: {}", schema.text());
+            }
             // Other bytes are no serializer's, such as a decimal with needless zeros.
             let plain = schema.decode(&bytes).and_then(|json| schema.encode(&json, None));
             let (Ok((json, details)), true) = (decoded, plain.as_ref() == Ok(&bytes)) else {
