@@ -99,7 +99,7 @@ def a_reload_equals_a_first_load(directory: Path, binary: Path) -> None:
 
 def a_mistake_leaves_all_as_it_was(directory: Path, binary: Path) -> None:
     large = json.dumps({"value": base64.b64encode(random.randbytes(2 << 20)).decode()})
-    with Seeded(directory, binary, 1, RESEED, "ottla.max.partitions=100").start() as cluster:
+    with Seeded(directory, binary, 1, RESEED, "ottla.max.partitions=100", "initial.broker.registration.timeout.ms=10000").start() as cluster:
         add_local_data(cluster)
         node = cluster.nodes[0]
         node.stop()
