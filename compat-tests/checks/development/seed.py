@@ -98,7 +98,7 @@ def a_killed_load_is_refused_without_the_seed_and_repeated_with_it(directory: Pa
             cluster.nodes[0].kill()
         refusal = tool(binary, cluster.nodes[0].properties, "--override=ottla.seed.dir=", code=1).stdout
         expect("has not finished", refusal)
-        expect("To delete all topics (__consumer_offsets, _schemas, events, large, users, zone)", refusal)
+        expect(r"To delete all topics \(__consumer_offsets, _schemas, events, large, users, zone\)", refusal)
         cluster.restart()
         cluster.expect_folder()
 
