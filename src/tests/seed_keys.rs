@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION};
 use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
 use crate::node::Broker;
-use crate::protocol::ErrorCode;
+use crate::protocol::Request;
 use crate::protocol::messages::{
     alter_configs_request as legacy, create_topics_request as creation, describe_configs_request,
     incremental_alter_configs_request as incremental, requests,
@@ -13,7 +13,8 @@ use crate::protocol::messages::{
 use crate::testing::client::Client;
 use crate::testing::node::Node;
 
-const REFUSED: i16 = ErrorCode::InvalidConfig.code();
+/// INVALID_CONFIG.
+const REFUSED: i16 = 40;
 const TOPIC: (ResourceType, &str) = (ResourceType::Topic, "t");
 const BROKERS: (ResourceType, &str) = (ResourceType::Broker, "");
 
@@ -32,11 +33,7 @@ fn create(client: &mut Client, key: &str) -> i16 {
     call(client, 7, &request).topics[0].error_code
 }
 
-fn call<Q: crate::protocol::Request>(
-    client: &mut Client,
-    version: i16,
-    request: &Q,
-) -> Q::Response {
+fn call<Q: Request>(client: &mut Client, version: i16, request: &Q) -> Q::Response {
     client.call(version, request)
 }
 
@@ -92,7 +89,7 @@ fn no_request_of_a_client_changes_them() {
 #[test]
 fn no_topic_of_the_configuration_has_them() {
     let topics = format!("t:1 {SUSPENDED_RETENTION}=1");
-    let error = Config::from_overrides(&[("ottla.create.topics", &topics)]).unwrap_err();
+    let error = Config::from_overrides(&[("ottla.create.topics", &topics)]).err().unwrap();
     assert!(error.to_string().contains("only the load of a seed"), "{error}");
 }
 
