@@ -134,6 +134,8 @@ def each_action_costs_only_its_topic(directory: Path, binary: Path, _: argparse.
                 same(compare_with_a_full_load(cluster, kind, [action]), ALWAYS | (set() if is_spared else {topic}), f"the topics written after {action}")
                 # The comparison has read all topics.
                 cluster.reset(kind)
+            # A whole reset has spared them, so they still count as read.
+            cluster.reset(KEEP_TOPICS)
         same(cluster.written_by_reset(WHOLE), cluster.topics, "the topics whose offsets had gone on")
         cluster.edit("schemas/encoded-value.avsc", '"string"', '["null", "string"]')
         require("encoded" in compare_with_a_full_load(cluster, WHOLE, ["another schema"]), "records keep their old encoding")
