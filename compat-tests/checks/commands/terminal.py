@@ -40,7 +40,8 @@ def the_help_of_topics_and_groups_begins_with_their_words(binary: Path) -> None:
             expect(rf"(?s)\AEveryday use:\n  \S+ {tool} {first} .*--bootstrap-server", text)
             refute(r".{101}", text.partition("Usage")[0])
         done = subprocess.run([f"kafka-{tool}.sh", "--help"], executable=binary, capture_output=True, text=True, check=False)
-        same([done.returncode, done.stdout, done.stderr[:9]], [1, "", "This tool"])
+        same([done.returncode, done.stdout], [1, ""])
+        expect(r"\A.+\nUsage: kafka-", done.stderr)
 
 
 def a_cluster_has_the_banner(binary: Path) -> None:

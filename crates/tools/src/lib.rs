@@ -213,7 +213,7 @@ impl Failure {
 /// Options of all tools that connect to a cluster.
 #[derive(Debug, Args)]
 struct Connect {
-    /// The Kafka server to connect to.
+    /// The brokers to ask first.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
     /// Property file with settings of the client.

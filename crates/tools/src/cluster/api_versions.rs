@@ -12,7 +12,7 @@ use crate::{Connect, Console, Failure, Given, Servers, Tool, client, set};
 /// The request timeout of Kafka's tool, which is short enough for a health check.
 const TIMEOUT_MS: u32 = 5000;
 
-/// This tool helps to retrieve broker version information.
+/// Lists each broker with the APIs and versions that it serves.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

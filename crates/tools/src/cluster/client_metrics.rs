@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::types::{SortedMap, uuid_text};
 use crate::{Connect, Console, Failure, Given, Tool};
 
-/// This tool helps to manipulate and describe client metrics configurations.
+/// Shows and changes subscriptions, which tell clients what metrics to send and how often.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

@@ -28,8 +28,7 @@ use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties, zookee
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// This tool helps to manipulate and describe entity config for a topic, client, user,
-/// broker, ip, client-metrics or group
+/// Shows and changes settings, quotas and SCRAM passwords while the cluster runs.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
@@ -43,7 +42,8 @@ pub struct Options {
     /// Shows all settings, those that nobody chose included.
     #[arg(long)]
     all: bool,
-    /// topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups.
+    /// What has the settings: topics, brokers, groups, users, clients, ips, broker-loggers or
+    /// client-metrics.
     #[arg(long)]
     entity_type: Vec<String>,
     /// Name of the topic, client, user, broker, address, subscription or group.

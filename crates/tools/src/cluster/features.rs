@@ -13,7 +13,7 @@ use crate::types::{Sort as _, SortedMap};
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool};
 use ottla_metadata::cluster::METADATA_VERSION;
 
-/// This tool manages feature flags in Kafka.
+/// Shows and changes the levels of a cluster's features, such as metadata.version.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
@@ -24,15 +24,15 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Describes the current active feature flags.
+    /// Shows each feature's current level, and the range that is supported.
     Describe {
         /// Ask this node instead of any.
         #[arg(long, allow_hyphen_values = true)]
         node_id: Option<i32>,
     },
-    /// Upgrade one or more feature flags.
+    /// Raises the levels of features.
     Upgrade(Change),
-    /// Downgrade one or more feature flags.
+    /// Lowers the levels of features.
     Downgrade {
         #[command(flatten)]
         change: Change,
@@ -40,7 +40,7 @@ enum Command {
         #[arg(long)]
         r#unsafe: bool,
     },
-    /// Disable one or more feature flags. This is the same as downgrading them to level 0.
+    /// Turns features off, which sets their level to 0.
     Disable {
         /// A feature; may be repeated.
         #[arg(long)]

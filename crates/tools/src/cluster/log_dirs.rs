@@ -12,7 +12,7 @@ use crate::protocol::messages::describe_log_dirs_response::{
 use crate::types::{SortedSet, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Tool, joined, numbers};
 
-/// This tool helps to query log directory usage on the specified brokers.
+/// Prints the brokers' log directories as JSON, with the size of each replica in them.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

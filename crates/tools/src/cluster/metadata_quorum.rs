@@ -22,7 +22,7 @@ use crate::sys::real_disk::RealDisk;
 use crate::types::{parse_uuid, uuid_text};
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool, lookup, read_properties, table};
 
-/// This tool describes kraft metadata quorum status.
+/// Shows the controllers that replicate the metadata log, and adds or removes voters.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// For add-controller, the property file is that of the controller.
@@ -34,7 +34,7 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Describe the metadata quorum.
+    /// Shows the quorum's leader, and how far the other replicas are behind.
     Describe {
         /// Shows the leader, the lag of followers, voters and observers.
         #[arg(long)]
@@ -46,15 +46,15 @@ enum Command {
         #[arg(long)]
         human_readable: bool,
     },
-    /// Add a controller to the KRaft controller cluster.
+    /// Makes a running controller a voter.
     AddController {
         /// Only shows what would be done.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove a controller from the KRaft controller cluster.
+    /// Takes a controller out of the voters.
     RemoveController {
-        /// The id of the controller to remove.
+        /// Its node id.
         #[arg(long, short = 'i', allow_hyphen_values = true)]
         controller_id: i32,
         /// The id of its metadata directory.

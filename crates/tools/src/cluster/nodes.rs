@@ -23,25 +23,25 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Get information about the ID of a cluster.
+    /// Prints the cluster's id.
     ClusterId(Connect),
-    /// Unregister a broker.
+    /// Makes the cluster forget a broker that is gone.
     Unregister {
         #[command(flatten)]
         connect: Connect,
-        /// The ID of the broker to unregister.
+        /// Its node id.
         #[arg(long, short, allow_hyphen_values = true)]
         id: i32,
     },
-    /// Unregister a controller.
+    /// Makes the cluster forget a controller that is gone.
     UnregisterController {
         #[command(flatten)]
         connect: Connect,
-        /// The ID of the controller to unregister.
+        /// Its node id.
         #[arg(long, short, allow_hyphen_values = true)]
         id: i32,
     },
-    /// List endpoints.
+    /// Lists the nodes with their hosts, ports and racks.
     ListEndpoints {
         #[command(flatten)]
         connect: Connect,
@@ -49,7 +49,7 @@ enum Command {
         #[arg(long)]
         include_fenced_brokers: bool,
     },
-    /// Get information about the API versions of the brokers or controllers.
+    /// Lists each node with the APIs and versions that it serves.
     ApiVersions(Connect),
 }
 

@@ -11,8 +11,7 @@ use crate::protocol::messages::list_transactions_request::ListTransactionsReques
 use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Connect, Console, Failure, Given, KAFKA_VERSION, Syntax, Tool, table};
 
-/// This tool is used to analyze the transactional state of producers in the cluster. It can be used
-/// to detect and recover from hanging transactions.
+/// Shows transactions and their producers, and finds and aborts those that hang.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
@@ -35,13 +34,13 @@ enum Command {
         #[arg(long, value_name = "REGEX")]
         transactional_id_pattern: Option<String>,
     },
-    /// Describe the state of an active transactional id.
+    /// Shows one transactional id: its producer, its state and its partitions.
     Describe {
         /// The transactional id.
         #[arg(long)]
         transactional_id: String,
     },
-    /// Describe the states of active producers for a topic partition.
+    /// Shows the producers that a partition knows, and where their open transactions begin.
     DescribeProducers {
         /// Ask this replica instead of the leader.
         #[arg(long)]

@@ -22,7 +22,7 @@ use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::types::{SortedMap, SortedSet};
 use crate::{Console, Failure, Given, Spelling, Tool};
 
-/// This tool helps to list, describe, delete and manage the offsets of consumer groups.
+/// Shows consumer groups with their members and lag, resets their offsets, or deletes them.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

@@ -7,7 +7,7 @@ use super::json_output;
 use crate::client::groups::GroupType;
 use crate::{Connect, Console, Failure, Given, Tool};
 
-/// This tool helps to list groups of all types.
+/// Lists classic, consumer, share and streams groups together.
 #[derive(Debug, Parser)]
 #[command(after_help = "As words: ottla groups list | describe | delete | reset-offsets | \
     delete-offsets [GROUP]\nAll but list have the options of `ottla consumer-groups`.")]

@@ -22,7 +22,7 @@ use crate::table::{self, Column};
 use crate::types::{Sort as _, SortedMap, SortedSet};
 use crate::{Console, Failure, Given, Tool};
 
-/// This tool helps to list, describe, delete and manage the offsets of share groups.
+/// Shows share groups with their members and lag, moves their start offsets, or deletes them.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

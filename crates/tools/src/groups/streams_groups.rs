@@ -26,7 +26,7 @@ use crate::topics::manage as topics;
 use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Tool};
 
-/// This tool helps to list, describe, delete and manage the offsets of streams groups.
+/// Shows streams groups with their tasks and lag, resets their offsets, or deletes them.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

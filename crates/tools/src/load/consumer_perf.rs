@@ -14,7 +14,7 @@ use crate::records::console_consumer::topics;
 use crate::sys::random::Random;
 use crate::{Console, Failure, Given, Servers, Tool, lookup, pairs, read_properties, set};
 
-/// This tool is used to verify the consumer performance.
+/// Reads a number of records, and prints how fast they came.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The servers to connect to.

@@ -19,7 +19,7 @@ use crate::{Console, Failure, Given, Servers, Tool, read_properties, set};
 /// How long a record may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// This tool measures end-to-end latency in Kafka by sending messages and timing their reception.
+/// Sends one record at a time, and measures how long each takes to reach a consumer.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The old form without names: server, topic, number of records, acks, record size and

@@ -14,14 +14,14 @@ use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };
 
-/// This tool is used to verify the producer performance. Transactions are used if a transactional id
-/// or a transaction duration is given.
+/// Writes a number of records, and prints throughput and latency. With a transactional id or a
+/// transaction duration, it writes them in transactions.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
-    /// Produce records to this topic.
+    /// The topic to write to.
     #[arg(long)]
     topic: String,
     /// Number of records.

@@ -17,14 +17,14 @@ use crate::{
     Console, Failure, Given, Servers, Syntax, Tool, read_properties, set, stop_on_signals,
 };
 
-/// This tool consumes messages from a specific topic and emits consumer events (e.g. group
-/// rebalances, received messages, and offsets committed) as JSON objects to STDOUT.
+/// Reads a topic in a group, and prints a line of JSON for each assignment, poll and commit, so
+/// that a test can check them.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: String,
-    /// Consumes messages from this topic.
+    /// The topic to read.
     #[arg(long)]
     topic: String,
     /// The protocol of the group: classic or consumer.

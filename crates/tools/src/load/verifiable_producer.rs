@@ -14,12 +14,11 @@ use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, read_properties, stop_on_signals,
 };
 
-/// This tool produces increasing integers to the specified topic and prints JSON metadata to stdout
-/// on each "send" request, making externally visible which messages have been acked and which have
-/// not.
+/// Writes numbered records, and prints a line of JSON for each success or failure, so that a test
+/// can check that none is lost.
 #[derive(Debug, Parser)]
 pub struct Options {
-    /// Produce messages to this topic.
+    /// The topic to write to.
     #[arg(long)]
     topic: String,
     /// The servers to connect to.

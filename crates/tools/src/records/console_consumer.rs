@@ -16,7 +16,7 @@ use crate::progress::Progress;
 use crate::types::TopicPartition;
 use crate::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
 
-/// This tool helps to read data from Kafka topics and outputs it to standard output.
+/// Prints the records of topics as they arrive.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The topic to read.
@@ -50,7 +50,7 @@ pub struct Options {
     /// Goes on after a record that cannot be printed.
     #[arg(long)]
     skip_message_on_error: bool,
-    /// The Kafka servers to connect to.
+    /// The brokers to ask first.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
     /// Accepted, without effect.

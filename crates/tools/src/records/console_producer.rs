@@ -19,13 +19,13 @@ use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };
 
-/// This tool helps to read data from standard input and publish it to Kafka.
+/// Writes each line of the standard input to a topic, as one record.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The topic to write to.
     #[arg(long)]
     topic: Option<String>,
-    /// The Kafka servers to connect to.
+    /// The brokers to ask first.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
     /// Writes each line on its own and ends at the first error.

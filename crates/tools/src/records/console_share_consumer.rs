@@ -18,11 +18,10 @@ use crate::{Console, Failure, Given, Servers, Tool, set, stop_on_signals};
 /// The default of the group and of the client id.
 const NAME: &str = "console-share-consumer";
 
-/// This tool helps to read data from Kafka topics using share groups and outputs it to standard
-/// output.
+/// Joins a share group, and prints and acknowledges the records that it is given.
 #[derive(Debug, Parser)]
 pub struct Options {
-    /// The Kafka servers to connect to.
+    /// The brokers to ask first.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
     /// The topic to read.

@@ -15,7 +15,7 @@ use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
 use crate::types::{JavaTrim as _, SortedMap, SortedSet};
 use crate::{ConnectToAny, Console, Failure, Given, Tool};
 
-/// This tool helps to manage acls on kafka.
+/// Lists, adds and removes ACLs, which say who may do what with a topic or another resource.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

@@ -25,7 +25,7 @@ use crate::{Connect, Console, Failure, Given, Tool};
 use ottla_security::Principal;
 use ottla_security::credentials::BASE64;
 
-/// This tool helps to create, renew, expire, or describe delegation tokens.
+/// Issues and manages delegation tokens, with which a client logs in for a user for a limited time.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]

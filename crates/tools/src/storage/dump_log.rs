@@ -15,8 +15,8 @@ use ottla_records::batch::{BatchHeader, BatchView, TimestampType, advance_sequen
 use ottla_records::compression::stored_records;
 use ottla_records::record::{Record, Records};
 
-/// This tool helps to parse a log file and dump its contents to the console, useful for debugging a
-/// seemingly corrupt log segment.
+/// Prints what segments, indexes and snapshots contain, and checks them. It needs no running
+/// broker.
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The files, separated by commas: .log, .index, .timeindex, .txnindex, .snapshot, .checkpoint.

@@ -10,13 +10,13 @@ use crate::json::{read_list, repeated};
 use crate::types::{SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Tool};
 
-/// This tool helps to delete records of the given partitions down to the specified offset.
+/// Deletes the oldest records of partitions: all before the offsets in a file.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
     connect: Connect,
-    /// File with the first offset to keep of each partition, as JSON:
-    /// {"partitions": [{"topic": "foo", "partition": 1, "offset": 1}], "version": 1}.
+    /// File with the first offset to keep of each partition, as JSON: {"version": 1, "partitions":
+    /// [{"topic": "orders", "partition": 0, "offset": 500}]}.
     #[arg(long, value_name = "FILE")]
     offset_json_file: Option<PathBuf>,
 }

@@ -9,7 +9,7 @@ use crate::pattern::Pattern;
 use crate::types::{Sort as _, SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Syntax, Tool};
 
-/// An interactive shell for getting topic-partition offsets.
+/// Prints an offset for each partition: its end, its start, or the first from a time on.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
@@ -23,8 +23,8 @@ pub struct Options {
     /// Partitions between commas; all if it is missing.
     #[arg(long)]
     partitions: Option<String>,
-    /// A timestamp, -1 or latest, -2 or earliest, -3 or max-timestamp, -4 or earliest-local,
-    /// -5 or latest-tiered, -6 or earliest-pending-upload.
+    /// Which offset: milliseconds since 1970, or latest (-1), earliest (-2), max-timestamp (-3),
+    /// earliest-local (-4), latest-tiered (-5), earliest-pending-upload (-6).
     #[arg(long, default_value = "latest", allow_hyphen_values = true)]
     time: String,
     /// Leaves internal topics out.

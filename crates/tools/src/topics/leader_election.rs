@@ -17,11 +17,11 @@ use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_propert
 /// Timeout of the command, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// This tool attempts to elect a new leader for a set of topic partitions. The type of elections
-/// supported are preferred replicas and unclean replicas.
+/// Gives partitions back to their preferred leaders. An unclean election lets a replica that is out
+/// of sync lead a partition without a leader, which can lose records.
 #[derive(Debug, Parser)]
 pub struct Options {
-    /// The Kafka servers to connect to.
+    /// The brokers to ask first.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
     /// Old name of --command-config.
@@ -30,7 +30,7 @@ pub struct Options {
     /// Property file with settings of the client.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// File with partitions, as JSON: {"partitions": [{"topic": "foo", "partition": 1}]}.
+    /// File with partitions, as JSON: {"partitions": [{"topic": "orders", "partition": 0}]}.
     #[arg(long, value_name = "FILE")]
     path_to_json_file: Option<PathBuf>,
     /// The topic of the partition.

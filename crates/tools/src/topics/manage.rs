@@ -25,7 +25,7 @@ use crate::{Connect, Console, Failure, Given, Tool, json_output};
 /// Timeout for changes.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// This tool helps to create, delete, describe, or change a topic.
+/// Lists, creates, describes and deletes topics, and adds partitions to them.
 #[derive(Debug, Parser)]
 #[command(
     after_help = "As words: ottla topics list | create | describe | alter | delete [TOPIC]\n\

@@ -26,7 +26,7 @@ use crate::sys::random::Random;
 use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, joined, numbers};
 
-/// This tool helps to move topic partitions between replicas.
+/// Plans, starts, checks and cancels moves of replicas to other brokers or log directories.
 #[derive(Debug, Parser)]
 pub struct Options {
     #[command(flatten)]
@@ -46,11 +46,12 @@ pub struct Options {
     /// Lists active reassignments.
     #[arg(long)]
     list: bool,
-    /// File with the reassignment, as JSON: {"partitions": [{"topic": "foo", "partition": 1,
-    /// "replicas": [1, 2], "log_dirs": ["any", "/data"]}], "version": 1}. "log_dirs" is optional.
+    /// File with the reassignment, as JSON: {"version": 1, "partitions": [{"topic": "orders",
+    /// "partition": 0, "replicas": [2, 3], "log_dirs": ["any", "/data"]}]}. "log_dirs" is optional.
     #[arg(long, value_name = "FILE")]
     reassignment_json_file: Option<PathBuf>,
-    /// File with the topics for --generate, as JSON: {"topics": [{"topic": "foo"}], "version": 1}.
+    /// File with the topics for --generate, as JSON: {"version": 1, "topics": [{"topic":
+    /// "orders"}]}.
     #[arg(long, value_name = "FILE")]
     topics_to_move_json_file: Option<PathBuf>,
     /// The brokers for --generate, separated by commas.
