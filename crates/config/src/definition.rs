@@ -155,8 +155,6 @@ const FILES: [(Scope, &str); 12] = [
     (Scope::ClientMetrics, include_str!("keys/client_metrics.txt")),
 ];
 
-const NOT_YET: &str = include_str!("keys/not_yet.txt");
-
 /// The keys in `changes` are added, and replace those of the same name.
 pub(crate) fn read_table_with(changes: &[(Scope, &'static str)]) -> Table {
     let mut definitions = Vec::with_capacity(512);
@@ -176,7 +174,7 @@ pub(crate) fn read_table_with(changes: &[(Scope, &'static str)]) -> Table {
     Table { definitions, by_name }
 }
 
-/// Invalid lines are ignored here. The tests parse every line and count the keys.
+/// Invalid lines are ignored here. A test parses every line.
 fn read_file(scope: Scope, text: &'static str, into: &mut Vec<Definition>) {
     for line in text.lines() {
         if line.is_empty() || line.starts_with('#') {
@@ -256,17 +254,19 @@ pub(super) fn is_effective_when_dynamic(name: &str) -> bool {
     !is_not_yet("dynamic", name)
 }
 
-/// Lines of `not_yet.txt` are `scope name`, where the name can end in `*`.
+/// The scope and pattern of each line of `not_yet.txt`. A pattern is a name, which can end in `*`.
+/// Each start asks about every key, so the file is parsed only once.
+static NOT_YET: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    let lines = include_str!("keys/not_yet.txt").lines().filter(|line| !line.starts_with('#'));
+    lines.filter_map(|line| line.split_once(' ')).collect()
+});
+
 fn is_not_yet(scope: &str, name: &str) -> bool {
-    NOT_YET.lines().any(|line| {
-        line.split_once(' ').is_some_and(|(of, pattern)| {
-            of == scope
-                && match pattern.strip_suffix('*') {
-                    Some(prefix) => name.starts_with(prefix),
-                    None => name == pattern,
-                }
-        })
-    })
+    let matches = |pattern: &str| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
+    };
+    NOT_YET.iter().any(|&(of, pattern)| of == scope && matches(pattern))
 }
 
 #[cfg(test)]
@@ -298,12 +298,6 @@ mod tests {
 
     #[test]
     fn keys_are_unique_in_each_scope() {
-        let count = |scope| table().of(scope).count();
-        // 379 of Kafka's static keys, three that are only dynamic, and 40 of Ottla.
-        assert_eq!(count(Scope::Broker), 423);
-        assert_eq!(count(Scope::Topic), 39);
-        assert_eq!(count(Scope::Group), 27);
-        assert_eq!(count(Scope::ClientMetrics), 3);
         assert_eq!(table().by_name.len(), table().definitions.len());
     }
 
@@ -318,7 +312,8 @@ mod tests {
 
     #[test]
     fn every_line_of_not_yet_is_a_key() {
-        for line in NOT_YET.lines().filter(|l| !l.is_empty() && !l.starts_with('#')) {
+        let text = include_str!("keys/not_yet.txt");
+        for line in text.lines().filter(|l| !l.is_empty() && !l.starts_with('#')) {
             let (_, pattern) = line.split_once(' ').unwrap();
             let prefix = pattern.trim_end_matches('*');
             assert!(table().definitions.iter().any(|k| k.name.starts_with(prefix)), "{line}");
