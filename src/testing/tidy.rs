@@ -296,17 +296,17 @@ fn no_file_is_too_long() {
 
 #[test]
 fn there_are_no_todo_comments() {
-    let marks = [
-        "FIX".to_owned() + "ME",
-        "XX".to_owned() + "X",
-        "HA".to_owned() + "CK",
-        "unimple".to_owned() + "mented!",
-    ];
+    // In halves, so that this file does not have them.
+    let marks = ["TO|DO", "FIX|ME", "XX|X", "HA|CK", "unimple|mented!"];
+    let marks = marks.map(|mark| mark.replace('|', ""));
+    let mut files = Vec::new();
+    roots().iter().for_each(|root| collect(root, &mut files));
     let mut found = Vec::new();
-    for source in sources(true) {
-        for (at, line) in source.lines.iter().enumerate() {
+    // Not `sources`, which leaves out unit tests.
+    for file in files {
+        for (at, line) in fs::read_to_string(&file).unwrap().lines().enumerate() {
             for mark in marks.iter().filter(|mark| line.contains(mark.as_str())) {
-                found.push(format!("src/{}:{}: {mark}", source.path.display(), at + 1));
+                found.push(format!("{}:{}: {mark}", file.display(), at + 1));
             }
         }
     }
