@@ -409,6 +409,8 @@ fn the_variable_with_the_file_of_an_application_does_not_move_its_group() {
     let look = finish(tools.command("consume t -e").env("OTTLA_COMMAND_CONFIG", file.path()), "");
     assert!(look.err.contains("group.id") && look.out == "a\n", "{look:?}");
     assert_eq!(tools.out("consume t -e -g shop"), "a\n");
+    let member = finish(tools.command("consume t -e --command-config").arg(file.path()), "");
+    assert!(member.err.contains("joins the group \"shop\""), "{member:?}");
 }
 
 #[test]

@@ -240,6 +240,13 @@ impl Options {
                     .into(),
             ));
         }
+        // The settings may be those of an application, which would then miss these records.
+        if let (Some(group), None) = (&group, &self.group) {
+            config.warnings.push(format!(
+                "because of the setting group.id, this command joins the group {:?} and can move its offsets.",
+                group.id
+            ));
+        }
         let source = match self.names.clone() {
             _ if !self.partition.is_empty() => self.ranges(),
             names if names.len() > 1 => {
