@@ -298,8 +298,7 @@ impl Verification {
     /// A batch with a number of an ended transaction has new records, or is a late duplicate that
     /// must not disturb the next transaction. Their bytes can be equal, but a request is late only
     /// on a connection that the client has given up. So such a batch holds back only those behind it
-    /// on its connection. In Kafka it holds back all, so no client gets an error that it would not
-    /// get there, even if two connections have the same port.
+    /// on its connection. In Kafka it holds back all.
     pub(super) fn saw(&mut self, batch: Arrival, producer: Option<&ProducerEntry>) {
         if producer.is_some_and(|it| it.has_ended(batch.epoch, batch.sequence)) {
             self.reused = Some(batch);
@@ -418,9 +417,15 @@ impl PendingProducer {
         let producer_id = self.producer_id;
         let out_of_order = ProducerError::OutOfOrderSequence { producer_id, sequence, last };
         if let Some(verification) = &self.verification {
+            // Such a number counts only after a further batch on its connection, so it was reused.
+            // librdkafka would queue this batch again if it were out of order, and its abort would hang.
+            let lowest = verification.lowest_sequence;
+            if sequence > lowest && self.current.has_ended(verification.epoch, lowest) {
+                return Err(ProducerError::ReusedSequence { producer_id, sequence: lowest });
+            }
             let unknown = self.current.batches().is_empty();
             let gap = verification.supports_epoch_bump && sequence != 0 && unknown;
-            if gap || sequence > verification.lowest_sequence {
+            if gap || sequence > lowest {
                 return Err(out_of_order);
             }
         }

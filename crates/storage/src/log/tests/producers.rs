@@ -195,7 +195,7 @@ fn no_batch_overtakes_a_reused_sequence_on_its_connection() {
         assert_eq!(send(&mut producers, 0, 1, ABANDONED), "reused");
         assert_eq!(send(&mut producers, 0, 1, LIVE), "reused");
         assert_eq!(send(&mut producers, 0, 2, LIVE), "reused");
-        assert_eq!(send(&mut producers, 0, 3, LIVE), "out of order");
+        assert_eq!(send(&mut producers, 0, 3, LIVE), "reused");
         assert_eq!(send(&mut producers, 1, 0, LIVE), "ok");
     }
 }
