@@ -141,6 +141,9 @@ def a_busy_application_goes_on_exactly(team: Team) -> None:
         folder = team.directory / f"busy-{number}"
         team.export_while_busy(folder, *WHOLE)
         with team.laptop(folder) as ready:
+            # The stream time, and for windows the last one that was emitted.
+            tool(team.binary, "export", folder / ".copy", "--groups", "-b", ready["bootstrap_servers"])
+            same((folder / ".copy/offset-metadata.jsonl").read_text(), (folder / "offset-metadata.jsonl").read_text(), "the metadata of the offsets")
             team.expect_right_totals(ready, each_once=True)
 
 

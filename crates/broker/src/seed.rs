@@ -88,6 +88,15 @@ pub fn is_internal(config: &Config, topic: &str) -> bool {
     topics::is_internal(topic) || topics::survives_reset(config, topic)
 }
 
+/// A topic, a partition, an offset and its metadata. Earlier releases read a list of the first three.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct GroupOffset(
+    pub String,
+    pub i32,
+    pub i64,
+    #[serde(default, skip_serializing_if = "String::is_empty")] pub String,
+);
+
 #[derive(Clone, Debug, Deserialize, Serialize)]
 enum Step {
     /// Changes nothing, so that a broker which serves clients refuses in time.
@@ -95,7 +104,7 @@ enum Step {
     /// To a topic and partition.
     Append(String, i32),
     /// A group, and topics with partitions and offsets.
-    Commit(String, Vec<(String, i32, i64)>),
+    Commit(String, Vec<GroupOffset>),
     /// With the topics, partitions and offsets at which the seed ends.
     Replicate(Vec<(String, i32, i64)>),
     Sync,
@@ -143,7 +152,7 @@ impl<'p> SeedWriter<'p> {
     }
 
     /// A group with members keeps its offsets.
-    pub async fn commit(&self, group: &str, offsets: Vec<(String, i32, i64)>) -> StepResult {
+    pub async fn commit(&self, group: &str, offsets: Vec<GroupOffset>) -> StepResult {
         let shards = self.image.topic(GROUP_TOPIC).map_or(0, |it| it.partitions.len());
         let leader = self.leader(GROUP_TOPIC, shard_of(group, shards).ok_or(StepError::Retry)?)?;
         self.send(leader, Step::Commit(group.to_owned(), offsets), Bytes::new()).await.map(drop)
@@ -263,10 +272,10 @@ fn of_partition(name: &TopicPartition, error: &PartitionError) -> StepError {
     }
 }
 
-async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<(String, i32, i64)>) -> StepResult {
+async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<GroupOffset>) -> StepResult {
     let image = Arc::clone(&parts.image.borrow());
     let mut offsets = Vec::new();
-    for (topic, partition, offset) in all {
+    for GroupOffset(topic, partition, offset, metadata) in all {
         let topic = image.topic(&topic).ok_or(StepError::Retry)?;
         offsets.push(PartitionCommit {
             topic: topic.name.clone(),
@@ -274,7 +283,7 @@ async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<(String, i32, i64
             partition,
             offset: Offset(offset),
             leader_epoch: LeaderEpoch::NONE,
-            metadata: Arc::default(),
+            metadata: metadata.into(),
         });
     }
     let identity =

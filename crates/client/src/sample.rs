@@ -9,11 +9,11 @@ use super::leaders::Results;
 use super::link::{Reply, decode, encode_up_to, version_of};
 use super::offsets::{LOG_LOOKUPS, LogOffsets, as_log_offsets, log_offsets, read_lookups};
 use super::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
 use crate::protocol::messages::list_transactions_response::ListTransactionsResponse;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequest;
 use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use crate::protocol::{ErrorCode, Str};
 use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// The first version of OffsetFetch that tells of offsets in open transactions.
@@ -36,8 +36,8 @@ pub struct Sample {
 pub struct GroupSample {
     /// Of the next records to read.
     pub offsets: SortedMap<TopicPartition, i64>,
-    /// What the client has stored with one of them, if with any.
-    pub metadata: Option<String>,
+    /// What the client has stored with them, if anything.
+    pub metadata: SortedMap<TopicPartition, Str>,
     /// A transaction was about to replace some of them. Those are from an earlier sample.
     pub is_pending: bool,
 }
@@ -122,15 +122,15 @@ impl GroupSample {
                 let name = TopicPartition::new(&*topic.name, found.partition_index);
                 if found.error_code == ErrorCode::UnstableOffsetCommit.code() {
                     next.is_pending = true;
+                    next.metadata
+                        .extend(self.metadata.get(&name).map(|it| (name.clone(), it.clone())));
                     next.offsets.extend(self.offsets.get(&name).map(|offset| (name, *offset)));
                 } else if found.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                     check(found.error_code, None)?;
+                    let metadata = found.metadata.clone().filter(|it| !it.is_empty());
+                    next.metadata.extend(metadata.map(|it| (name.clone(), it)));
                     let offset = found.committed_offset;
                     next.offsets.extend((offset >= 0).then_some((name, offset)));
-                    if next.metadata.is_none() {
-                        let text = found.metadata.as_deref().filter(|it| !it.is_empty());
-                        next.metadata = text.map(str::to_owned);
-                    }
                 }
             }
         }

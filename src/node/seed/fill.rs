@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::{metadata, on_thread, schemas};
 use crate::broker::BrokerParts;
 use crate::broker::faults::loaded::{LoadedTopics, Written};
-use crate::broker::seed::SeedWriter;
+use crate::broker::seed::{GroupOffset, SeedWriter};
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::topic::{Overrides, get, log_config};
@@ -99,19 +99,25 @@ pub async fn fill_as_planned(
         schemas::write(parts, folder).await?;
     }
     let spared = plan.spared.iter().map(|(name, topic)| (name, &topic.written));
-    let groups = finish(&writer, written.iter().chain(spared).collect()).await?;
+    let groups = finish(&writer, folder, written.iter().chain(spared).collect()).await?;
     let summary = summary(written.len(), folder.subjects.registry.subject_count(), total, groups);
     remember(parts, &writer, folder, plan, written).await;
     Ok(Filled { summary, warnings })
 }
 
 /// Commits the offsets of groups, and returns the number of groups when all is on disk.
-async fn finish(writer: &SeedWriter<'_>, topics: Vec<(&String, &Written)>) -> StepResult<usize> {
+async fn finish(
+    writer: &SeedWriter<'_>,
+    folder: &Folder,
+    topics: Vec<(&String, &Written)>,
+) -> StepResult<usize> {
     let mut offsets = SortedMap::<&str, Vec<_>>::new();
     let mut ends = SortedMap::new();
     for (name, written) in topics {
         for (group, partition, offset) in &written.commits {
-            offsets.entry(group).or_default().push((name.clone(), *partition, *offset));
+            let metadata = folder.topics[name].offset_metadata(group, *partition).to_owned();
+            let commit = GroupOffset(name.clone(), *partition, *offset, metadata);
+            offsets.entry(group).or_default().push(commit);
         }
         for (partition, range) in &written.partitions {
             ends.insert(TopicPartition::new(&**name, *partition), range.end);

@@ -128,7 +128,7 @@ impl Tool for Options {
         let mut moment = export.moment(&topics, &mut extents)?;
         let records = export.records(&topics, &extents, &mut moment, registry.is_some())?;
         export.warn_of_unsettled(&moment);
-        export.write_offsets(&moment.offsets)?;
+        export.write_offsets(&moment)?;
         let subjects = registry.map_or(Ok(0), |it| export.subjects(&it))?;
         // A registry hides subjects from a user without rights.
         if subjects == 0

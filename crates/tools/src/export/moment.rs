@@ -11,6 +11,7 @@ use crate::Failure;
 use crate::client::leaders::Results;
 use crate::client::offsets::LogOffsets;
 use crate::client::sample::Sample;
+use crate::folder::offset_metadata::OffsetMetadata;
 use crate::types::{SortedSet, TopicPartition};
 
 /// Among many groups one is always committing, and most of them then only read a few records again.
@@ -25,6 +26,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(25);
 pub struct Moment {
     pub logs: Results<LogOffsets>,
     pub offsets: GroupOffsets,
+    /// Only that of Kafka Streams. Other clients store host names, or offsets that the copy does not keep.
+    pub metadata: Vec<OffsetMetadata>,
     /// Those whose group and topics are taken so far.
     pub applications: Applications,
     /// The groups whose offsets may be behind their results.
@@ -57,16 +60,26 @@ impl Export<'_> {
         let (sample, movement) = self.settle(sample, &applications, topics, extents)?;
 
         let mut offsets = GroupOffsets::new();
+        let mut metadata = Vec::new();
         for (name, group) in sample.groups {
             match group {
                 Ok(mut group) => {
                     group.offsets.retain(|partition, _| topics.has(partition));
+                    group
+                        .metadata
+                        .retain(|at, it| group.offsets.contains_key(at) && is_stream_time(it));
+                    metadata.extend(group.metadata.iter().map(|(at, text)| OffsetMetadata {
+                        group: name.clone(),
+                        topic: at.topic.to_string(),
+                        partition: at.partition,
+                        metadata: text.to_string(),
+                    }));
                     offsets.extend((!group.offsets.is_empty()).then_some((name, group.offsets)));
                 }
                 Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
             }
         }
-        Ok(Moment { logs: sample.logs, offsets, applications, unsettled: movement.names })
+        Ok(Moment { logs: sample.logs, offsets, metadata, applications, unsettled: movement.names })
     }
 
     fn sample<'g>(
@@ -143,8 +156,8 @@ impl Export<'_> {
 
 fn groups_of_streams<'s>(groups: &Groups, sample: &'s Sample) -> Vec<&'s str> {
     let known = sample.groups.iter().filter(|(name, group)| {
-        let metadata = group.as_ref().ok().and_then(|it| it.metadata.as_deref());
-        groups.of_streams_type.contains(*name) || metadata.is_some_and(is_stream_time)
+        let mut metadata = group.iter().flat_map(|it| it.metadata.values());
+        groups.of_streams_type.contains(*name) || metadata.any(|it| is_stream_time(it))
     });
     known.map(|(name, _)| name.as_str()).collect()
 }

@@ -2,10 +2,12 @@
 
 use super::Export;
 use super::applications::{begins_with_id, is_named_like_state};
+use super::moment::Moment;
 use super::records::Extents;
 use super::topics::Topics;
 use crate::Failure;
-use crate::folder::OFFSETS;
+use crate::folder::offset_metadata::OffsetMetadata;
+use crate::folder::{OFFSET_METADATA, OFFSETS};
 use crate::groups::offsets_file;
 use crate::records::range::Offsets;
 use crate::types::{SortedMap, SortedSet};
@@ -61,17 +63,20 @@ impl Export<'_> {
         Ok(groups)
     }
 
-    pub(super) fn write_offsets(&mut self, all: &GroupOffsets) -> Result<(), Failure> {
+    pub(super) fn write_offsets(&mut self, moment: &Moment) -> Result<(), Failure> {
         if !self.selection.has_groups() {
             return Ok(());
         }
-        let rows = all.iter().flat_map(|(group, offsets)| {
+        let rows = moment.offsets.iter().flat_map(|(group, offsets)| {
             offsets.iter().map(|(at, offset)| {
                 [group.clone(), at.topic.to_string(), at.partition.to_string(), offset.to_string()]
             })
         });
         let mut text = Vec::new();
         offsets_file::export(rows, false, &mut text)?;
-        self.files.write(OFFSETS, &text)
+        self.files.write(OFFSETS, &text)?;
+        let taken = moment.metadata.iter().filter(|it| moment.offsets.contains_key(&it.group));
+        let lines = String::from_iter(taken.map(OffsetMetadata::to_line));
+        if lines.is_empty() { Ok(()) } else { self.files.write(OFFSET_METADATA, lines.as_bytes()) }
     }
 }

@@ -55,6 +55,9 @@ impl Folder {
             for (group, partition, offset) in rows {
                 add(offsets, group, format!("{name},{partition},{offset}").as_bytes());
             }
+            for ((group, partition), text) in &topic.offset_metadata {
+                add(offsets, group, format!("{name},{partition}:{text}").as_bytes());
+            }
         }
         for (key, value) in self.subjects.registry.records() {
             let fields: Value = serde_json::from_slice(&key).unwrap_or_default();

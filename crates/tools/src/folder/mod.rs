@@ -7,6 +7,7 @@
 mod chunks;
 mod fingerprint;
 pub(crate) mod names;
+pub(crate) mod offset_metadata;
 mod records;
 mod sources;
 pub(crate) mod subjects;
@@ -20,7 +21,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
+use ottla_schemas::json::Node;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 
 pub use self::chunks::{Chunk, Target};
 pub use self::fingerprint::Fingerprint;
@@ -38,14 +41,15 @@ use crate::types::{Sort as _, SortedMap, SortedSet};
 pub(crate) const TOPICS: &str = "topics.txt";
 pub(crate) const RECORDS: &str = "records";
 pub(crate) const OFFSETS: &str = "offsets.csv";
+pub(crate) const OFFSET_METADATA: &str = "offset-metadata.jsonl";
 /// What an export with `--partial` could not read.
 pub(crate) const INCOMPLETE: &str = "incomplete.txt";
 /// The files that the last export has written.
 pub(crate) const MANIFEST: &str = ".exported";
 /// The options of the last export. A load does not read it.
 pub(crate) const SELECTION: &str = "selection.json";
-pub(crate) const ENTRIES: [&str; 7] =
-    [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, INCOMPLETE, SELECTION];
+pub(crate) const ENTRIES: [&str; 8] =
+    [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, OFFSET_METADATA, INCOMPLETE, SELECTION];
 
 /// Of the JSON of one record. It must fit into a request to another node.
 pub(crate) const MAX_LINE_BYTES: usize = 96 << 20;
@@ -73,7 +77,7 @@ impl Folder {
             } else if !ENTRIES.contains(&&*name) {
                 warnings.push(in_file(
                     &other,
-                    format!("it is not read, only {}", ENTRIES[..5].join(", ")),
+                    format!("it is not read, only {}", ENTRIES[..6].join(", ")),
                 ));
             }
         }
@@ -83,6 +87,7 @@ impl Folder {
         let mut folder = Self { path: path.to_owned(), topics, subjects, warnings, used_ids };
         folder.find_records()?;
         folder.read_offsets()?;
+        folder.read_offset_metadata()?;
         folder.move_added_schemas()?;
         Ok(folder)
     }
@@ -186,6 +191,17 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     }
     all.order();
     Ok(all)
+}
+
+/// For an object that begins on that line.
+fn parse_object<T: DeserializeOwned>(text: &[u8], line: usize) -> Result<T> {
+    let text = str::from_utf8(text).map_err(|_| "the text is not UTF-8")?;
+    Node::parse_strictly(text, line).map_err(|error| error.to_string())?;
+    // Its lines count from the object's first.
+    serde_json::from_str(text).map_err(|error| {
+        let text = error.to_string();
+        text.rsplit_once(" at line ").map_or(&*text, |it| it.0).to_owned()
+    })
 }
 
 /// Gets the text of a JSON object, and the line on which it begins.

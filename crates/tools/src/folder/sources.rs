@@ -39,6 +39,7 @@ fn source(topic: &Topic, schemas: &DefaultHasher, now: SystemTime) -> Option<u64
     for row in &topic.offsets {
         (&row.group, row.name.partition, row.offset).hash(&mut hasher);
     }
+    topic.offset_metadata.iter().for_each(|entry| entry.hash(&mut hasher));
     if let Some(path) = &topic.records {
         hash_version(path, &mut hasher, now)?;
     }

@@ -12,7 +12,10 @@ use ottla_schemas::project::outline;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Result, SCHEMAS, SUBJECTS, at_line, entries, in_file, names, read_objects, read_text};
+use super::{
+    Result, SCHEMAS, SUBJECTS, at_line, entries, in_file, names, parse_object, read_objects,
+    read_text,
+};
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
 use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
@@ -56,14 +59,7 @@ pub struct Line {
 
 impl Line {
     fn parse(text: &[u8], line: usize) -> Result<Self> {
-        let text = str::from_utf8(text).map_err(|_| "the text is not UTF-8")?;
-        Node::parse_strictly(text, line).map_err(|error| error.to_string())?;
-        // Its lines count from the object's first.
-        let without_place = |error: serde_json::Error| {
-            let text = error.to_string();
-            text.rsplit_once(" at line ").map_or(&*text, |it| it.0).to_owned()
-        };
-        let parsed: Self = serde_json::from_str(text).map_err(without_place)?;
+        let parsed: Self = parse_object(text, line)?;
         parsed.problem().map_or(Ok(parsed), |problem| Err(problem.into()))
     }
 

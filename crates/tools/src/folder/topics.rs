@@ -19,6 +19,8 @@ pub struct Topic {
     pub(super) line: usize,
     pub(super) records: Option<PathBuf>,
     pub(super) offsets: Vec<Row>,
+    /// By group and partition.
+    pub(super) offset_metadata: SortedMap<(String, i32), String>,
 }
 
 impl Topic {
@@ -60,7 +62,16 @@ pub(super) fn read(
                 left_out.entry(key).or_insert(line);
             }
         }
-        topics.insert(name, Topic { definition, line, records: None, offsets: Vec::new() });
+        topics.insert(
+            name,
+            Topic {
+                definition,
+                line,
+                records: None,
+                offsets: Vec::new(),
+                offset_metadata: SortedMap::new(),
+            },
+        );
     }
     for (key, line) in left_out {
         warnings.push(at_line(
