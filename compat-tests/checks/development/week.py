@@ -123,7 +123,10 @@ def state_that_is_cut_stays_out_with_its_group(team: Team) -> None:
     with team.laptop(folder) as ready:
         team.expect_right_totals(ready, each_once=False)
     expect(r"(?s)application shop are left out.*add --all-records-of 'shop-\.\*'.* 8000 records and 0 groups", messages)
-    expect("and 1 group", team.export(folder, "--last", "1000", "--groups", "--all-records-of", "shop-.*"))
+    expect("and 1 group", team.export(folder, "--last", "1000", "--groups", "--all-records-of", "shop-.*", "--all-records-of", "totals"))
+    expect("let --exclude spare its topics, and add --all", team.export(folder, "--last", "1", "--groups", "--exclude", ".*-changelog"))
+    expect("(?s)wrong results.*and 1 group", team.export(folder, "--last", "1", "--group", "shop", "--topic", "orders"))
+    expect("To get them back, export with .*--last 1", team.export(folder))
     expect("and 1 group", team.export(folder, "--last", "100000", "--groups"))
 
 

@@ -56,6 +56,8 @@ pub fn find<'t>(topics: impl Iterator<Item = &'t String>, groups: &[&str]) -> Ap
 pub struct Lack {
     pub group: bool,
     pub topics: bool,
+    /// `--exclude` matches some of its topics.
+    pub excluded: bool,
     /// The options may not select all records.
     pub records: bool,
     /// Selected records could not be read, or were deleted before they were.
@@ -70,11 +72,14 @@ impl Lack {
             (self.records, format!("--all-records-of '{group}-.*'")),
         ];
         let needed = Vec::from_iter(options.into_iter().filter_map(|(is, it)| is.then_some(it)));
-        if needed.is_empty() {
+        let mut steps =
+            Vec::from_iter(self.excluded.then(|| "let --exclude spare its topics".to_owned()));
+        steps.extend((!needed.is_empty()).then(|| format!("add {}", needed.join(" "))));
+        if steps.is_empty() {
             debug_assert!(self.lost);
             return "A part could not be read, or was deleted meanwhile; export again".to_owned();
         }
-        format!("To take both whole, add {}", needed.join(" "))
+        format!("To take both whole, {}", steps.join(", and "))
     }
 }
 

@@ -150,8 +150,8 @@ impl Tool for Options {
     }
 }
 
-fn pattern(text: Option<&str>) -> Result<Option<Pattern>, Failure> {
-    text.map(Pattern::new).transpose().map_err(Failure::Usage)
+fn pattern(text: &str) -> Result<Pattern, Failure> {
+    Pattern::new(text).map_err(Failure::Usage)
 }
 
 fn listed(names: &[String]) -> String {
@@ -210,6 +210,11 @@ impl Export<'_> {
             self.files.write(INCOMPLETE, self.gaps.concat().as_bytes())?;
             self.warn(&format!("the export is incomplete; {INCOMPLETE} lists what it lacks"));
         }
+        let previous = Selection::remembered(&self.options.folder).ok().map(|it| it.to_options());
+        // An export by an earlier release has kept the file, but no longer lists it as its own.
+        if previous.is_some() {
+            self.files.adopt(SELECTION);
+        }
         self.files.write(SELECTION, self.selection.to_file().as_bytes())?;
         let removed = Vec::from_iter(self.files.outdated().cloned());
         if !removed.is_empty() {
@@ -217,10 +222,9 @@ impl Export<'_> {
                 "Removing what only the previous export has: {}.",
                 listed(&removed)
             ));
-            let previous = Selection::remembered(&self.options.folder).map(|it| it.to_options());
-            if let Some(previous) = previous.ok().filter(|it| *it != self.selection.to_options()) {
+            if let Some(previous) = previous.filter(|it| *it != self.selection.to_options()) {
                 self.tell(&format!(
-                    "It had {previous}. --again repeats the options of the last export."
+                    "To get them back, export with {previous}. After that, --again repeats those options."
                 ));
             }
         }

@@ -43,7 +43,8 @@ impl PartitionPlan {
             Extent::All => (log.start, 0),
             Extent::Last(count) => (log.end.saturating_sub(count.into()).max(log.start), count),
             Extent::Since(_) => match found(by_time, &name)? {
-                ..0 => (log.end, 0),
+                // Also the records behind an open transaction are older.
+                ..0 => (log.end.max(log.high_watermark), 0),
                 offset => (offset, 0),
             },
         };
@@ -97,6 +98,20 @@ fn found<T: Copy>(results: &Results<T>, name: &TopicPartition) -> Result<T, Clie
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn late_records_from_before_the_time_stay_out() {
+        let name = TopicPartition::new("t", 0);
+        let log = LogOffsets { start: 0, end: 3, high_watermark: 12 };
+        let logs = [(name.clone(), Ok(log))].into_iter().collect();
+        for (found, expected) in [(-1, None), (6, Some(6..10))] {
+            let by_time = [(name.clone(), Ok(found))].into_iter().collect();
+            let mut plan =
+                PartitionPlan::new(name.clone(), Extent::Since(1), &logs, &by_time).unwrap();
+            plan.add_late(vec![5..7, 9..10], Extent::Since(1));
+            assert_eq!((plan.range.is_empty(), plan.late_range()), (true, expected));
+        }
+    }
 
     #[test]
     fn late_records_count_among_the_last() {

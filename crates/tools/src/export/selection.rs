@@ -24,9 +24,9 @@ pub struct Selection {
     /// Takes only this topic; may be repeated.
     #[arg(short, long, value_name = "NAME")]
     pub topic: Vec<String>,
-    /// Takes only the topics whose whole name matches, besides those of --topic.
+    /// Takes only the topics whose whole name matches, besides those of --topic; may be repeated.
     #[arg(long, value_name = "REGEX")]
-    pub include: Option<String>,
+    pub include: Vec<String>,
     /// Leaves out the topics whose whole name matches.
     #[arg(long, value_name = "REGEX")]
     pub exclude: Option<String>,
@@ -42,9 +42,9 @@ pub struct Selection {
     /// Takes records only from the topics whose whole name matches.
     #[arg(long, value_name = "REGEX", requires = "records")]
     records_of: Option<String>,
-    /// Takes all records of the topics whose whole name matches, whatever it takes of others.
+    /// Takes all records of the topics whose whole name matches, whatever it takes of others; may be repeated.
     #[arg(long, value_name = "REGEX")]
-    all_records_of: Option<String>,
+    all_records_of: Vec<String>,
     /// Takes the offsets of all consumer groups.
     #[arg(long)]
     pub groups: bool,
@@ -116,6 +116,12 @@ impl Selection {
         }
     }
 
+    /// True if an option has the very name of this topic.
+    pub fn names_topic(&self, name: &str) -> bool {
+        let mut given = self.topic.iter().chain(&self.records_of).chain(&self.all_records_of);
+        given.any(|it| it == name)
+    }
+
     pub fn has_groups(&self) -> bool {
         self.groups || !self.group.is_empty()
     }
@@ -126,12 +132,11 @@ impl Selection {
         let usual = self.last.map(Extent::Last).or_else(|| since.map(Extent::Since));
         let usual = usual.or_else(|| self.all_records.then_some(Extent::All));
         let mut chosen = Extents::new();
-        for (text, extent) in [
-            (&self.records_of, usual),
-            (&self.all_records_of, self.all_records_of.as_ref().map(|_| Extent::All)),
-        ] {
-            let Some(extent) = extent else { continue };
-            let pattern = pattern(text.as_deref())?;
+        let whole = self.all_records_of.iter().map(|text| (Some(text), Extent::All));
+        for (text, extent) in
+            usual.map(|it| (self.records_of.as_ref(), it)).into_iter().chain(whole)
+        {
+            let pattern = text.map(|text| pattern(text)).transpose()?;
             let names = topics
                 .partitions
                 .keys()

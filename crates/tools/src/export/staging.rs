@@ -89,6 +89,11 @@ impl Staging {
         StagedFile::create(self.folder.join(NEW).join(name))
     }
 
+    /// Counts an existing file among those of the previous export.
+    pub fn adopt(&mut self, name: &str) {
+        self.previous.insert(name.to_owned());
+    }
+
     /// Creates the file, or continues it. [`Self::rearrange`] finishes it.
     pub fn append_to(&mut self, name: &str) -> Result<StagedFile, Failure> {
         if !self.written.contains(name) {

@@ -46,11 +46,17 @@ impl Export<'_> {
             }
             let lack = Lack {
                 group: !sample.groups.contains_key(group),
-                topics: state.iter().any(|topic| !topics.partitions.contains_key(topic)),
+                topics: state
+                    .iter()
+                    .any(|it| !topics.partitions.contains_key(it) && !topics.excluded.contains(it)),
+                excluded: state.iter().any(|topic| topics.excluded.contains(topic)),
                 records: state.iter().any(|it| !matches!(extents.get(it), Some(Extent::All))),
                 lost: offsets.is_none(),
             };
-            if self.leaves_out(group, state, lack) {
+            // Who names the group and none of the state's topics wants only the offsets.
+            let is_group_alone = self.selection.group.contains(group)
+                && state.iter().all(|it| !topics.partitions.contains_key(it));
+            if self.leaves_out(group, is_group_alone || self.names_any(state), lack) {
                 extents.retain(|topic, _| !state.contains(topic));
                 // An error stays, to be told as a gap.
                 sample.groups.retain(|name, it| name != group || it.is_err());
@@ -79,7 +85,7 @@ impl Export<'_> {
                 if is_unsure && !moment.unsettled.contains(group) {
                     moment.unsettled.push(group.clone());
                 }
-            } else if self.leaves_out(group, state, lack) {
+            } else if self.leaves_out(group, self.names_any(state), lack) {
                 moment.offsets.remove(group);
                 copies.iter_mut().filter(|it| state.contains(it.0)).for_each(|it| it.1.discard());
             }
@@ -110,10 +116,13 @@ impl Export<'_> {
         Ok(())
     }
 
+    fn names_any(&self, state: &[String]) -> bool {
+        state.iter().any(|topic| self.selection.names_topic(topic))
+    }
+
     /// Tells what an application lacks. Returns false if its state is taken all the same.
-    fn leaves_out(&mut self, group: &str, state: &[String], lack: Lack) -> bool {
+    fn leaves_out(&mut self, group: &str, is_asked_for: bool, lack: Lack) -> bool {
         let advice = lack.advice(group);
-        let is_asked_for = state.iter().any(|topic| self.selection.topic.contains(topic));
         if is_asked_for {
             self.warn(&format!(
                 "the application {group} will compute wrong results, since the export has only a part \

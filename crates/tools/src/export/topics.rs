@@ -31,6 +31,8 @@ pub struct Topics {
     pub partitions: Partitions,
     /// Also of the topics that are not taken.
     pub ids: SortedMap<String, TopicId>,
+    /// By `--exclude`.
+    pub excluded: SortedSet<String>,
     /// The cluster has the topic of a schema registry.
     pub has_registry: bool,
     /// Some groups have no coordinator, so no broker lists them.
@@ -103,8 +105,9 @@ impl Export<'_> {
 
     fn choose_topics(&mut self) -> Result<Topics, Failure> {
         let named = &self.selection.topic;
-        let include = pattern(self.selection.include.as_deref())?;
-        let exclude = pattern(self.selection.exclude.as_deref())?;
+        let include = self.selection.include.iter().map(|text| pattern(text));
+        let include = include.collect::<Result<Vec<_>, _>>()?;
+        let exclude = self.selection.exclude.as_deref().map(pattern).transpose()?;
         let all = self.client.topics()?;
         let exists = |name: &str| all.iter().any(|it| it.name.as_deref() == Some(name));
         for name in named.iter().filter(|name| !exists(name)) {
@@ -115,12 +118,16 @@ impl Export<'_> {
         }
         let mut partitions = Partitions::new();
         let mut internal = Vec::new();
+        let mut excluded = SortedSet::new();
         for topic in &all {
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             let is_named = named.contains(&name);
-            let is_included = include.as_ref().map_or(named.is_empty(), |it| it.is_match(&name));
-            if !is_named && (!is_included || exclude.as_ref().is_some_and(|it| it.is_match(&name)))
-            {
+            let is_included = named.is_empty() && include.is_empty()
+                || include.iter().any(|it| it.is_match(&name));
+            if !is_named && exclude.as_ref().is_some_and(|it| it.is_match(&name)) {
+                excluded.insert(name);
+                continue;
+            } else if !is_named && !is_included {
                 continue;
             }
             let is_reserved = topic.is_internal || name == REGISTRY_TOPIC;
@@ -153,6 +160,7 @@ impl Export<'_> {
                 .filter_map(|it| Some((it.name.as_deref()?.to_owned(), it.topic_id)))
                 .collect(),
             partitions,
+            excluded,
             has_registry: exists(REGISTRY_TOPIC),
             hides_groups: hides_groups(&all),
             has_group_topic: exists(GROUP_TOPIC),
