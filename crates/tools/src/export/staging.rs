@@ -11,10 +11,11 @@ use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
 use crate::Failure;
-use crate::folder::{ENTRIES, MANIFEST, TOPICS, in_file};
+use crate::folder::{ENTRIES, TOPICS, in_file};
 use crate::sys::os::files;
 use crate::types::SortedSet;
 
+const MANIFEST: &str = ".exported";
 const WORK: &str = ".export";
 const NEW: &str = ".export/new";
 const UNORDERED: &str = ".export/new/.unordered";

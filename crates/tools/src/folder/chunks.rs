@@ -57,6 +57,8 @@ struct Partition {
     next_offset: i64,
     /// The groups that have read all so far, with their offsets in the source. The lowest is last.
     ahead: Vec<(String, i64)>,
+    /// The highest such offset of the other groups.
+    highest_reached: i64,
 }
 
 impl Partition {
@@ -73,7 +75,8 @@ impl Partition {
 
     /// The next record is the first unread one of the groups up to this offset.
     fn reach(&mut self, offset: i64) {
-        while let Some((group, _)) = self.ahead.pop_if(|it| it.1 <= offset) {
+        while let Some((group, reached)) = self.ahead.pop_if(|it| it.1 <= offset) {
+            self.highest_reached = reached;
             self.groups.push((group, self.records));
         }
     }
@@ -99,6 +102,11 @@ impl<'t> Chunker<'t> {
         }
         partitions.iter_mut().for_each(|it| it.ahead.order_by(|a, b| b.1.cmp(&a.1)));
         Self { topic, target, partitions, bytes: 0 }
+    }
+
+    /// True if this offset is before that of a group which an earlier record has made go on.
+    pub fn confuses_groups(&self, partition: i32, offset: i64) -> bool {
+        offset < self.partitions[partition as usize].highest_reached
     }
 
     /// `offset` is that in the source. Returns chunks when the buffer is full.

@@ -44,8 +44,6 @@ pub(crate) const OFFSETS: &str = "offsets.csv";
 pub(crate) const OFFSET_METADATA: &str = "offset-metadata.jsonl";
 /// What an export with `--partial` could not read.
 pub(crate) const INCOMPLETE: &str = "incomplete.txt";
-/// The files that the last export has written.
-pub(crate) const MANIFEST: &str = ".exported";
 /// The options of the last export. A load does not read it.
 pub(crate) const SELECTION: &str = "selection.json";
 pub(crate) const ENTRIES: [&str; 8] =

@@ -21,6 +21,9 @@ use crate::records::topic_options::check_partition;
 use crate::schemas::{Encoder, Part, SchemasById};
 use crate::types::Timestamp;
 
+const GOES_BACK: &str = "the offset is below an earlier one of its partition, so a group may read \
+                         other records than in the source. Remove `offset` from lines that change their partition";
+
 /// Gets each chunk. An error ends the reading.
 pub type Sink<'s> = &'s mut dyn FnMut(Chunk) -> Result<()>;
 
@@ -87,6 +90,9 @@ impl Folder {
                     line,
                     "the timestamp is in 1970. Timestamps count milliseconds, not seconds",
                 );
+            }
+            if json.offset.is_some_and(|offset| chunker.confuses_groups(partition, offset)) {
+                warnings.add(line, GOES_BACK);
             }
             chunker.push(partition, json.offset, &record, time).into_iter().try_for_each(&mut *sink)
         })?;

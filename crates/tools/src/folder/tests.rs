@@ -389,3 +389,49 @@ fn a_folder_of_the_first_release_opens_whole() {
         assert!(body.contains(expected), "{target}: {body}");
     }
 }
+
+#[test]
+fn a_schema_without_an_id_takes_none_from_the_saved_records_of_another_subject() {
+    let saved = r#"{"offset": 0, "value": "\u0000\u0000\u0000\u0000\u0001\u0002x"}"#;
+    for (schema, encoded, warning) in [
+        ("schemas/u-value.avsc", Some(r"\x00\x00\x00\x00\x02"), "cannot be decoded"),
+        ("schemas/t-value.avsc", None, "only by the order"),
+        ("schemas/User.avsc", None, "only by the order"),
+    ] {
+        let user = ("records/u.jsonl", r#"{"value": {"name": "z"}}"#);
+        let lines = of(&[(TOPICS, "t:1\nu:1"), ("records/t.jsonl", saved), user, (schema, USER)]);
+        let text = lines.unwrap().join("\n");
+        assert!(text.contains(warning) && encoded.is_none_or(|it| text.contains(it)), "{text}");
+    }
+}
+
+#[test]
+fn a_key_with_a_window_fits_its_schema() {
+    for (suffix, fits) in [(8, true), (12, true), (16, true), (2, false)] {
+        let key = format!(r"\u0000\u0000\u0000\u0000\u0001\u0002x{}", "w".repeat(suffix));
+        let line = format!(r#"{{"key": "{key}", "value": null}}"#);
+        let lines = of(&[("records/t.jsonl", &line), ("schemas/t-key.avsc", USER)]).unwrap();
+        assert_eq!(lines.iter().all(|it| !it.contains("do not fit")), fits, "{lines:?}");
+    }
+}
+
+#[test]
+fn an_offset_that_goes_back_past_a_group_gets_a_warning() {
+    let records = "{\"offset\": 9, \"value\": 1}\n{\"offset\": 2, \"value\": 2}";
+    for (offsets, warns) in [("g,t,0,5", true), ("g,t,0,1", false), ("g,t,0,10", false)] {
+        let lines = of(&[("records/t.jsonl", records), (OFFSETS, offsets)]).unwrap();
+        assert_eq!(lines.iter().any(|it| it.contains("line 2: the offset is")), warns, "{lines:?}");
+    }
+}
+
+#[test]
+fn metadata_without_an_offset_gets_a_warning() {
+    let line = r#"{"group": "g", "topic": "t", "partition": 0, "metadata": "m"}"#;
+    for (offsets, warns) in [("g,t,0,5", false), ("h,t,0,5", true)] {
+        let lines = of(&[(OFFSET_METADATA, line), (OFFSETS, offsets)]).unwrap();
+        assert_eq!(lines.iter().any(|it| it.contains("no such offset")), warns, "{lines:?}");
+    }
+    assert!(
+        of(&[(OFFSET_METADATA, "{\"grup\": 1}")]).unwrap_err().contains("line 1: unknown field")
+    );
+}

@@ -3,10 +3,9 @@
 //! An export without a registry has records with ids, but not their schemas. Had such an id another
 //! meaning in the copy, deserializers would read wrong data without an error.
 
-use std::fs;
 use std::path::Path;
 
-use super::{Folder, MANIFEST, Result, Subjects, read_objects};
+use super::{Folder, Result, SUBJECTS, Subjects, in_file, read_objects};
 use crate::client::producer::NewRecord;
 use crate::reader::JsonRecord;
 use crate::schemas::{Part, SchemaId};
@@ -58,41 +57,64 @@ impl Folder {
         highest > before
     }
 
-    /// Schemas that were added to an export by hand have got the next ids. If the exported records of
-    /// another subject use one of those, the schemas are registered again, after all such ids.
+    /// Schemas without an id have got the next ones. If saved records use such an id, and none of them is of
+    /// that schema's subject, the schemas are registered again after all ids of such records.
     pub(super) fn move_added_schemas(&mut self) -> Result<()> {
-        let (first, last) = (self.subjects.last_given_id, self.subjects.registry.highest_id());
-        if first == last {
+        let registry = &self.subjects.registry;
+        let chosen = self.subjects.last_given_id.saturating_add(1)..=registry.highest_id();
+        if chosen.is_empty() {
             return Ok(());
         }
-        // The ids in other files are their author's, who can mean these very schemas.
-        let manifest = fs::read_to_string(self.path.join(MANIFEST)).unwrap_or_default();
-        let exported = Vec::from_iter(manifest.lines().map(Path::new));
         let mut used = UsedIds::default();
-        let mut has_clash = false;
+        // For each of the chosen ids: is it that of the records' own subject, and a file that has it.
+        let mut users = SortedMap::<i32, (bool, &Path)>::new();
         for (name, topic) in &self.topics {
-            let Some(path) = &topic.records else { continue };
-            if !path.strip_prefix(&self.path).is_ok_and(|it| exported.contains(&it)) {
-                continue;
-            }
-            read_objects(path, &mut |text, line| {
-                let json = JsonRecord::parse_in_folder(text, line)?;
-                let record = json.record();
-                used.add(&record);
-                has_clash |= ids_of(&record).any(|(part, id)| {
-                    let subject = || format!("{name}-{}", part.name());
-                    first < id && id <= last && !self.subjects.registry.has_id(&subject(), id)
-                });
-                Ok(())
-            })?;
+            let Some(path) = topic.records.as_deref() else { continue };
+            let subjects = Part::BOTH.map(|part| format!("{name}-{}", part.name()));
+            read_saved_records(path, &mut |record| {
+                used.add(record);
+                for (part, id) in ids_of(record).filter(|(_, id)| chosen.contains(id)) {
+                    let (is_own, _) = users.entry(id).or_insert((false, path));
+                    *is_own = *is_own || registry.has_id(&subjects[part as usize], id);
+                }
+            });
         }
-        if has_clash {
-            let reserved = used.highest_within_reach(first);
+        // A subject of no topic, as with RecordNameStrategy, can be that of any records.
+        let is_misread = |id: i32| !self.subjects.loose.iter().any(|it| registry.has_id(it, id));
+        let clash = users.iter().find(|(id, (is_own, _))| !is_own && is_misread(**id));
+        let Some((id, (_, path))) = clash.or_else(|| users.iter().next()) else { return Ok(()) };
+        let result = match clash {
+            Some(_) => "no schema of the folder has, so they cannot be decoded",
+            None => "a schema has got only by the order of the files",
+        };
+        self.warnings.push(in_file(
+            path,
+            format!("its records use the schema id {id}, which {result}. Give their schema this id in {SUBJECTS}"),
+        ));
+        if clash.is_some() {
+            let reserved = used.highest_within_reach(self.subjects.last_given_id);
             // The warnings are the same again.
             self.subjects = Subjects::read(&self.path, reserved, &mut Vec::new())?;
         }
         Ok(())
     }
+}
+
+/// Reads the records that have offsets, as those from a cluster do. In other lines, the author can
+/// mean the ids of the folder's own schemas. The load reports mistakes.
+fn read_saved_records(path: &Path, take: &mut dyn FnMut(&NewRecord<'_>)) {
+    // A pipe can be read only once.
+    if !path.is_file() {
+        return;
+    }
+    let _ = read_objects(path, &mut |text, line| {
+        // The search is much quicker than the parser.
+        if memchr::memmem::find(text, b"ffset").is_some() {
+            let json = JsonRecord::parse_in_folder(text, line)?;
+            json.offset.inspect(|_| take(&json.record()));
+        }
+        Ok(())
+    });
 }
 
 #[cfg(test)]

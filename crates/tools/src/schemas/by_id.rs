@@ -15,6 +15,9 @@ use crate::client::producer::NewRecord;
 use crate::reader::{JsonRecord, SchemaField};
 use crate::sys::clock::SystemClock;
 
+/// Kafka Streams appends to a key its window's start, and a sequence number or the session's end.
+const WINDOW_BYTES: [usize; 3] = [8, 12, 16];
+
 pub struct SchemasById<'r> {
     /// For its cache, which has limits.
     decoder: Decoder<'r>,
@@ -110,6 +113,13 @@ impl<'r> SchemasById<'r> {
         }
         let writer = self.decoder.schema(part, id).ok()?;
         let reason = writer.schema.misfit(&payload, &mut self.patterns)?;
+        let mut fits_without = |suffix: &usize| {
+            let key = payload.len().checked_sub(*suffix).map(|len| &payload[..len]);
+            key.is_some_and(|key| writer.schema.misfit(key, &mut self.patterns).is_none())
+        };
+        if part == Part::Key && WINDOW_BYTES.iter().any(&mut fits_without) {
+            return None;
+        }
         let text = format!(
             "the bytes of the {} do not fit schema {id}, so consumers may fail or misread them: \
              {reason}. Later lines are not checked. To edit records, export them with --decode",
