@@ -136,13 +136,34 @@ def data_that_no_seed_has_filled_is_refused(directory: Path, binary: Path) -> No
 
 def a_reset_keeps_the_memory_true(directory: Path, binary: Path) -> None:
     with Seeded(directory, binary, 1).start() as cluster:
+        cluster.reset()
+        cluster.restart()
+        require(CHANGED not in last_start(cluster.nodes[0]), "a warning after a reset with the same folder")
         write_folder(cluster.folder, PULLED)
         cluster.reset()
         cluster.restart()
-        require(CHANGED not in last_start(cluster.nodes[0]), "a warning about the folder that the reset has loaded")
-        write_folder(cluster.folder, FILES)
+        expect("new topics refunds", last_start(cluster.nodes[0]))
+        cluster.nodes[0].configure(f"ottla.seed.dir={write_folder(directory / 'before', FILES)}")
         cluster.restart()
-        expect("removed topics refunds", last_start(cluster.nodes[0]))
+        expect("a reset has loaded another version", last_start(cluster.nodes[0]))
+
+
+def a_reset_is_no_load(directory: Path, binary: Path) -> None:
+    def run(data: str, script: str, *flags: object, code: int = 0) -> str:
+        done = tool(binary, "run", "--port=0", f"--data-dir={directory / data}", *flags, "--", "sh", "-c", f"o={binary}; {script}", code=code)
+        return done.stdout + done.stderr
+
+    folder = write_folder(directory / "reset", {"topics.txt": "a.b:1\na_b:1\n", "records/a_b.jsonl": '{"value": 1}\n'})
+    seed = f"--seed={folder}"
+    run("own", "$o topics create mine")
+    run("own", "$o faults reset --keep-topics", seed)
+    expect("no seed has filled", run("own", "true", seed, "--reseed", code=125))
+    run("seeded", "echo 2 | $o produce a_b && $o faults reset", seed)
+    run("seeded", f"echo '{{' > {folder}/records/a.b.jsonl && ! $o faults reset && rm {folder}/records/a.b.jsonl", seed)
+    expect(r"(?s)^1\n.*has discarded the data", run("seeded", "$o consume a_b -e", seed, "--reseed"))
+    first_schema = f"""mkdir {folder}/schemas && echo '"long"' > {folder}/schemas/a_b-value.avsc && $o faults reset"""
+    run("seeded", first_schema, seed)
+    expect(r"^1\n", run("seeded", "$o consume a_b -e --decode", seed, "--override=ottla.schema.registry.listener=127.0.0.1:0"))
 
 
 def a_killed_reload_begins_again(directory: Path, binary: Path) -> None:
@@ -255,7 +276,8 @@ def apache_kafka_opens_the_directory_and_keeps_the_memory(directory: Path, binar
 
 
 STEPS = [a_start_names_what_differs_and_the_option_loads_it, a_reload_equals_a_first_load, a_mistake_leaves_all_as_it_was,
-         data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true, a_killed_reload_begins_again, kills_at_any_moment_end_in_the_new_folder,
+         data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true,
+         a_reset_is_no_load, a_killed_reload_begins_again, kills_at_any_moment_end_in_the_new_folder,
          only_all_brokers_together_reload, the_commands_take_the_flag, thousands_of_topics_are_remembered,
          apache_kafka_opens_the_directory_and_keeps_the_memory]
 

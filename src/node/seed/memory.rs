@@ -5,7 +5,7 @@
 use ottla_tools::folder::Fingerprint;
 
 use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, VOTE_PREFIX};
+use crate::config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, VOTE_PREFIX};
 use crate::controller::seed::stored;
 use crate::types::SortedMap;
 
@@ -13,6 +13,9 @@ use crate::types::SortedMap;
 const PIECE_BYTES: usize = 32_000;
 /// Together about 20,000 names. Beyond that, a change is still noticed, but not named.
 const MAX_PIECES: usize = 32;
+
+/// In place of a digest, and equal to none.
+const MIXTURE: &str = "mixture";
 
 /// New values of keys, which change together. `None` removes one.
 pub type Changes = SortedMap<String, Option<String>>;
@@ -24,8 +27,8 @@ pub fn beginning(image: &ClusterImage, digest: &str) -> Changes {
     changes
 }
 
-/// Remembers the folder, and removes the mark of its load or reset.
-pub fn end(image: &ClusterImage, mark: &str, print: &Fingerprint) -> Changes {
+/// Remembers the folder, and removes the mark of its load.
+pub fn end(image: &ClusterImage, print: &Fingerprint) -> Changes {
     let mut changes = Changes::new();
     let digest = print.digest();
     if stored(image, DIGEST) != Some(&digest) {
@@ -38,7 +41,17 @@ pub fn end(image: &ClusterImage, mark: &str, print: &Fingerprint) -> Changes {
             changes.insert(format!("{CONTENTS_PREFIX}{index}"), Some(piece));
         }
     }
-    changes.insert(mark.to_owned(), None);
+    changes.insert(LOADING.to_owned(), None);
+    changes
+}
+
+/// Marks the beginning of a reset. It is no load: it can keep topics, partitions and schemas. So after
+/// one with another folder, the cluster has neither, and data that no seed has filled stays just that.
+pub fn resetting(image: &ClusterImage, print: &Fingerprint) -> Changes {
+    let mut changes = Changes::from_iter([(RESETTING.to_owned(), Some("true".to_owned()))]);
+    if stored(image, DIGEST).is_some_and(|digest| digest != print.digest()) {
+        changes.insert(DIGEST.to_owned(), Some(MIXTURE.to_owned()));
+    }
     changes
 }
 
@@ -52,5 +65,8 @@ fn forgetting(image: &ClusterImage) -> Changes {
 /// How the folder differs from the remembered one.
 pub fn differences(image: &ClusterImage, print: &Fingerprint) -> String {
     let pieces = (0..).map_while(|index| stored(image, &format!("{CONTENTS_PREFIX}{index}")));
-    print.differences(&pieces.collect::<String>()).join("; ")
+    match print.differences(&pieces.collect::<String>()).as_slice() {
+        [] => "a reset has loaded another version of it, or only a part".to_owned(),
+        phrases => phrases.join("; "),
+    }
 }

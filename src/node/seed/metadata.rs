@@ -122,9 +122,9 @@ pub async fn set_mark(parts: &BrokerParts, key: &'static str, is_set: bool) -> R
     store(parts, &Changes::from_iter([(key.to_owned(), is_set.then(|| "true".to_owned()))])).await
 }
 
-/// Ends a load or reset: removes its mark, and remembers its folder in the same step.
-pub async fn remember(parts: &BrokerParts, mark: &str, print: &Fingerprint) -> Result<(), String> {
-    store(parts, &memory::end(&parts.controller.image(), mark, print)).await
+/// Ends a load: removes its mark, and remembers its folder in the same step.
+pub async fn remember(parts: &BrokerParts, print: &Fingerprint) -> Result<(), String> {
+    store(parts, &memory::end(&parts.controller.image(), print)).await
 }
 
 /// Changes the loader's settings of the cluster, all or none.

@@ -98,20 +98,20 @@ async fn rehearse(
         let target = target.ok_or_else(|| format!("topic {name} has invalid settings"))?;
         checks.push((name, target, log_config(&own, &config).segment_bytes));
     }
+    let schemas_topic = config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let (folder, now) = (Arc::clone(folder), parts.clock.wall());
     on_thread(move || {
         for (name, target, segment_bytes) in checks {
-            let Some(topic) = folder.topics.get(&name) else { continue };
             let limit = segment_bytes.try_into().unwrap_or(usize::MAX);
-            folder.read_records(
-                topic,
-                target,
-                now,
-                &mut |chunk: Chunk| match chunk.largest_batch() > limit {
-                    true => Err(format!("a record of {} exceeds segment.bytes", chunk.name)),
-                    false => Ok(()),
-                },
-            )?;
+            let sink = &mut |chunk: Chunk| match chunk.largest_batch() > limit {
+                true => Err(format!("a record of {} exceeds segment.bytes", chunk.name)),
+                false => Ok(()),
+            };
+            if let Some(topic) = folder.topics.get(&name) {
+                folder.read_records(topic, target, now, sink)?;
+            } else if name == schemas_topic {
+                folder.read_schemas(&name, now, sink)?;
+            }
         }
         Ok(())
     })

@@ -8,13 +8,14 @@ use ottla_tools::folder::{Fingerprint, Folder};
 use tracing::{info, warn};
 
 use super::fill::{self, Plan};
-use super::{NodeSeed, fingerprint, metadata, on_thread};
+use super::{NodeSeed, fingerprint, memory, metadata, on_thread};
 use crate::broker::BrokerParts;
 use crate::broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
 use crate::broker::faults::loaded::LoadedTopics;
 use crate::broker::seed::SeedWriter;
 use crate::broker::steps::{StepError, StepResult};
 use crate::cluster::ConfigResource;
+use crate::config::keys;
 use crate::config::seed::RESETTING;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSettings};
@@ -71,7 +72,8 @@ impl NodeSeed {
         let others =
             config.topics_at_start().iter().filter(|it| !folder.topics.contains_key(&it.name));
         let topics = Vec::from_iter(own.iter().chain(others).cloned());
-        metadata::set_mark(parts, RESETTING, true).await.map_err(failed)?;
+        let marks = memory::resetting(&parts.controller.image(), print);
+        metadata::store(parts, &marks).await.map_err(failed)?;
         for _ in 0..fill::ATTEMPTS {
             clear(parts, kind, &topics, &mut plan.spared).await?;
             let changed = own.iter().filter(|it| !plan.spared.contains_key(&it.name));
@@ -88,7 +90,7 @@ impl NodeSeed {
                             .map_err(failed)?;
                     }
                     info!("Loaded {} of the seed's {} topics again", changed.len(), own.len());
-                    return metadata::remember(parts, RESETTING, print).await.map_err(failed);
+                    return metadata::set_mark(parts, RESETTING, false).await.map_err(failed);
                 }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(failed(reason)),
@@ -114,7 +116,17 @@ async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> Pla
     let sources = fill::sources(parts, folder).await;
     let mut spared = parts.faults.as_ref().map(|it| it.loaded.lock().clone()).unwrap_or_default();
     spared.retain(|name, topic| sources.get(name).is_some_and(|source| topic.is_from(*source)));
-    Plan { spared, sources, are_new: kind == ResetKind::Whole, writes_schemas: false }
+    // Names such as `a.b` and `a_b` can only be created together.
+    let mut namesakes = SortedMap::<String, usize>::new();
+    folder
+        .topics
+        .keys()
+        .for_each(|name| *namesakes.entry(name.replace('.', "_")).or_default() += 1);
+    spared.retain(|name, _| namesakes[&name.replace('.', "_")] == 1);
+    // The folder has got its first schemas or ids, so no registry runs that could restore them.
+    let topic = parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
+    let writes_schemas = parts.controller.image().topic(&topic).is_none();
+    Plan { spared, sources, are_new: kind == ResetKind::Whole, writes_schemas }
 }
 
 /// The usual reset, for all but those of `spared` that are unchanged both before and after it.

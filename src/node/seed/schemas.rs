@@ -1,4 +1,4 @@
-//! Writes the registry's topic at the first load.
+//! Writes the registry's topic, where no registry has done so.
 
 use ottla_tools::folder::Folder;
 

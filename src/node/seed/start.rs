@@ -53,10 +53,12 @@ pub async fn load_or_wait(
             keys::OTTLA_SEED_PARTIAL_ENABLE.name
         ));
     }
+    let mut discarded = Vec::new();
     match verdict(&image, own) {
         // What clients add from now on is on top of this seed, although it has nothing to load.
         Verdict::NoData if own.is_empty && !is_loading(&image) => {
-            metadata::remember(parts, RESETTING, print).await?;
+            metadata::set_mark(parts, RESETTING, false).await?;
+            metadata::remember(parts, print).await?;
             return Ok(vec![format!("The seed {shown} has no topics and no schemas")]);
         }
         Verdict::NoData => {}
@@ -74,6 +76,10 @@ pub async fn load_or_wait(
             }
             let differences = memory::differences(&image, print);
             info!(target: LOGGER, "Discarding the data for the changed seed {shown}: {differences}");
+            // `ottla run` and `ottla cluster` show only warnings.
+            discarded.push(format!(
+                "--reseed has discarded the data, and loaded {shown} again: {differences}"
+            ));
         }
         Verdict::Unchanged | Verdict::WarnOfChange | Verdict::WarnOfOtherData => {
             return Ok(warnings(&image, path, folder, print, own, None));
@@ -81,14 +87,18 @@ pub async fn load_or_wait(
     }
     if wait_for_turn(parts, own).await? == Turn::Serve {
         // The broker that has loaded may have another folder.
-        return Ok(warnings(&parts.controller.image(), path, folder, print, own, None));
+        return Ok([
+            discarded,
+            warnings(&parts.controller.image(), path, folder, print, own, None),
+        ]
+        .concat());
     }
     info!(target: LOGGER, "Loading the seed {shown}");
     let Filled { summary, warnings } = load(parts, folder, &topics, own).await?;
     // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
-    metadata::remember(parts, LOADING, print).await?;
+    metadata::remember(parts, print).await?;
     info!(target: LOGGER, "Loaded {summary} from {shown}");
-    Ok([&folder.warnings[..], &warnings].concat())
+    Ok([&discarded[..], &folder.warnings, &warnings].concat())
 }
 
 /// For a broker that serves what the cluster has. `obstacle` has prevented a reload.
@@ -117,6 +127,12 @@ fn warnings(
         )
     };
     let mut all = Vec::from_iter(match verdict(image, own) {
+        // As after a reset without the seed. Single topics are the user's own changes.
+        Verdict::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
+            Some(format!(
+                "All topics of the seed {shown} were deleted since its load. To start from it, use an empty data directory"
+            ))
+        }
         Verdict::Unchanged | Verdict::NoData => None,
         Verdict::WarnOfChange => Some(changed(&format!(
             "To discard the cluster's data and load the folder, start with {OPTION}"

@@ -8,7 +8,7 @@
 //! that serves clients prevents it, and brokers with different folders cannot take turns.
 
 use crate::cluster::ClusterImage;
-use crate::config::seed::{DIGEST, LOADING};
+use crate::config::seed::{DIGEST, LOADING, RESETTING};
 use crate::controller::seed::{data_topics, stored, vote};
 use crate::types::BrokerId;
 
@@ -65,7 +65,9 @@ pub enum Verdict {
 /// keys from any administrator.
 pub fn verdict(image: &ClusterImage, own: Own<'_>) -> Verdict {
     let has_data = stored(image, LOADING).is_none() && data_topics(image).next().is_some();
-    let is_same = stored(image, DIGEST).map(|digest| digest == own.digest);
+    // A reset that has not finished has left only a part of the folder.
+    let needs_repair = own.may_reload && stored(image, RESETTING).is_some();
+    let is_same = stored(image, DIGEST).map(|digest| digest == own.digest && !needs_repair);
     match (has_data, is_same, own.may_reload) {
         (false, _, _) => Verdict::NoData,
         (true, Some(true), _) => Verdict::Unchanged,

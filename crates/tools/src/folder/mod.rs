@@ -122,6 +122,8 @@ impl Folder {
         for row in rows {
             if row.offset < 0 {
                 return Err(at_line(path, row.line, "offsets count from 0"));
+            } else if i16::try_from(row.group.len()).is_err() {
+                return Err(at_line(path, row.line, "a group's name has at most 32,767 bytes"));
             } else if !seen.insert(format!("{} {}", row.name, row.group)) {
                 return Err(at_line(
                     path,
