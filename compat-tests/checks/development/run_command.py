@@ -395,7 +395,7 @@ def the_variables_of_the_manual_lead_frameworks_away_from_another_broker(binary:
             same(re.findall(r"No Kafka client (.*?) \S+:(\d+)", output), [("connected to", "9092")], str(application.variables))
 
 
-def connect_spring_boot(binary: Path, version: str, applications: dict[str, str], password: str = "secret", prefix: str = "") -> str:
+def connect_spring_boot(binary: Path, version: str, applications: dict[str, str], *more: str, password: str = "secret", prefix: str = "") -> str:
     """Returns a line for each application, with its mechanism and how it logs in to the registry. `prefix` comes before `java`."""
     class_path = f".:{software.jars(*BOOT_VERSIONS[version])}/*:{software.jars(YAML_JAR)}/*"
     package = "autoconfigure.kafka" if version < "4" else "kafka.autoconfigure"
@@ -407,7 +407,7 @@ def connect_spring_boot(binary: Path, version: str, applications: dict[str, str]
                  "--override=ottla.schema.registry.listener=127.0.0.1:0"]
         script = f'cp "$OTTLA_SASL_SSL_CA_FILE" ca.pem; cp "$OTTLA_SASL_SSL_JAVA_FILE" java.properties; PLAIN_LISTENER=localhost:{port} {prefix} "$@"'
         command = ["sh", "-c", script, "sh", *software.JVM, "-cp", class_path, "Main", *applications]
-        output = software.sh([binary, "run", *flags, "--", *command], cwd=user.home, timeout=600)
+        output = software.sh([binary, "run", *flags, *more, "--", *command], cwd=user.home, timeout=600)
     lines = "\n".join(re.findall(r"(?m)^(?:connected|failed) .*", output))
     require(re.findall(r"(?m)^connected (\S+)", lines) == list(applications), f"Spring Boot {version}:\n{lines or output}")
     return lines
@@ -415,15 +415,15 @@ def connect_spring_boot(binary: Path, version: str, applications: dict[str, str]
 
 def spring_boot_gets_the_ca_and_the_login(binary: Path) -> None:
     for version in BOOT_VERSIONS:
-        lines = connect_spring_boot(binary, version, OF_THE_TEAM, password='a "b\\${HOME}${c:d}${e')
+        lines = connect_spring_boot(binary, version, OF_THE_TEAM, "--spring", password='a "b\\${HOME}${c:d}${e')
         expect("(?s)only-protocol.properties PLAIN USER_INFO.*jks.properties SCRAM-SHA-512.*brackets.yml SCRAM-SHA-512", lines)
-    connect_spring_boot(binary, "4.0", {"empty.properties": ""}, prefix="SPRING_KAFKA_SECURITY_PROTOCOL=SASL_SSL")
+    connect_spring_boot(binary, "4.0", {"empty.properties": ""}, "--spring", prefix="SPRING_KAFKA_SECURITY_PROTOCOL=SASL_SSL")
 
 
 def spring_boot_can_still_pass_them_by_itself(binary: Path) -> None:
     for version in BOOT_VERSIONS:
-        connect_spring_boot(binary, version, BY_THEMSELVES)
-    connect_spring_boot(binary, "4.0", {"in-code.properties": SASL_SSL}, prefix="env -u OTTLA_SASL_SSL_TRUSTSTORE_URL")
+        connect_spring_boot(binary, version, BY_THEMSELVES, "--spring")
+    connect_spring_boot(binary, "4.0", BY_THEMSELVES | {"in-code.properties": SASL_SSL})
 
 
 QUICK_STEPS = [

@@ -39,6 +39,9 @@ pub struct Options {
     schema_registry: bool,
     #[command(flatten)]
     listeners: AddedListeners,
+    /// Give Spring Boot the CA and the login of --sasl-ssl, in place of its own.
+    #[arg(long, requires = "sasl_ssl")]
+    pub spring: bool,
     /// A setting of the broker. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub overrides: Vec<(String, String)>,

@@ -41,13 +41,17 @@ pub fn for_command(
     }
     let mut all = Vec::from_iter(all.into_iter().map(|(name, value)| (name.into(), value.into())));
     if let Some(listener) = &ready.sasl_ssl {
-        all.extend(of_sasl_ssl(listener, ready.schema_registry.is_some())?);
+        all.extend(of_sasl_ssl(listener));
+        // Only on request: a variable hides the application's own value, and cannot fall back to it.
+        if options.spring {
+            all.extend(of_spring(listener, ready.schema_registry.is_some())?);
+        }
     }
     all.extend(options.variables.iter().map(|name| (name.clone(), ready.servers().to_owned())));
     Ok(all)
 }
 
-fn of_sasl_ssl(listener: &SaslSsl, has_registry: bool) -> io::Result<Vec<(String, String)>> {
+fn of_sasl_ssl(listener: &SaslSsl) -> [(String, String); 5] {
     let truststore = listener.truststore_file();
     let files = [
         ("OTTLA_COMMAND_CONFIG", &listener.java_file),
@@ -57,12 +61,16 @@ fn of_sasl_ssl(listener: &SaslSsl, has_registry: bool) -> io::Result<Vec<(String
         ("OTTLA_SASL_SSL_LIBRDKAFKA_FILE", &listener.librdkafka_file),
     ];
     // They were read from JSON, so they are UTF-8.
-    let mut all = Vec::from(files.map(|(name, path)| (name.into(), path.display().to_string())));
+    files.map(|(name, path)| (name.into(), path.display().to_string()))
+}
+
+fn of_spring(listener: &SaslSsl, has_registry: bool) -> io::Result<Vec<(String, String)>> {
     // Only the broker knows the login, since an override can take it from a file or a variable.
     let settings = fs::read_to_string(&listener.librdkafka_file)?;
     let value = |key| settings.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
     let (user, password) = (value("sasl.username="), value("sasl.password="));
-    all.extend(spring::for_clients(&truststore.to_string_lossy(), user, password));
+    let mut all =
+        spring::for_clients(&listener.truststore_file().to_string_lossy(), user, password);
     if has_registry {
         all.extend(spring::for_registry(user, password));
     }
