@@ -24,7 +24,7 @@ JOIN_ANEW = ("librdkafka", "librdkafka-static")
 
 
 class Debugged:
-    """A consumer that has reached its breakpoint."""
+    """A consumer that gets records, and has a breakpoint."""
 
     def __init__(self, site: Desk, client: str) -> None:
         self.client = client
@@ -36,7 +36,9 @@ class Debugged:
         self.application = self.site.launch(client, JAVA_TOOL_OPTIONS=agent)
         self.jdb = self.attach(address) if client.startswith("java") else None
         self.deliver(self.application.start(), "before", 90)
-        self.site.tool(f"produce {client}", "breakpoint\n")
+
+    def stop(self) -> None:
+        self.site.tool(f"produce {self.client}", "breakpoint\n")
         self.application.wait_for({"breakpoint"})
 
     def attach(self, address: str) -> "subprocess.Popen[str]":
@@ -90,10 +92,15 @@ def run_step(step: Callable[[Debugged], None], binary: Path, arguments: argparse
     name = partial("{}: {}".format, step.__name__.replace("_", " "))
     settings = [] if step is without_the_flag_a_hint_names_it else ["ottla.breakpoints.enable=true"]
     with desk(binary, is_dev=False, settings=settings) as site:
-        consumers = []
+        running, consumers = [], []
         for client in arguments.client or CLIENTS:
             with isolated(name(client), counts):
-                consumers.append(Debugged(site, client))
+                running.append(Debugged(site, client))
+        # Only now: on a busy machine, the start of the others would outlast the first one's max.poll.interval.ms.
+        for consumer in running:
+            with isolated(name(consumer.client), counts):
+                consumer.stop()
+                consumers.append(consumer)
         time.sleep(arguments.seconds)
         if step is it_goes_on_without_an_error_or_a_duplicate:
             # Each step lets Java's other threads run for a moment.
