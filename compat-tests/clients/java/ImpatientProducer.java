@@ -21,6 +21,8 @@ public class ImpatientProducer {
                     follow(producer, topic, lines.nextLine().split(" "));
                     System.out.println("ok");
                 } catch (KafkaException | IllegalStateException | ExecutionException error) {
+                    // The sender fails a record before it fails the transaction. An abort in between leaves Java 3.9 unable to begin another.
+                    Thread.sleep(1000);
                     System.out.println(error);
                 }
             }
