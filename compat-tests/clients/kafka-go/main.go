@@ -35,6 +35,14 @@ type operation struct {
 }
 
 func main() {
+	if os.Args[1] == "mistakes" {
+		if err := firstApplication(os.Args[2], os.Args[3], os.Args[4], os.Args[5:]); err != nil {
+			fmt.Println(err)
+			os.Exit(1)
+		}
+		fmt.Println("done")
+		return
+	}
 	address := kafka.TCP(os.Args[1])
 	c := &client{address, &kafka.Client{Addr: address, Timeout: limit / 2, Transport: &kafka.Transport{MetadataTTL: 100 * time.Millisecond}}}
 	operations := []operation{{"connect", c.connect}, {"create-topic", c.createTopic}, {"describe", c.describe}, {"acks", c.acks}}
