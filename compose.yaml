@@ -15,6 +15,7 @@ services:
       # Taken from the environment, if they are set there.
       args:
         - OTTLA_PROFILE
+        - PGO
         - OTTLA_BASE_IMAGE
         - CARGO_BUILD_JOBS
     # Only on loopback, because nothing asks for a password.
