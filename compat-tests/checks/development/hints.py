@@ -1,6 +1,6 @@
 """Real clients make the mistakes that hints explain, and do similar things that are none: each gets exactly the hints that are true.
 
-crates/diagnostics/README.md lists the mistakes. The route of the hints must obey rights."""
+docs/hints.md lists the mistakes. The route of the hints must obey rights."""
 
 import argparse
 import base64
@@ -28,7 +28,6 @@ TIMEOUT = 120
 QUIET_SECONDS = 4
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
-
 class Scenario(NamedTuple):
     """It has a group and a topic T of its own name, and the topic U. With a `protocol`, it also has a listener."""
 
@@ -39,7 +38,6 @@ class Scenario(NamedTuple):
     # A host and, unless it is the listener's, a port.
     advertised: str = "127.0.0.1"
     text: str = ""
-
 
 FILL = "producer p; send p T 1; send p T 1; "
 EARLIEST = "auto.offset.reset=earliest"
@@ -87,7 +85,6 @@ SCENARIOS = [
     Scenario("one", None, "create a enough 1"),
 ]
 
-
 def shorthands(client: str) -> dict[str, list[str]]:
     if client == "java":
         return {"TRUST": certificates.settings(None),
@@ -97,10 +94,8 @@ def shorthands(client: str) -> dict[str, list[str]]:
             "LOGIN": ["sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=secret"],
             "COOPERATIVE": ["partition.assignment.strategy=cooperative-sticky"]}
 
-
 def listener_of(scenario: Scenario) -> str:
     return scenario.name.upper().replace("-", "_")
-
 
 class Site:
     """A broker with a listener for each scenario that needs one."""
@@ -148,7 +143,6 @@ class Site:
                 words += [f"bootstrap.servers=127.0.0.1:{self.ports.get(scenario.name, self.broker.ports[0])}", f"client.id={scenario.name}/{name}"]
             yield "\t".join([scenario.name, command, name, *words, *([f"group.id={scenario.name}"] * (command == "consumer"))])
 
-
 def play(site: Site, client: str) -> tuple[int, ...]:
     script = site.broker.directory / "steps"
     script.write_text("".join(f"{line}\n" for scenario in SCENARIOS for line in site.lines(scenario, client)))
@@ -171,7 +165,6 @@ def play(site: Site, client: str) -> tuple[int, ...]:
         print(f"{verdict}  {client} {scenario.name}{'' if has_ended else ' has not ended'}:", *[it["text"] for it in hints] or ["no hint"], flush=True)
     return len(SCENARIOS) - failed, failed, 0
 
-
 def refusals_are_listed_and_logged_with_their_reasons(site: Site) -> None:
     line = r'Produce of client "large/p", topic "large", partition 0: MESSAGE_TOO_LARGE: a batch of 300\d\d bytes exceeds the limit of 20000'
     expect(line, "\n".join(it["text"] for it in site.get()["refusals"]))
@@ -181,11 +174,9 @@ def refusals_are_listed_and_logged_with_their_reasons(site: Site) -> None:
     expect(r"INFO Hint: .* \(hints\)", site.broker.log.read_text())
     expect(r"^\[\]$", str(site.get(query=f"?since={int(time.time() * 1000) + 60_000}")["refusals"]))
 
-
 def hints_that_healthy_applications_give_are_not_logged(site: Site) -> None:
     logged = re.findall(r'Hint: Client "(?:committed|misspelt|idle|mixed|mixed-modern)/.*', site.broker.log.read_text())
     expect(r"^\[\]$", str(logged))
-
 
 def a_restarted_consumer_is_told_for_whom_it_waits(site: Site) -> None:
     script = site.broker.directory / "restart"
@@ -206,7 +197,6 @@ def a_restarted_consumer_is_told_for_whom_it_waits(site: Site) -> None:
     expect(r'up to \d+ s more for member "small/a-.*connection closed \d+ s ago.* lower session.timeout.ms', classic)
     expect(r'up to \d+ s more .*client "one/a".*group.consumer.session.timeout.ms', modern)
 
-
 def a_user_sees_only_what_it_may_describe(site: Site) -> None:
     try:
         site.get(None)
@@ -222,7 +212,6 @@ def a_user_sees_only_what_it_may_describe(site: Site) -> None:
                  "--operation", "Describe", "--topic", "large", "--topic", "late"])
     until("the user sees the hint about its topic, and not the one that names a group", lambda: seen() == ["too-large"], 10)
 
-
 def too_few_replicas_in_sync_are_explained(site: Site) -> None:
     with Cluster(site.broker.directory / "cluster", site.broker.binary, settings=["ottla.hints.enable=true"]) as cluster:
         leader, *_, other = cluster.start().nodes
@@ -236,11 +225,9 @@ def too_few_replicas_in_sync_are_explained(site: Site) -> None:
         hints = re.findall("Hint: .*", leader.log.read_text())
         expect(r"^\[[^\n]*cannot write to strict-0 with acks=all: that needs 3 replicas in sync, and it has 2[^,]*, or lower [^,]*\]$", str(hints))
 
-
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.binary(parser)
     parser.add_argument("--client", choices=CLIENTS, help="only this one")
-
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
     software.need("kcat")
