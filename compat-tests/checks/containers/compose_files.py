@@ -138,7 +138,31 @@ def the_tiered_example(source: Path) -> None:
         serves_the_web_ui(stack)
 
 
-STEPS = [one_node, three_nodes, three_brokers_with_separate_controllers, the_plain_example, the_tiered_example]
+def the_recipe_for_a_colleague(source: Path) -> None:
+    """127.0.0.2 stands for the computer's name: a port that is published only on 127.0.0.1 refuses it."""
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (software.REPOSITORY / "docs/containers.md").read_text())
+    (recipe,) = (block for block in blocks if "devbox.example.com" in block)
+    port = os.environ["OTTLA_PORT"]
+    address = f"127.0.0.2:{port}"
+    recipe = recipe.replace("devbox.example.com:9092", address).replace('"9092:', f'"{port}:')
+    override = source / "colleague.yaml"
+    # Without a number, Docker chooses a free port of the host.
+    override.write_text(re.sub(r"127\.0\.0\.1:\d+:", "127.0.0.1::", recipe))
+    with started(source / "compose.yaml", override=override) as stack:
+        expect("without authentication", stack.compose("logs"))
+        run_readme(stack)
+        same(numbers_in(sh(["kcat", "-b", address, "-C", "-q", "-e", "-t", "numbers"], timeout=READY_SECONDS)), NUMBERS, "the colleague's numbers")
+
+
+def the_build_gets_each_documented_argument(source: Path) -> None:
+    section = (software.REPOSITORY / "docs/containers.md").read_text().partition("## Build the image")[2].partition("\n#")[0]
+    arguments = dict.fromkeys(re.findall(r"(?m)^\| `([A-Z_]+)` ", section), "given")
+    config = json.loads(docker("compose", "config", "--format=json", cwd=source, env=os.environ | arguments))
+    same(config["services"]["ottla"]["build"]["args"], arguments, "arguments")
+
+
+STEPS = [one_node, three_nodes, three_brokers_with_separate_controllers, the_plain_example, the_tiered_example, the_recipe_for_a_colleague,
+         the_build_gets_each_documented_argument]
 
 
 def run(scratch: Path, profile: str, steps: Sequence[Step]) -> tuple[int, int, int]:
