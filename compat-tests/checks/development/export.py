@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -20,7 +21,7 @@ from rig import add_option, software
 from rig.broker import Broker, free_ports
 from rig.registry import Registry
 from rig.security import Login, Security
-from rig.seeds import contents, serving, tool
+from rig.seeds import contents, serving, tool, write_folder
 from rig.steps import expect, require, run_steps, select_steps, until
 from rig.values import same
 
@@ -210,12 +211,40 @@ STEPS = [all_twelve_topics_are_alike, they_are_alike_a_month_later, they_are_ali
          a_group_without_a_coordinator_is_a_gap]
 
 
+def a_short_export_starts_an_equal_node(binary: Path) -> None:
+    """The quick tier's step: Ottla is the source too, and kcat writes and reads the records."""
+    def state(ready: dict[str, Any]) -> dict[str, Any]:
+        broker = ("-b", ready["bootstrap_servers"])
+        records = tool("kcat", "-C", *broker, "-t", "orders", "-e", "-q", "-Z", "-X", "fetch.wait.max.ms=10", "-f", "%p %o %T %k %s %h\n").stdout
+        return {"records": sorted(records.splitlines()), "subjects": subjects(int(ready["schema_registry"].rpartition(":")[2])),
+                "topic": re.sub(r"TopicId: \S+", "", tool(binary, "topics", "describe", "orders", *broker).stdout),
+                "group": sorted(tool(binary, "groups", "describe", "billing", *broker).stdout.splitlines())}
+
+    software.need("kcat")
+    with tempfile.TemporaryDirectory() as scratch:
+        directory = write_folder(Path(scratch), {"lines": "".join(f"key-{it}:Zoë {it}\n" for it in range(30)) + "deleted:\n"})
+        with serving([binary, "--temporary", "--dev", "--schema-registry"], directory / "source.log") as ready:
+            broker, registry = ("-b", ready["bootstrap_servers"]), ready["schema_registry"]
+            tool(binary, "topics", "create", "orders", "-p", 3, "-c", "max.message.bytes=2000000", *broker)
+            tool("kcat", "-P", *broker, "-t", "orders", "-K", ":", "-Z", "-H", "from=shop", "-l", directory / "lines")
+            tool(binary, "groups", "reset-offsets", "billing", "--topic", "orders", "--to-offset", 2, "--execute", *broker)
+            Registry(int(registry.rpartition(":")[2])).wait_until_ready().require("POST", "/subjects/users-value/versions", {"schema": '"string"'})
+            expected = state(ready)
+            messages = tool(binary, "export", directory / "folder", *WHOLE, *broker, "--schema-registry", registry).stderr
+            expect("Wrote 1 topic, 1 subject, 31 records and 1 group", messages)
+        with serving([binary, "--temporary", "--dev", "--seed", directory / "folder"], directory / "copy.log") as ready:
+            same(state(ready), expected, "the seeded node")
+
+
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.step(parser)
+    add_option.quick(parser, "only a short export from Ottla, in place of those from Kafka")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="copy the export there")
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    if arguments.quick:
+        return tuple(run_steps([a_short_export_starts_an_equal_node], software.ottla()))
     with contextlib.ExitStack() as stack:
         source = Source(stack, software.ottla())
         if arguments.keep:

@@ -14,7 +14,9 @@ from pathlib import Path
 from rig import add_option, live_groups, software, wire
 from rig.broker import Broker, free_ports
 from rig.browser import ENTER, MARKUP, SIZES, TAB, Browser, Page, wait
-from rig.steps import PASSED, isolated, select_steps, total
+from rig.seeds import serving, tool
+from rig.steps import PASSED, isolated, run_steps, select_steps, total
+from rig.values import same
 from rig.view_records import RecordTasks, rights_on_records
 from rig.view_tasks import Tasks
 
@@ -318,9 +320,25 @@ def options(parser):
     parser.add_argument("--only", default="", metavar="PATTERN", help="only the steps whose functions match")
     add_option.binary(parser)
     add_option.step(parser)
+    add_option.quick(parser, "only one visit, without clients: create a topic, produce, read, change a setting and delete")
+
+
+def prepare(_arguments):
+    software.need("chromedriver")
+
+
+def one_visit(binary):
+    with tempfile.TemporaryDirectory() as directory, closing(Browser(directory)) as browser:
+        with serving([binary, "--temporary", "--override=ottla.http.view.write.enable=true"], Path(directory, "log")) as ready:
+            tool(binary, "topics", "create", "orders", "-b", ready["bootstrap_servers"])
+            browser.show_as("desktop", "light")
+            Visit(browser, f"http://{ready['control']}").changes()
+            same(browser.errors(), [], "the browser's errors")
 
 
 def run(arguments):
+    if arguments.quick:
+        return run_steps([one_visit], arguments.binary or software.ottla())
     directory = tempfile.mkdtemp(prefix="ottla-view-")
     http, registry = free_ports(2)
     settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true", f"ottla.schema.registry.listener=127.0.0.1:{registry}",
