@@ -4,12 +4,13 @@ import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 
 from rig import certificates, registry, security
 from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
 from rig.steps import require, until
-from rig.training import coordinators, operations, records
+from rig.training import coordinators, development, operations, records
 from rig.training.target import TIMEOUT_SECONDS, Target
 
 SETTINGS = [
@@ -76,6 +77,29 @@ def one_node(target: Target) -> None:
             stop(broker)
 
 
+def seeded_node(target: Target) -> None:
+    """Starts with a folder that is written by hand, and then with the export of that node."""
+    http_port, registry_port, *ports = free_ports(4)
+    registry_url = f"http://127.0.0.1:{registry_port}"
+
+    def seeded(folder: Path) -> Broker:
+        settings = [*SETTINGS, f"ottla.http.listener=127.0.0.1:{http_port}", registry.listener(registry_port), f"ottla.seed.dir={folder}"]
+        return Broker(target.directory / f"from-{folder.name}", binary=target.binary, ports=ports, settings=settings)
+
+    with seeded(development.write_seed(target)) as broker:
+        target = replace(target, address=broker.format().start().address)
+        registry.Registry(registry_port).wait_until_ready(TIMEOUT_SECONDS).connection.close()
+        development.json_and_schemas(target, registry_url)
+        development.searches(target, http_port)
+        exported = development.export(target, registry_url)
+        target.disconnect()
+        stop(broker)
+    with seeded(exported) as broker:
+        broker.format().start()
+        development.consume(target, "plain", target.scaled(development.RECORDS))
+        stop(broker)
+
+
 def secured_node(target: Target) -> None:
     files = target.directory
     certificates.make_pem(files)
@@ -123,4 +147,4 @@ def three_replicas(target: Target) -> None:
         stop(*cluster.nodes)
 
 
-STAGES = (default_starts, one_node, secured_node, three_replicas)
+STAGES = (default_starts, one_node, seeded_node, secured_node, three_replicas)
