@@ -22,6 +22,7 @@ CLIENTS = HERE / "clients"
 KAFKA_COORDINATES = ("org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0",
                      "org.apache.logging.log4j:log4j-slf4j-impl:2.25.1", "org.apache.logging.log4j:log4j-core:2.25.1")
 JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
+JAVAC_FLAGS = ["--release", "17", "-Xlint:all", "-Xmaxwarns", "10000"]
 # The Debian packages of the commands that the steps use, to install those that are missing.
 DEBIAN = {
     "kcat": "kcat",
@@ -248,9 +249,24 @@ def go_compiler():
     return venv(GO).with_name("go")
 
 
+def is_linted(file: Path) -> bool:
+    return file.relative_to(REPOSITORY).as_posix() not in (HERE / "unlinted.txt").read_text().splitlines()
+
+
+def refuse_warnings(linter: str, output: str, directory: Path) -> None:
+    """Fails if a line begins with a position in a file that is linted. One program can have files of both kinds."""
+    if any(is_linted(directory / name) for name in re.findall(r"(?m)^(?:vet: )?(\S.*?\.(?:go|java)):\d+:", output)):
+        raise RuntimeError(f"{linter} has warnings\n{output}")
+
+
 def go_build(module, binary, **environment):
+    """Also lints: go vet needs the compiled dependencies, which would slow the check `lint` down."""
+    options = {"cwd": CLIENTS / module, "env": {**os.environ, "GOFLAGS": "-buildvcs=false", **environment}}
     with _locks["go"]:
-        sh([go_compiler(), "build", "-o", binary, "."], cwd=CLIENTS / module, env={**os.environ, "GOFLAGS": "-buildvcs=false", **environment})
+        sh([go_compiler(), "build", "-o", binary, "."], **options)
+        if any(map(is_linted, (CLIENTS / module).glob("*.go"))):
+            vet = subprocess.run([go_compiler(), "vet", "."], capture_output=True, text=True, check=False, **options)
+            refuse_warnings("go vet", vet.stderr, CLIENTS / module)
 
 
 def java_command(main, *coordinates, log_level="ERROR", jvm=JVM):
@@ -349,6 +365,12 @@ def java_sources(program):
     return found
 
 
+def javac(source: Path, libraries: Path, classes: Path) -> None:
+    """Also lints: the check `lint` lacks the libraries with which each program is built."""
+    output = sh(["javac", *JAVAC_FLAGS, "-cp", f"{libraries}/*", "-sourcepath", source.parent, "-d", classes, source])
+    refuse_warnings("javac", output, source.parent)
+
+
 def java(program, *coordinates, built_with=None):
     """A Java program with the classes that it uses, compiled with the versions `built_with` (by default those that it runs with)."""
     def ready():
@@ -356,11 +378,10 @@ def java(program, *coordinates, built_with=None):
         libraries = jars(*coordinates)
         build_libraries = jars(*built_with) if built_with else libraries
         source = CLIENTS / "java" / program
-        recipe = build_libraries.name + "".join(each.read_text() for each in java_sources(source))
+        recipe = " ".join(JAVAC_FLAGS) + build_libraries.name + "".join(each.read_text() for each in java_sources(source))
         classes = named("classes", recipe)
         with _locks["javac"]:
-            once(classes, recipe, lambda: sh(["javac", "--release", "17", "-nowarn", "-cp", f"{build_libraries}/*",
-                                              "-sourcepath", source.parent, "-d", classes, source]))
+            once(classes, recipe, lambda: javac(source, build_libraries, classes))
         settings = CLIENTS / "java" / "log4j2.xml"
         return [*JVM, "-cp", f"{classes}:{libraries}/*", f"-Dlog4j2.configurationFile={settings}", "-Dlevel=OFF", source.stem]
     return ready

@@ -1,6 +1,7 @@
 """Runs rustfmt, clippy and rustdoc, on scripts ruff, mypy and shellcheck, and on the test libraries and the web UI gofmt, go vet, eslint, tsc and javac.
 
-The scripts in `unlinted.txt` are left out, and mypy leaves out tests."""
+The checks' own programs get gofmt and eslint here, and go vet and javac's warnings whenever `rig/software.py` builds them.
+The files in `unlinted.txt` are left out, and mypy leaves out tests."""
 
 import os
 import re
@@ -13,6 +14,8 @@ from rig.steps import run_steps, total
 
 RUFF = "ruff==0.17.8"
 MYPY = "mypy==2.5.0"
+NODE_GLOBALS = ("require,module,__dirname,process,console,Buffer,URL,fetch,performance,AbortController,AbortSignal,"
+                "setTimeout,clearTimeout,setInterval,clearInterval,setImmediate")
 GENERATOR = ("--manifest-path", "compat-tests/bench/generator/Cargo.toml")
 
 
@@ -20,17 +23,17 @@ def sh(*command, **options):
     return software.sh(command, cwd=software.REPOSITORY, **options)
 
 
-def scripts(suffix, interpreter):
-    """The files to check that have this suffix, or this interpreter in their first line."""
-    def matches(path):
-        return path.is_file() and (path.suffix == suffix or re.match(rb"#!.*\b" + interpreter, path.read_bytes()))
-
+def files_to_check() -> list[str]:
     software.need("git")
     if not (software.REPOSITORY / ".git").exists():
         raise software.Missing("needs a clone of the repository, to list its files")
-    older = (software.HERE / "unlinted.txt").read_text().splitlines()
     listed = sh("git", "ls-files", "--cached", "--others", "--exclude-standard").splitlines()
-    return [name for name in listed if name not in older and matches(software.REPOSITORY / name)]
+    return [name for name in listed if (path := software.REPOSITORY / name).is_file() and software.is_linted(path)]
+
+
+def scripts(suffix, interpreter):
+    """The files to check that have this suffix, or this interpreter in their first line."""
+    return [name for name in files_to_check() if name.endswith(suffix) or re.match(rb"#!.*\b" + interpreter, (software.REPOSITORY / name).read_bytes())]
 
 
 def is_test(name):
@@ -71,10 +74,13 @@ def shell_scripts():
     sh("shellcheck", *scripts(".sh", rb"(ba|da)?sh\b"))
 
 
-def go_library():
-    gofmt = Path(libraries.go("env", "GOROOT").strip(), "bin/gofmt")
-    if differences := sh(gofmt, "-d", libraries.GO, "examples/go"):
+def gofmt():
+    program = Path(libraries.go("env", "GOROOT").strip(), "bin/gofmt")
+    if differences := sh(program, "-d", *(name for name in files_to_check() if name.endswith(".go"))):
         raise RuntimeError(differences)
+
+
+def go_library():
     libraries.go("vet")
 
 
@@ -82,6 +88,14 @@ def node_library():
     package = libraries.node_package()
     shutil.copy(software.REPOSITORY / "examples/vitest/orders.test.ts", package)
     software.sh([package / "node_modules/.bin/eslint", "--max-warnings=0"], cwd=package, env=software.node_environment())
+
+
+def node_programs():
+    """Those of the checks, with the rules of the npm package. Most are CommonJS."""
+    tools = libraries.node_package()
+    files = [name for name in files_to_check() if name.startswith("compat-tests/") and name.endswith((".js", ".cjs", ".mjs"))]
+    sh(tools / "node_modules/.bin/eslint", "--max-warnings=0", "--config", tools / "eslint.config.mjs", "--global", NODE_GLOBALS,
+       "--rule", "@typescript-eslint/no-require-imports: off", *files, env=software.node_environment())
 
 
 def web_ui():
@@ -102,12 +116,12 @@ def java_library():
 
 def options(parser):
     parser.add_argument("--scripts", action="store_true", help="only Python and shell, which takes seconds")
-    parser.add_argument("--libraries", action="store_true", help="only the test libraries for Go, Node and Java, and the web UI")
+    parser.add_argument("--libraries", action="store_true", help="only Go, JavaScript and Java: the test libraries, the checks' programs and the web UI")
 
 
 def run(arguments):
     of_scripts = [python_scripts, shell_scripts]
-    of_libraries = [go_library, node_library, web_ui, java_library]
+    of_libraries = [gofmt, go_library, node_library, node_programs, web_ui, java_library]
     if arguments.scripts or arguments.libraries:
         return run_steps(of_scripts * arguments.scripts + of_libraries * arguments.libraries)
     # Cargo locks a target directory, and a large crate keeps only one core busy: the generator has its own of both.
