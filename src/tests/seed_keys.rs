@@ -106,7 +106,8 @@ async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
     let resources = vec![AlterSettings { resource: resource.clone(), changes }];
     controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await.unwrap();
     let mut client = Client::connect(broker.addresses()[0]);
-    assert_eq!(replace(&mut client, BROKERS, "log.retention.ms"), 0);
+    // With eligible leader replicas, a replacement must have this one.
+    assert_eq!(replace(&mut client, BROKERS, "min.insync.replicas"), 0);
     assert!(controller.image().settings(&resource).unwrap().contains_key(RESETTING));
     for name in ["", "1"] {
         let resources = vec![describe_configs_request::DescribeConfigsResource {
@@ -117,7 +118,7 @@ async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
         }];
         let request = requests::DescribeConfigs { resources, ..Default::default() };
         let shown = call(&mut client, 4, &request).results.remove(0).configs;
-        assert!(shown.iter().any(|it| &*it.name == "log.retention.ms"));
+        assert!(shown.iter().any(|it| &*it.name == "min.insync.replicas"));
         assert!(shown.iter().all(|it| &*it.name != RESETTING));
     }
     broker.stop().await;

@@ -153,7 +153,7 @@ impl Selection {
 fn words(fields: &Map<String, Value>) -> Vec<String> {
     let mut words = Vec::new();
     for (name, value) in fields {
-        for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+        for item in value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice) {
             match item {
                 Value::Null | Value::Bool(false) => {}
                 Value::Bool(true) => words.push(format!("--{name}")),

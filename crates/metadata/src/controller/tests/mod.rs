@@ -50,6 +50,7 @@ impl ConfigRules for FewRules {
             let good = match &**key {
                 "retention.ms" => value.parse::<i64>().is_ok(),
                 "cleanup.policy" | "min.insync.replicas" | "unclean.leader.election.enable" => true,
+                _ if crate::config::seed::is_loader_key(key) => true,
                 _ => {
                     return Err(ApiError::new(
                         ErrorCode::InvalidConfig,
