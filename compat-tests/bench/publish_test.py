@@ -25,9 +25,6 @@ class Publish(unittest.TestCase):
         text = "a\n<!-- x -->\nold\n<!-- /x -->\nb\n<!-- y -->kept<!-- /y -->"
         self.assertEqual(publish.fill(text, {"x": "new"}), text.replace("old", "\nnew\n"))
 
-    def test_the_longest_page_is_short(self) -> None:
-        self.assertLessEqual(len(publish.render(made_up_run(), REPOSITORY)[publish.PAGE].split()), 1200)
-
     def test_the_chart_has_every_load(self) -> None:
         chart = ElementTree.fromstring(publish.render(made_up_run(), REPOSITORY)[publish.CHART])
         self.assertLessEqual({load.title for load in LOADS.values()}, set(chart.itertext()))

@@ -74,8 +74,10 @@ def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: 
     for part in ("new topics refunds; changed topics large; removed topics zone; changed records of events; removed records of zone; ",
                  "new schemas of refunds-value", "changed offsets of audit", "The cluster lacks refunds", "start with --reseed"):
         expect(part, warning)
+    reloaded = first.replace("zone\n", "").replace("users\n", "refunds\nusers\n")
+    expect(rf"\A--reseed has discarded the data.*new topics refunds.*{reloaded}\Z", start(clone, "--reseed"))
     for flags in (["--reseed"], []):
-        same(start(clone, *flags), first.replace("zone\n", "").replace("users\n", "refunds\nusers\n"), "warnings and topics after the reload")
+        same(start(clone, *flags), reloaded, "warnings and topics after the reload")
 
 
 def a_reload_equals_a_first_load(directory: Path, binary: Path) -> None:
