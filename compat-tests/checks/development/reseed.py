@@ -247,7 +247,7 @@ def the_commands_take_the_flag(directory: Path, binary: Path) -> None:
     folder = write_folder(directory / "of-commands", FILES)
     cluster = [binary, "cluster", "--directory", directory / "cluster", "--seed", folder]
     run = [binary, "run", "--port=0", "--data-dir", directory / "run", "--seed", folder]
-    for files, flags, is_warned in [(FILES, [], False), (FILES, [], False), (PULLED, [], True), (PULLED, ["--reseed"], False)]:
+    for files, flags, is_warned in [(FILES, [], False), (FILES, [], False), (PULLED, [], True), (PULLED, ["--reseed"], True)]:
         write_folder(folder, files)
         with serving([*cluster, *flags], directory / "cluster.log") as ready:
             same("new topics refunds" in json.dumps(ready), is_warned, "the cluster's warning")
@@ -259,8 +259,8 @@ def the_commands_take_the_flag(directory: Path, binary: Path) -> None:
 def thousands_of_topics_are_remembered(directory: Path, binary: Path) -> None:
     names = [f"a-topic-with-quite-a-long-name-{number:04}" for number in range(3000)]
     command = [binary, "--data-dir", directory / "large", "--seed", directory / "many"]
-    for topics, flags, warning in [(names, [], ""), (names, [], ""), (names[:-1], [], f"removed topics {names[-1]}."), (names[:5], ["--reseed"], ""),
-                                   (names[:5], [], "")]:
+    for topics, flags, warning in [(names, [], ""), (names, [], ""), (names[:-1], [], f"removed topics {names[-1]}."),
+                                   (names[:5], ["--reseed"], "has discarded the data"), (names[:5], [], "")]:
         write_folder(directory / "many", {"topics.txt": "\n".join(topics)})
         with serving([*command, *flags], directory / "many.log") as ready:
             same([warning in it for it in ready["warnings"]], [True] if warning else [], f"the warnings {ready['warnings']}")
