@@ -27,7 +27,7 @@ const PARTS: [(&str, &str); 4] = [
 const ALL_SUBJECTS: &str = "(all subjects)";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// Checksums by name, for each of [`PARTS`].
+/// Checksums by name, for topics, records, schemas and offsets.
 #[derive(Debug, Default)]
 pub struct Fingerprint([SortedMap<String, u64>; 4]);
 
