@@ -101,7 +101,8 @@ async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
         ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
     ]);
     let broker = Broker::start(config.unwrap()).await.unwrap();
-    let (controller, resource) = (&broker.parts().controller, ConfigResource::all_brokers());
+    let controller = &broker.parts().controller;
+    let resource = ConfigResource::all_brokers();
     let changes = vec![(RESETTING.to_owned(), SettingChange::Set("true".into()))];
     let resources = vec![AlterSettings { resource: resource.clone(), changes }];
     controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await.unwrap();

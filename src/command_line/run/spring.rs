@@ -46,7 +46,8 @@ pub fn for_registry(user: &str, password: &str) -> [(String, String); 2] {
 /// `OTTLA_SASL_SSL_TRUSTSTORE_URL` in just that case. Otherwise it gives an empty location, which
 /// Spring takes for none.
 fn location(client: &str) -> String {
-    let (mut protocols, mut rivals) = (Vec::new(), Vec::new());
+    let mut protocols = Vec::new();
+    let mut rivals = Vec::new();
     for prefix in [&format!("spring.kafka.{client}"), "spring.kafka"] {
         protocols.extend(property(prefix, "security.protocol"));
         protocols.push(format!("{prefix}.security.protocol"));

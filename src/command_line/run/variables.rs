@@ -68,7 +68,8 @@ fn of_spring(listener: &SaslSsl, has_registry: bool) -> io::Result<Vec<(String, 
     // Only the broker knows the login, since an override can take it from a file or a variable.
     let settings = fs::read_to_string(&listener.librdkafka_file)?;
     let value = |key| settings.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
-    let (user, password) = (value("sasl.username="), value("sasl.password="));
+    let user = value("sasl.username=");
+    let password = value("sasl.password=");
     let mut all =
         spring::for_clients(&listener.truststore_file().to_string_lossy(), user, password);
     if has_registry {

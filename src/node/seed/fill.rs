@@ -54,7 +54,8 @@ pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<Str
     if parts.faults.is_none() {
         return SortedMap::new();
     }
-    let (folder, now) = (Arc::clone(folder), parts.clock.wall());
+    let folder = Arc::clone(folder);
+    let now = parts.clock.wall();
     on_thread(move || Ok(folder.sources(now))).await.unwrap_or_default()
 }
 

@@ -79,7 +79,8 @@ async fn rehearse(
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
 ) -> Result<(), String> {
-    let (controller, config) = (&parts.controller, parts.config.current());
+    let controller = &parts.controller;
+    let config = parts.config.current();
     wait_for_brokers(controller, &config, topics).await;
     let command = RehearseSeed { topics: topics.iter().map(CreateTopic::from).collect() };
     let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
@@ -99,7 +100,8 @@ async fn rehearse(
         checks.push((name, target, log_config(&own, &config).segment_bytes));
     }
     let schemas_topic = config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
-    let (folder, now) = (Arc::clone(folder), parts.clock.wall());
+    let folder = Arc::clone(folder);
+    let now = parts.clock.wall();
     on_thread(move || {
         for (name, target, segment_bytes) in checks {
             let limit = segment_bytes.try_into().unwrap_or(usize::MAX);

@@ -32,7 +32,8 @@ pub async fn load_or_wait(
     folder: &Arc<Folder>,
     print: &Fingerprint,
 ) -> Result<Vec<String>, String> {
-    let (shown, config) = (path.display(), parts.config.current());
+    let shown = path.display();
+    let config = parts.config.current();
     let mut topics = metadata::topics(folder, &config);
     topics.extend(metadata::schemas_topic(folder, &config));
     let own = Own {

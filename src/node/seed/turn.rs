@@ -148,7 +148,8 @@ mod tests {
             image.replay(image.offset + 1, &record.into()).unwrap();
         }
         for (id, name) in (1..).zip(topics) {
-            let (name, topic_id) = ((*name).into(), Uuid::from_u128(id));
+            let name = (*name).into();
+            let topic_id = Uuid::from_u128(id);
             let record = TopicRecord { name, topic_id, ..Default::default() };
             image.replay(image.offset + 1, &record.into()).unwrap();
         }

@@ -34,7 +34,8 @@ pub async fn create(context: &RequestContext<'_>, group: Arc<str>, topics: &[Cre
     if context.submit_to_group(&group, begin).await != Ok(Ok(true)) {
         return;
     }
-    let (mut admitted, mut errors) = (Vec::new(), Vec::new());
+    let mut admitted = Vec::new();
+    let mut errors = Vec::new();
     for topic in topics {
         match admit(context, topic) {
             Ok(()) => admitted.push(topic),

@@ -61,7 +61,8 @@ impl ControllerMachine {
 
     /// Does on a copy of the metadata what a load would do, so that all rules apply as they will then.
     pub(super) fn rehearse_seed(&self, now: Now, seed: &RehearseSeed) -> Result<Written, ApiError> {
-        let (options, rules) = (self.options.clone(), Arc::clone(&self.rules));
+        let options = self.options.clone();
+        let rules = Arc::clone(&self.rules);
         let mut copy = Self::new(self.image.clone(), options, rules, self.random.clone());
         for topic in data_topics(&self.image) {
             copy.apply(&RemoveTopicRecord { topic_id: topic.id, ..Default::default() }.into())?;

@@ -65,7 +65,8 @@ impl Export<'_> {
                     "Cannot decode the records: {reason}\nThe folder is unchanged."
                 ))
             })?;
-        let (mut decoded, mut bytes) = (0, 0);
+        let mut decoded = 0;
+        let mut bytes = 0;
         for name in &names {
             let (mut source, mut target) = self.files.begin_rewrite(name)?;
             let topic = self.decode_file(&subjects, name, &mut source, &mut target)?;
@@ -95,7 +96,8 @@ impl Export<'_> {
     ) -> Result<Option<TopicDecoder<'s>>, Failure> {
         let failed = |reason: String| Failure::Told(in_file(Path::new(name), reason));
         let mut decoder = None;
-        let (mut line, mut new_line) = (Vec::new(), Vec::new());
+        let mut line = Vec::new();
+        let mut new_line = Vec::new();
         for number in 0.. {
             if number % LINES_AT_ONCE == 0 {
                 self.check_signal()?;
@@ -235,7 +237,8 @@ mod tests {
             let key = [&id, payload].concat();
             let headers = vec![(Part::Value.header(), Some(&id[..]))];
             let record = NewRecord { key: Some(&key), value: Some(payload), headers };
-            let (mut line, mut new_line) = (Vec::new(), Vec::new());
+            let mut line = Vec::new();
+            let mut new_line = Vec::new();
             json_lines::append(&TopicPartition::new("t", 0), 1, 2, &record, &mut line);
             let is_decoded = decoder.decode(&JsonRecord::parse(&line, 1).unwrap(), &mut new_line);
             if is_decoded {

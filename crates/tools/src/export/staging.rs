@@ -131,7 +131,8 @@ impl Staging {
 
     /// Gives what a finished file has, and an empty one in its place for [`Self::finish_rewrite`].
     pub fn begin_rewrite(&self, name: &str) -> Result<(BufReader<File>, StagedFile), Failure> {
-        let (path, old) = (self.directory().join(name), self.folder.join(UNORDERED));
+        let path = self.directory().join(name);
+        let old = self.folder.join(UNORDERED);
         at(&path, fs::rename(&path, &old))?;
         Ok((
             BufReader::with_capacity(256 << 10, at(&path, File::open(old))?),

@@ -92,7 +92,8 @@ fn of_file(path: &Path) -> io::Result<u64> {
     let mut file = BufReader::with_capacity(256 << 10, File::open(path)?);
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
     while let piece @ [_, ..] = file.fill_buf()? {
-        let (mut start, len) = (0, piece.len());
+        let mut start = 0;
+        let len = piece.len();
         for end in memchr::memchr_iter(b'\r', piece) {
             digest.update(&piece[start..end]);
             start = end + 1;
@@ -153,7 +154,8 @@ impl Fingerprint {
             let before: SortedMap<_, _> = pairs
                 .map(|(name, sum)| (names::decoded(name), u64::from_str_radix(sum, 16).ok()))
                 .collect();
-            let (mut new, mut changed) = (Vec::new(), Vec::new());
+            let mut new = Vec::new();
+            let mut changed = Vec::new();
             for (name, sum) in sums {
                 match before.get(name) {
                     None => new.push(name.as_str()),
@@ -245,7 +247,8 @@ mod tests {
             let more = String::from_iter((0..count).map(|it| format!("t{it:04}\n")));
             fingerprint(&[("seed/topics.txt", &[FILES[0].1, &more].concat())], "\n")
         };
-        let (few, many) = (with_topics(0), with_topics(5000));
+        let few = with_topics(0);
+        let many = with_topics(5000);
         let phrases = many.differences(&few.to_text(1000));
         assert!(phrases[0].ends_with("t0009 and 4990 more"), "{phrases:?}");
         let text = many.to_text(1000);

@@ -50,7 +50,8 @@ fn hash_version(path: &Path, hasher: &mut DefaultHasher, now: SystemTime) -> Opt
     // Opening a named pipe would wait. Opening a file makes NFS ask its server.
     let file = path.is_file().then(|| File::open(path))?.ok()?;
     let metadata = file.metadata().ok()?;
-    let (modified, changed) = (metadata.modified().ok()?, files::change_time(&file).ok()?);
+    let modified = metadata.modified().ok()?;
+    let changed = files::change_time(&file).ok()?;
     (files::id(&file).ok()?, metadata.len(), modified, changed).hash(hasher);
     is_settled(changed.max(modified), now).then_some(())
 }

@@ -136,7 +136,8 @@ pub fn change_time(file: &File) -> io::Result<SystemTime> {
     /// Windows counts in 100 ns from the year 1601.
     const UNIX_EPOCH: i64 = 116_444_736_000_000_000;
     let mut info = FILE_BASIC_INFO::default();
-    let (handle, size) = (file.as_raw_handle(), size_of::<FILE_BASIC_INFO>() as u32);
+    let handle = file.as_raw_handle();
+    let size = size_of::<FILE_BASIC_INFO>() as u32;
     // SAFETY: the handle is borrowed, and the result has a place of this class and size.
     if unsafe { GetFileInformationByHandleEx(handle, FileBasicInfo, (&raw mut info).cast(), size) }
         == 0
