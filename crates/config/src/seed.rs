@@ -18,7 +18,8 @@ pub const LOADING: &str = "ottla.seed.loading";
 /// The same for a reset. Clients are served meanwhile, so it only causes a warning.
 pub const RESETTING: &str = "ottla.seed.resetting";
 
-/// Another such default: the digest of the folder that the last whole load or reset has read.
+/// Another such default: the digest of the folder that the last whole load has read. A reset with
+/// another folder makes it match none.
 pub const DIGEST: &str = "ottla.seed.digest";
 
 /// With a number, the pieces of a text that lists that folder's contents.

@@ -16,11 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::actions::ResetKind;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, Settings, Topic};
+use crate::config::seed::is_loader_key;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::types::{BrokerId, Sort as _, SortedMap};
-
-/// Of the settings that only a load writes.
-const OWN_SETTINGS: &str = "ottla.seed.";
 
 /// By name.
 pub type LoadedTopics = SortedMap<String, Arc<LoadedTopic>>;
@@ -66,7 +64,7 @@ impl Brokers {
         let mut epochs = Vec::from_iter(image.unfenced_brokers().map(|it| (it.id, it.epoch)));
         let mut settings = Vec::new();
         for (resource, all) in image.configs.iter().filter(|it| it.0.kind == ResourceType::Broker) {
-            for (key, value) in all.iter().filter(|it| !it.0.starts_with(OWN_SETTINGS)) {
+            for (key, value) in all.iter().filter(|it| !is_loader_key(it.0)) {
                 settings.push([&resource.name, key, value].map(Arc::clone));
             }
         }
@@ -208,5 +206,5 @@ impl LoadedTopic {
 fn has_only_settings_of(definition: &TopicAtStart, settings: &Settings) -> bool {
     let wanted = definition.settings.iter().map(|(key, value)| (&**key, &**value));
     let present = settings.iter().map(|(key, value)| (&**key, &**value));
-    SortedMap::from_iter(wanted) == present.filter(|it| !it.0.starts_with(OWN_SETTINGS)).collect()
+    SortedMap::from_iter(wanted) == present.filter(|it| !is_loader_key(it.0)).collect()
 }

@@ -31,6 +31,7 @@ use self::selection::Selection;
 use self::staging::Staging;
 use crate::client::{Client, ClientError};
 use crate::client_config::ClientConfig;
+use crate::config::seed;
 use crate::escape::visible;
 use crate::folder::{INCOMPLETE, SCHEMAS, SELECTION, summary};
 use crate::pattern::Pattern;
@@ -38,9 +39,6 @@ use crate::progress::Progress;
 use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
 use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals, variables};
-
-/// Names in one message.
-const MAX_LISTED: usize = 10;
 
 /// Write the topics and schemas of a cluster to a folder, for `ottla --seed`. It only reads.
 #[derive(Debug, Parser)]
@@ -155,10 +153,7 @@ fn pattern(text: &str) -> Result<Pattern, Failure> {
 }
 
 fn listed(names: &[String]) -> String {
-    match names.split_at_checked(MAX_LISTED) {
-        Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(", "), more.len()),
-        _ => names.join(", "),
-    }
+    seed::listed(&Vec::from_iter(names.iter().map(String::as_str)))
 }
 
 impl Export<'_> {

@@ -39,7 +39,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of topics in one deletion; the controller limits the records of a command.
 pub const TOPICS_PER_DELETION: usize = 5000;
 /// The same for a creation, which has a record for each partition and setting.
-pub const TOPICS_PER_CREATION: usize = 100;
+pub const TOPICS_PER_CREATION: usize = crate::controller::RehearseSeed::TOPICS_PER_CREATION;
 
 /// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
