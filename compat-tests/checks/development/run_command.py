@@ -241,6 +241,13 @@ def signals_are_passed_on_and_the_broker_stays(binary: Path) -> None:
         same(ottla.communicate(timeout=TIMEOUT), ("book\n", ""))
 
 
+def states_in_job(user: User, job: int) -> set[str]:
+    """The states of a process group's members, as letters of /proc."""
+    processes = [path for path in user.leftovers() if path.name.isdigit()]
+    fields = [(path / "stat").read_text().rpartition(")")[2].split() for path in processes]
+    return {state for state, _, group, *_ in fields if int(group) == job}
+
+
 def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path, launcher: str = "ottla") -> None:
     software.need_linux("the sender of a signal")
     screen, device = pty.openpty()
@@ -250,8 +257,11 @@ def ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary: Path, launcher: str = "
         with user.start("setsid", "--ctty", "bash", "--norc", "--noediting", preexec_fn=default_signals, **streams) as shell:
             keyboard.write(f'{launcher} run --port=0 -- {sys.executable} -c "$CATCHER"\n'.encode())
             read_until(screen, r"\? ")
+            job = os.tcgetpgrp(screen)
             keyboard.write(b"\x1a")
             read_until(screen, "Stopped")
+            # The shell sees only its own child stop. A command that has not run since then would still read the next line.
+            until("the whole job has stopped", lambda: states_in_job(user, job) == {"T"}, pause=0.02)
             keyboard.write(b"fg; exit\npen\n")
             ottla = int(read_until(screen, r"typed pen\s+ready (\d+)\s")[1])
             # Two signals that come at the same time can merge.
