@@ -154,6 +154,28 @@ def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
         same(broker.run("topics list").stdout, "a\nb\n")
 
 
+def emptying_keeps_the_topic_and_names_what_refuses(binary: Path) -> None:
+    keyed = "".join(f"{number}:old\n" for number in range(30))
+    with local_broker(binary) as broker:
+        for name, flags in [("a.b", "-p 3 -c retention.ms=9000000"), ("a-b", "-p 2"), ("a-compact", "-c cleanup.policy=compact")]:
+            broker.run(f"topics create {name} {flags}")
+            broker.run(f"produce {name} -K :", keyed)
+        broker.run("consume a-b -e -g readers")
+        same(broker.run("topics empty a.b").stdout, "Emptied topic a.b.\n")
+        broker.run("produce a.b", "new")
+        same(broker.run("consume a.b -e").stdout, "new\n")
+        same(broker.run("consume a-b -e").stdout, "old\n" * 30)
+        expect("PartitionCount: 3.*retention.ms=9000000", broker.run("topics describe a.b").stdout)
+        expect("cleanup.policy does not include delete", broker.run("topics empty a-compact", code=1).stderr)
+        expect("'missing' does not exist", broker.run("topics empty missing", code=1).stderr)
+        same(broker.run("topics empty missing --if-exists").stdout, "")
+        expect("topic", broker.run("topics empty", code=1).stderr)
+        done = broker.run("topics empty --topic .*", code=1)
+        same(done.stdout, "Emptied topic a-b.\nEmptied topic a.b.\n")
+        expect("(?s)__consumer_offsets-0 .*internal topic.*a-compact-0 was not emptied", done.stderr)
+        same(broker.run("consume a.b a-b a-compact -e").stdout, "old\n" * 30)
+
+
 def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
     old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
     with local_broker(binary) as broker:
@@ -190,7 +212,7 @@ def names_cannot_control_the_terminal(binary: Path) -> None:
 STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
          commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
          names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
-         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner]
+         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -13,6 +13,7 @@ const TOPICS: &[(&str, &str)] = &[
     ("create prices -c cleanup.policy=compact", "With a setting"),
     ("describe orders", "Partitions, leaders and settings"),
     ("alter orders -p 6", "Add partitions"),
+    ("empty orders", "Delete its records, and keep the topic"),
     ("delete orders --if-exists", "Delete it with its records"),
 ];
 const GROUPS: &[(&str, &str)] = &[

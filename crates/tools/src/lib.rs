@@ -59,6 +59,7 @@ pub use self::security::scram::scram_upsertion;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
 use self::syntax::{Entry, Given, Syntax, entry, run};
+pub use self::topics::empty::why_not_emptied;
 use crate::client::{Client, ClientError};
 use crate::config::listeners::SecurityProtocol;
 use crate::network::client::Security;

@@ -20,8 +20,8 @@ const OLD_NAMES: [(&str, &str); 3] = [
 ];
 
 /// Options that can be written as words, in the tools for topics and groups.
-pub const ACTIONS: [&str; 7] =
-    ["list", "describe", "create", "alter", "delete", "reset-offsets", "delete-offsets"];
+pub const ACTIONS: [&str; 8] =
+    ["list", "describe", "create", "alter", "empty", "delete", "reset-offsets", "delete-offsets"];
 
 /// Short options beside these words, in the tools that have the long one.
 const SHORT_NAMES: [(&str, &str); 4] = [
@@ -30,6 +30,9 @@ const SHORT_NAMES: [(&str, &str); 4] = [
     ("-r", "replication-factor"),
     ("-c", "config"),
 ];
+
+/// Ids of options that Kafka lacks, and that would make one of Kafka's abbreviations ambiguous.
+const NEVER_ABBREVIATED: [&str; 2] = ["map_address", "empty"];
 
 /// Arguments for clap.
 #[derive(Debug, Default)]
@@ -48,8 +51,8 @@ fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 /// The only option whose name begins so.
 fn abbreviated<'c>(command: &'c Command, start: &str) -> Option<&'c Arg> {
     let begins = |arg: &&Arg| arg.get_long().is_some_and(|name| name.starts_with(start));
-    // Kafka lacks this option, so it must not make one of Kafka's abbreviations ambiguous.
-    let mut all = command.get_arguments().filter(begins).filter(|it| it.get_id() != "map_address");
+    let may_be_abbreviated = |arg: &&Arg| !NEVER_ABBREVIATED.contains(&arg.get_id().as_str());
+    let mut all = command.get_arguments().filter(begins).filter(may_be_abbreviated);
     all.next().filter(|_| all.next().is_none())
 }
 
@@ -219,6 +222,7 @@ mod tests {
             ("topics", "-list -topic a -partitions=2", "--list --topic=a --partitions=2", ""),
             ("topics", "--topic --list --desc", "--topic=--list --describe", ""),
             ("topics", "--list true --create=no -- --alter", "--list --create", "true =no --alter"),
+            ("topics", "--e --em --empty", "--exclude-internal --em --empty", ""),
             ("topics", "--nothing -x --topic", "--nothing -x --topic", ""),
             ("console-producer", "--broker-list a:1", "--bootstrap-server=a:1", ""),
             ("console-producer", "--compression-codec -sync", "--compression-codec --sync", ""),

@@ -2,6 +2,7 @@
 //! records, groups and their offsets, schemas, ACLs, users and quotas.
 
 use hyper::StatusCode;
+use ottla_tools::why_not_emptied;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -211,18 +212,10 @@ fn empty_topic(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
     let before = form.before.as_ref().ok_or_else(|| Refusal::missing("before"))?;
     let before = positions(before, &Vec::from_iter(partitions(&topic)))?.into_iter().collect();
     let results = delete_records(&mut source.client, &before)?;
-    let Some((name, Err(error))) = results.iter().find(|(_, it)| it.is_err()) else {
-        return Ok(());
-    };
-    let done = results.values().filter(|it| it.is_ok()).count();
-    let reason = match error.code() {
-        Some(ErrorCode::PolicyViolation) => {
-            "Its cleanup.policy does not include delete.".to_owned()
-        }
-        _ => error.to_string(),
-    };
-    let reason = format!("{name} was not emptied, {done} of {} were. {reason}", before.len());
-    Err(Refusal::new(StatusCode::CONFLICT, reason))
+    match why_not_emptied(&Vec::from_iter(results.iter())) {
+        Some(reason) => Err(Refusal::new(StatusCode::CONFLICT, reason)),
+        None => Ok(()),
+    }
 }
 
 /// By its id if the user has seen one: the controller may already know a new topic of that name.

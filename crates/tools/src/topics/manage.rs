@@ -1,9 +1,10 @@
-//! `kafka-topics`: creates, lists, describes, extends and deletes topics.
+//! `kafka-topics`: creates, lists, describes, extends, empties and deletes topics.
 
 use clap::Parser;
 use uuid::Uuid;
 
 use super::describe::{self, Filter};
+use super::empty::empty_topics;
 use super::visibility::{wait_for_creation, wait_for_deletion};
 use crate::client::{Client, ClientError, check};
 use crate::pattern::Pattern;
@@ -25,10 +26,10 @@ use crate::{Connect, Console, Failure, Given, Tool, json_output};
 /// Timeout for changes.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Lists, creates, describes and deletes topics, and adds partitions to them.
+/// Lists, creates, describes, empties and deletes topics, and adds partitions to them.
 #[derive(Debug, Parser)]
 #[command(
-    after_help = "As words: ottla topics list | create | describe | alter | delete [TOPIC]\n\
+    after_help = "As words: ottla topics list | create | describe | alter | empty | delete [TOPIC]\n\
     With these, -b, -p, -r and -c stand for --bootstrap-server, --partitions, --replication-factor \
     and --config."
 )]
@@ -44,6 +45,9 @@ pub struct Options {
     /// Deletes topics.
     #[arg(long)]
     delete: bool,
+    /// Deletes all records of topics, and keeps the topics.
+    #[arg(long)]
+    empty: bool,
     /// Changes the number of partitions.
     #[arg(long)]
     alter: bool,
@@ -103,7 +107,7 @@ pub struct Options {
     partition_size_limit_per_response: i32,
 }
 
-const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
+const ACTIONS: [&str; 6] = ["alter", "create", "describe", "list", "delete", "empty"];
 const REPORTS: [&str; 4] = [
     "under-replicated-partitions",
     "under-min-isr-partitions",
@@ -167,7 +171,7 @@ fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failu
     }
     given.exclude("topics-with-overrides", &REPORTS)?;
     only_with("topics-with-overrides", &["describe"])?;
-    only_with("if-exists", &["alter", "delete", "describe"])?;
+    only_with("if-exists", &["alter", "delete", "describe", "empty"])?;
     only_with("if-not-exists", &["create"])?;
     only_with("exclude-internal", &["list", "describe"])
 }
@@ -192,6 +196,9 @@ impl Tool for Options {
             writeln!(console.out, "{}", names.join("\n")).map_err(Failure::from)
         } else if self.describe {
             self.describe_topics(&mut client, console)
+        } else if self.empty {
+            let topics = self.existing(&mut client);
+            topics.and_then(|topics| empty_topics(&mut client, &topics, console))
         } else {
             self.delete_topics(&mut client)
         };

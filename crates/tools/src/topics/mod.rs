@@ -2,6 +2,7 @@
 
 pub mod delete_records;
 pub mod describe;
+pub mod empty;
 pub mod get_offsets;
 pub mod leader_election;
 pub mod manage;

@@ -148,7 +148,7 @@ const emptyTopic = name => dialog(`Empty ${name}`, {
     const { id, partitions, settings } = await getOnce('topic', { name });
     const offline = partitions.find(one => one.end == null);
     if (offline) throw new Error(`Partition ${offline.index} is offline.`);
-    if (partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions for this page. Use ottla delete-records.');
+    if (partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions for this page. Use ottla topics empty.');
     if (settings.some(one => one.name === 'cleanup.policy' && one.value === 'compact')) throw new Error('Its records can be deleted only with cleanup.policy=compact,delete.');
     Object.assign(shown, { id, before: partitions.map(one => `${one.index}:${one.end}`).join() });
     return `${loss(partitions)} will be deleted for ever. Those that are written from now on stay, and so do the topic and its settings.`;

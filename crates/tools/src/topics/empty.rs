@@ -1,0 +1,52 @@
+//! `ottla topics empty`: deletes all records of topics, and keeps the topics.
+
+use crate::client::offsets::{LATEST, delete_records};
+use crate::client::{Client, ClientError};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::metadata_response::MetadataResponseTopic;
+use crate::types::{SortedMap, TopicPartition};
+use crate::{Console, Failure};
+
+/// Deletes the records below each partition's high watermark. A topic that refuses does not keep
+/// the others from being emptied, so the output names each.
+pub(super) fn empty_topics(
+    client: &mut Client,
+    topics: &[MetadataResponseTopic],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let mut ends = SortedMap::new();
+    for topic in topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        for partition in &topic.partitions {
+            ends.insert(TopicPartition::new(name, partition.partition_index), LATEST);
+        }
+    }
+    let results = delete_records(client, &ends)?;
+    let results = Vec::from_iter(results.iter());
+    let mut refusals = Vec::new();
+    for of_topic in results.chunk_by(|(first, _), (second, _)| first.topic == second.topic) {
+        match why_not_emptied(of_topic) {
+            Some(refusal) => refusals.push(refusal),
+            None => writeln!(console.out, "Emptied topic {}.", of_topic[0].0.topic)?,
+        }
+    }
+    match refusals.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Told(refusals.join("\n"))),
+    }
+}
+
+/// Explains the results of DeleteRecords for the partitions of one topic, if one has failed.
+pub fn why_not_emptied(results: &[(&TopicPartition, &Result<i64, ClientError>)]) -> Option<String> {
+    let (name, error) =
+        results.iter().find_map(|(name, result)| Some((name, result.as_ref().err()?)))?;
+    let done = results.iter().filter(|(_, result)| result.is_ok()).count();
+    let reason = match error.code() {
+        Some(ErrorCode::PolicyViolation) => {
+            "Its cleanup.policy does not include delete.".to_owned()
+        }
+        Some(ErrorCode::InvalidTopicException) => "It is an internal topic.".to_owned(),
+        _ => error.to_string(),
+    };
+    Some(format!("{name} was not emptied, {done} of {} were. {reason}", results.len()))
+}
