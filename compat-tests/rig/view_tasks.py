@@ -259,12 +259,12 @@ class Tasks:
         page.tab_to("svg a.group")
         page.browser.press(ENTER)
         page.use("Open the group")
-        page.see("Lag 30 at most 30")
+        page.see("Lag 30 peak 30")
         page.use("Rebalances")
         page.see("joins with the consumer protocol", "has left")
         page.go(f"groups/{urllib.parse.quote(group, safe='')}/rebalances", "has left")
         page.go("topics/remote-payments", "Records in / s")
-        wait("a rate", lambda: not page.texts("figcaption")[0].split("at most ")[1].startswith("0 "))
+        wait("a rate", lambda: not page.texts("figcaption")[0].split("peak ")[1].startswith("0 "))
         page.go("topics/remote-payment", "Hint:", "remote-payments")
 
     def a_dead_node(self):

@@ -35,7 +35,7 @@ def a_consumer_is_stuck_on_its_first_record(visit: Visit) -> None:
     visit.groups.join_consumer_group("stuck", "member", "jobs")
     for path in "groups", "topics/jobs/consumers", "groups/stuck":
         visit.go(path, "≤ 500 no commit in 1 partition")
-    visit.see("Lag ≤ 500 at most 500")
+    visit.see("Lag ≤ 500 peak 500")
     visit.inspect("stuck")
     visit.go("flow?node=group:stuck", "lag ≤ 500", "reads jobs 0 ≤ 500")
     expect("the lag is unknown", visit.broker.run("groups describe stuck").stderr)
@@ -46,7 +46,7 @@ def a_consumer_is_stuck_on_its_first_record(visit: Visit) -> None:
     visit.see("jobs-0 – 1")
     visit.inspect("reset")
     visit.confirm()
-    visit.see("Lag 499 Type", "Lag 499 at most")
+    visit.see("Lag 499 Type", "Lag 499 peak")
 
 
 def a_stopped_group_was_stuck_in_one_partition(visit: Visit) -> None:

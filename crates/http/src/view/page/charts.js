@@ -22,8 +22,8 @@ function chart(measure, { series, step, is_lag_bound: isBound }) {
   const line = points.map((value, at) => value === null ? '' : `${points[at - 1] == null ? `M${width - at}` : `L${width - at - 0.5}`} ${y(value)}H${width - at - (points[at + 1] == null ? 1 : 0.5)}`);
   const fill = line.join('').replace(/M(\S+) ([^M]+)/g, 'M$1 40V$2V40');
   const seconds = points.length * step;
-  const peak = points.some(value => value !== null) ? `at most ${format(top)}` : 'unknown';
-  const summary = points.length ? `${peak} in ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
+  const peak = points.some(value => value !== null) ? `peak ${format(top)}` : 'unknown';
+  const summary = points.length ? `${peak} in the last ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
   return element('figure', { class: 'card' },
     element('figcaption', {}, small(name), element('b', {}, measure === 'lag' && isBound && points[0] > 0 && '≤ ', format(points[0])), small(summary)),
     element('svg', { viewBox: `0 0 ${width} 40`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },

@@ -24,8 +24,8 @@ const drafts = new Map();
 /** @type {(values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
 const subjectFields = (values, isUsed) => [
   input('key-subject', 'Subject of the key', { value: values['key-subject'], placeholder: 'none: plain text', when: all => isUsed(all, 'key') }),
-  input('key-message', 'Protobuf message of the key', { value: values['key-message'], placeholder: 'the outermost', when: all => isUsed(all, 'key') && all['key-subject'] }),
-  ...[['subject', 'Subject of the value', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Protobuf message', 'the outermost']].map(([name, label, placeholder]) =>
+  input('key-message', 'Type in the key’s schema', { value: values['key-message'], placeholder: 'the outermost', when: all => isUsed(all, 'key') && all['key-subject'] }),
+  ...[['subject', 'Subject of the value', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Type in the schema', 'the outermost']].map(([name, label, placeholder]) =>
     input(name, label, { value: values[name], placeholder, when: all => isUsed(all, 'value') && (name === 'subject' || all.subject) })),
 ];
 
