@@ -11,7 +11,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("produce", "Write lines, JSON or files to a topic"),
             ("consume", "Print the records of topics"),
-            ("topics", "List, create, describe, alter and delete topics"),
+            ("topics", "List, create, describe, alter, empty and delete topics"),
             ("groups", "List groups, show their lag, and reset their offsets"),
             ("schemas", "List, show, register and check schemas"),
             ("export", "Write a cluster to a folder, for --seed"),

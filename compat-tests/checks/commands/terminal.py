@@ -173,7 +173,21 @@ def emptying_keeps_the_topic_and_names_what_refuses(binary: Path) -> None:
         done = broker.run("topics empty --topic .*", code=1)
         same(done.stdout, "Emptied topic a-b.\nEmptied topic a.b.\n")
         expect("(?s)__consumer_offsets-0 .*internal topic.*a-compact-0 was not emptied", done.stderr)
+        refute("__consumer_offsets", broker.run("topics empty --topic .* --exclude-internal", code=1).stderr)
         same(broker.run("consume a.b a-b a-compact -e").stdout, "old\n" * 30)
+
+
+def a_word_acts_only_on_the_topic_that_it_names(binary: Path) -> None:
+    with local_broker(binary) as broker:
+        broker.run("produce ab", "kept")
+        for action in "empty", "delete", "describe", "alter -p 2":
+            for name in "a b", r"ab\E|c\Q", "", "a.":
+                error = broker.run(f"topics {action} '{name}'", code=1).stderr
+                expect(re.escape(f"Topic '{name}' does not exist"), error)
+        # These read like a filter for empty topics.
+        for words in "list", "describe", "":
+            expect("ottla topics empty", broker.run(f"topics {words} --empty --topic ab", code=1).stderr)
+        same(broker.run("consume ab -e").stdout, "kept\n")
 
 
 def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
@@ -212,7 +226,8 @@ def names_cannot_control_the_terminal(binary: Path) -> None:
 STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
          commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
          names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
-         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses]
+         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses,
+         a_word_acts_only_on_the_topic_that_it_names]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -46,7 +46,7 @@ COMMANDS = [
     ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 15, "", 0),
     ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 15, "", 0),
     ("produce wide --json --input {directory}/last/records/wide.jsonl", 12, "", 0),
-    ("topics --empty --topic topic.*", 8, "Emptied", 1),
+    ("topics empty --topic topic.*", 8, "Emptied", 1),
     # These ask until the broker shows their change, so their limits have more room.
     ("topics create more --partitions 2", 25, "", 0),
     ("topics --alter --topic topic.*0 --partitions 2", 25, "", 0),

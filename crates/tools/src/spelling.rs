@@ -31,6 +31,10 @@ const SHORT_NAMES: [(&str, &str); 4] = [
     ("-c", "config"),
 ];
 
+/// Marks a value of `--topic` as a name. Otherwise it is a pattern, with which `delete a.b` would
+/// also delete `a-b`. No argument of a process can contain this character.
+pub const EXACT_NAME: char = '\0';
+
 /// Ids of options that Kafka lacks, and that would make one of Kafka's abbreviations ambiguous.
 const NEVER_ABBREVIATED: [&str; 2] = ["map_address", "empty"];
 
@@ -139,10 +143,8 @@ pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<
     // The value of an unknown option looks like a name, and the error would be about that.
     let are_known = options.iter().all(|it| named_in(command, &it.to_string_lossy()).is_some());
     let names = if are_known { names } else { &[] };
-    let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c));
     let names = names.iter().map(|name| match tool {
-        // `--topic` is a pattern, with which `delete a.b` would also delete `a-b`.
-        "topics" if action != "create" && !is_plain(name) => format!(r"--topic=\Q{name}\E"),
+        "topics" if action != "create" => format!("--topic={EXACT_NAME}{name}"),
         "topics" => format!("--topic={name}"),
         _ => format!("--group={name}"),
     });
@@ -244,7 +246,7 @@ mod tests {
     fn words_stand_for_an_action_and_its_names() {
         for (name, line, expected) in [
             ("topics", "create --partitions 3 a.b", "--create --topic=a.b --partitions=3"),
-            ("topics", "--if-exists delete a.b", r"--delete --topic=\Qa.b\E --if-exists"),
+            ("topics", "--if-exists delete a.b", "--delete --topic=\0a.b --if-exists"),
             ("share-groups", "describe a b", "--describe --group=a --group=b"),
             ("topics", "delete --list", "delete --list"),
             ("topics", "--topic delete", "--topic delete"),

@@ -48,5 +48,6 @@ pub fn why_not_emptied(results: &[(&TopicPartition, &Result<i64, ClientError>)])
         Some(ErrorCode::InvalidTopicException) => "It is an internal topic.".to_owned(),
         _ => error.to_string(),
     };
-    Some(format!("{name} was not emptied, {done} of {} were. {reason}", results.len()))
+    let total = results.len();
+    Some(format!("{name} was not emptied; {done} of {total} partitions were. {reason}"))
 }

@@ -20,8 +20,9 @@ use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteT
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::protocol::{ErrorCode, Str};
+use crate::spelling::EXACT_NAME;
 use crate::types::{SortedSet, parse_uuid};
-use crate::{Connect, Console, Failure, Given, Tool, json_output};
+use crate::{Connect, Console, Failure, Given, Spelling, Tool, json_output};
 
 /// Timeout for changes.
 const TIMEOUT_MS: i32 = 30_000;
@@ -45,8 +46,8 @@ pub struct Options {
     /// Deletes topics.
     #[arg(long)]
     delete: bool,
-    /// Deletes all records of topics, and keeps the topics.
-    #[arg(long)]
+    /// Stands for the word `empty`.
+    #[arg(long, hide = true)]
     empty: bool,
     /// Changes the number of partitions.
     #[arg(long)]
@@ -116,6 +117,13 @@ const REPORTS: [&str; 4] = [
 ];
 
 fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    // Kafka's spelling ignores words, so `list --empty` would delete records.
+    if given.has("empty") && console.spelling == Spelling::Kafka {
+        return Err(Failure::told(
+            "empty is not a recognized option. To delete a topic's records, run `ottla topics \
+             empty TOPIC`.",
+        ));
+    }
     if ACTIONS.iter().filter(|action| given.has(action)).count() != 1 {
         return Err(Failure::Usage(
             "Command must include exactly one action: --list, --describe, --create, --alter or \
@@ -173,7 +181,7 @@ fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failu
     only_with("topics-with-overrides", &["describe"])?;
     only_with("if-exists", &["alter", "delete", "describe", "empty"])?;
     only_with("if-not-exists", &["create"])?;
-    only_with("exclude-internal", &["list", "describe"])
+    only_with("exclude-internal", &["list", "describe", "empty"])
 }
 
 impl Tool for Options {
@@ -300,13 +308,21 @@ impl Options {
         Ok(partitions)
     }
 
+    /// The name that followed a word such as `delete`.
+    fn exact_name(&self) -> Option<&str> {
+        self.topic.as_deref()?.strip_prefix(EXACT_NAME)
+    }
+
     /// The topics that match `--topic`, by name.
     fn matching(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
-        let pattern = self.topic.as_deref().map(Pattern::new).transpose().map_err(Failure::Told)?;
+        let exact = self.exact_name();
+        let pattern = self.topic.as_deref().filter(|_| exact.is_none());
+        let pattern = pattern.map(Pattern::new).transpose().map_err(Failure::Told)?;
         let mut topics = client.topics()?;
         topics.retain(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
-            let fits = pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
+            let fits = exact.is_none_or(|exact| exact == name)
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
             fits && !(self.exclude_internal && topic.is_internal)
         });
         Ok(topics)
@@ -314,11 +330,14 @@ impl Options {
 
     fn existing(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
         let topics = self.matching(client)?;
-        let name = self.topic.as_deref().unwrap_or_default();
-        if topics.is_empty() && !name.is_empty() && !self.if_exists {
-            return Err(Failure::Told(format!("Topic '{name}' does not exist as expected")));
+        // As in Kafka, an empty pattern need not match.
+        let pattern = self.topic.as_deref().filter(|pattern| !pattern.is_empty());
+        match self.exact_name().or(pattern) {
+            Some(name) if topics.is_empty() && !self.if_exists => {
+                Err(Failure::Told(format!("Topic '{name}' does not exist as expected")))
+            }
+            _ => Ok(topics),
         }
-        Ok(topics)
     }
 
     fn add_partitions(&self, client: &mut Client) -> Result<(), Failure> {
