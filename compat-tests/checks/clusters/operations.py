@@ -228,12 +228,14 @@ def remove_two_brokers(cluster, manual, load):
 
 def is_repeated_for_kafka(cluster: Cluster, load: Load, complaint: str) -> bool:
     """A Kafka that becomes leader amid librdkafka's requests refuses the first, and reports a gap at the next. librdkafka then takes a new
-    epoch, and repeats a batch that the old leader has stored. A cluster of only Kafka gets these duplicates, too."""
+    epoch, and repeats a batch that the old leader has stored. The epoch is the producer's, so the batch can be in another partition of its
+    topic. A cluster of only Kafka gets these duplicates, too."""
     found = re.match(r"(\S+): sent \d+, read \d+, lost 0 \[\], twice [1-9]\d*, first out of order at (\d+)", complaint)
     if found is None or int(found[2]) < load.ends_before_kafka.get(found[1], math.inf):
         return False
     logs = [node.log.read_text() for node in cluster.nodes if node.kafka]
-    return any(re.search(f"OutOfOrderSequenceException.* in partition {found[1]}:", log) for log in logs)
+    topic = found[1].rpartition("-")[0]
+    return any(re.search(rf"OutOfOrderSequenceException.* in partition {topic}-\d+:", log) for log in logs)
 
 
 def nothing_is_lost(cluster, manual, load):
