@@ -52,8 +52,10 @@ SCENARIOS = [
     Scenario("curious", None, f"{FILL}consumer a T {EARLIEST} enable.auto.commit=false; read a 2; ask a"),
     Scenario("committed", "already-committed", f"{COMMITTED}consumer b T {EARLIEST}; assigned b", text="committed offset 2"),
     Scenario("behind", None, f"{COMMITTED}send p T 1; consumer b T; read b 1"),
-    Scenario("lost", "advertised-address", "producer p; try p T 1", "PLAINTEXT", "127.0.0.1:CLOSED", text="advertised.listeners"),
-    Scenario("lost-consumer", "advertised-address", "consumer a T", "PLAINTEXT", "127.0.0.1:CLOSED"),
+    # On a busy machine, about one librdkafka client in 30 never returns to its bootstrap server, and so gives the broker no evidence.
+    Scenario("lost", "advertised-address", "; ".join(f"producer {it}; try {it} T 1" for it in "pqr"), "PLAINTEXT", "127.0.0.1:CLOSED",
+             text="advertised.listeners"),
+    Scenario("lost-consumer", "advertised-address", "consumer a T; consumer b T; consumer c T", "PLAINTEXT", "127.0.0.1:CLOSED"),
     Scenario("mapped", None, "producer p metadata.max.age.ms=200 topic.metadata.refresh.interval.ms=200; send p T 1", "PLAINTEXT", "LOCALHOST"),
     Scenario("with-tls", "tls", "consumer a T security.protocol=SSL TRUST", "PLAINTEXT", text="uses TLS.*security.protocol to PLAINTEXT"),
     Scenario("without-tls", "tls", "consumer a T", "SSL", text="does not use TLS.*security.protocol to SSL"),
