@@ -94,12 +94,16 @@ pub fn ballot(image: &ClusterImage, own: Own<'_>) -> Ballot {
     if verdict(image, own) != Verdict::Vote {
         return Ballot::Closed;
     }
+    let own_epoch = image.brokers.get(&own.node).map(|it| it.epoch);
     let mut lacking = None;
     for broker in image.brokers.values() {
         match vote(image, broker) {
             Some(digest) if digest == own.digest => {}
-            // A fenced one may be about to start again, with this folder.
-            Some(_) if !broker.fenced => return Ballot::Against(broker.id),
+            // One that is fenced, or was killed before this start, may be about to start again with
+            // this folder. An older one that still runs sees this broker's vote, and withdraws.
+            Some(_) if !broker.fenced && Some(broker.epoch) > own_epoch => {
+                return Ballot::Against(broker.id);
+            }
             _ => lacking = lacking.or(Some(broker.id)),
         }
     }
@@ -177,22 +181,24 @@ mod tests {
 
     #[test]
     fn a_reload_needs_the_same_vote_of_all_present_processes() {
-        let [two, three] = [2, 3].map(BrokerId);
-        for (votes, expected) in [
-            ([(1, NEW), (2, NEW), (3, NEW)], Ballot::Agreed(two)),
-            ([(1, NEW), (2, "other"), (3, NEW)], Ballot::Against(two)),
-            ([(1, NEW), (9, NEW), (3, NEW)], Ballot::Lacks(two)),
-            ([(1, NEW), (2, NEW), (3, "other")], Ballot::Lacks(three)),
+        let [one, two, three] = [1, 2, 3].map(BrokerId);
+        for (node, votes, expected) in [
+            (one, [(1, NEW), (2, NEW), (3, NEW)], Ballot::Agreed(two)),
+            (two, [(1, "other"), (2, NEW), (3, NEW)], Ballot::Against(one)),
+            (one, [(1, NEW), (2, "other"), (3, NEW)], Ballot::Lacks(two)),
+            (one, [(1, NEW), (9, NEW), (3, NEW)], Ballot::Lacks(two)),
+            (one, [(1, NEW), (2, NEW), (3, "other")], Ballot::Lacks(three)),
         ] {
+            let own = Own { node, ..OWN };
             let votes = (1..).zip(votes).map(|(node, (process, digest))| {
                 vote_setting(BrokerId(node), Uuid::from_u128(process), digest)
             });
             let votes = Vec::from_iter(votes);
             let mut settings = Vec::from_iter(votes.iter().map(|(key, value)| (&**key, &**value)));
             settings.push((DIGEST, "old"));
-            assert_eq!(ballot(&image(&["t"], &settings), OWN), expected);
+            assert_eq!(ballot(&image(&["t"], &settings), own), expected);
             settings.push((LOADING, NEW));
-            assert_eq!(ballot(&image(&["t"], &settings), OWN), Ballot::Closed);
+            assert_eq!(ballot(&image(&["t"], &settings), own), Ballot::Closed);
         }
     }
 
