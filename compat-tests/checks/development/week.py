@@ -40,7 +40,8 @@ def running(*command: object) -> Iterator[subprocess.Popen[bytes]]:
 
 def counts_written(address: str) -> dict[str, list[int]]:
     counts = collections.defaultdict(list)
-    for line in tool("kcat", "-Ceq", "-b", address, "-t", "totals", "-f", "%s %k\n").stdout.splitlines():
+    # kcat learns of the end from an empty response. A busy application commits before a longer wait is over.
+    for line in tool("kcat", "-Ceq", "-b", address, "-X", "fetch.wait.max.ms=10", "-t", "totals", "-f", "%s %k\n").stdout.splitlines():
         count, city = line.split(" ", 1)
         counts[city].append(int(count))
     return counts
