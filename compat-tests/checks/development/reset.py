@@ -6,6 +6,7 @@ Clients that stay alive must go on after a reset that keeps the topics."""
 import argparse
 import contextlib
 import os
+import select
 import signal
 import subprocess
 import tempfile
@@ -23,7 +24,7 @@ from rig.cluster import Cluster
 from rig.live_groups import LiveGroups
 from rig.registry import Registry, listener
 from rig.security import Security
-from rig.steps import expect, run_steps, select_steps, until
+from rig.steps import expect, require, run_steps, select_steps, until
 from rig.tiering import call
 from rig.values import same
 
@@ -231,7 +232,15 @@ class Application(contextlib.ExitStack):
         with self.output.open("w") as output:
             command = [*program(), cluster.address, self.name, protocol]
             self.process = self.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, text=True, start_new_session=True))
-        self.callback(self.send_signal, signal.SIGKILL)
+        self.callback(self.kill)
+
+    def kill(self) -> None:
+        """Returns when its children have closed their connections too, which they do together with their input."""
+        self.send_signal(signal.SIGKILL)
+        assert self.process.stdin
+        readers_gone = select.poll()
+        readers_gone.register(self.process.stdin, select.POLLERR)
+        require(readers_gone.poll(30_000), "a process of the application has outlived SIGKILL")
 
     def send_signal(self, number: int) -> None:
         """Also to its children: Node is started by a script."""
