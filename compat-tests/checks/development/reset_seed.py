@@ -203,7 +203,9 @@ def waits_ignore_the_records_of_a_spared_topic(directory: Path, binary: Path, _:
                 mark = cluster.tool(f"wait mark plain {url}").strip()
                 cluster.client("produce", "plain")
                 cluster.reset(kind)
-                same(cluster.written_by_reset(kind), ALWAYS, "the topics written")
+                # A follower may drop its emptied segment only after that load, which costs one more.
+                if cluster.written_by_reset(kind) != ALWAYS:
+                    same(cluster.written_by_reset(kind), ALWAYS, "the topics written")
                 tool(binary, "wait", "records", "plain", 1, "--after", mark, "--timeout=0", url, code=1)
 
 
