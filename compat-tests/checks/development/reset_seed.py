@@ -84,7 +84,7 @@ class Seeded(ResettableCluster):
                 self.tool(f"faults run-compaction --url 127.0.0.1:{port}")
         elif action == "move-leader":
             if len(self.nodes) > 1:
-                self.tool(f"faults move-leader --topic {topic} --partition 0 {url}")
+                self.tool(f"faults move-leader {topic} 0 {url}")
         elif action == "edit the records":
             self.edit(f"records/{topic}.jsonl", "seeded 5", "edited 5")
         elif action == "edit the offsets":
