@@ -203,9 +203,11 @@ def waits_ignore_the_records_of_a_spared_topic(directory: Path, binary: Path, _:
                 mark = cluster.tool(f"wait mark plain {url}").strip()
                 cluster.client("produce", "plain")
                 cluster.reset(kind)
-                # A follower may drop its emptied segment only after that load, which costs one more.
-                if cluster.written_by_reset(kind) != ALWAYS:
-                    same(cluster.written_by_reset(kind), ALWAYS, "the topics written")
+                written = cluster.written_by_reset(kind)
+                # A follower may drop its emptied segment only after a load. The next reset then loads the topic again.
+                if kind == KEEP_TOPICS and written == ALWAYS | {"plain"}:
+                    written = cluster.written_by_reset(kind)
+                same(written, ALWAYS, "the topics written")
                 tool(binary, "wait", "records", "plain", 1, "--after", mark, "--timeout=0", url, code=1)
 
 
