@@ -329,3 +329,8 @@ const _: Key<Vec<String>> = keys::OTTLA_SASL_SSL_HOSTS;
 const _: Key<Option<String>> = keys::OTTLA_SASL_SSL_LOGIN;
 const _: Key<Option<i32>> = keys::OTTLA_SASL_SSL_PORT;
 const _: Key<Option<String>> = keys::OTTLA_SEED_DIR;
+
+// Since 22a106d.
+const _: Key<bool> = keys::OTTLA_BREAKPOINTS_ENABLE;
+const _: Key<bool> = keys::OTTLA_SEED_PARTIAL_ENABLE;
+const _: Key<bool> = keys::OTTLA_SEED_RELOAD_ENABLE;

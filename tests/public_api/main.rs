@@ -1,5 +1,5 @@
 //! The public API of commit 9a830fd, derived from its rustdoc JSON; what the releases up to
-//! 53a0d1d have added; and the deprecated names of earlier versions.
+//! 22a106d have added; and the deprecated names of earlier versions.
 //!
 //! This test stops compiling when an item goes or changes, as a user's program would. Restore the
 //! item instead of changing its line here. Patterns are exhaustive where a user's can be, so a new

@@ -24,7 +24,7 @@ from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
 EARLIER_COMMIT = "9a830fd"
-LAST_RELEASE = "53a0d1d"
+LAST_RELEASE = "22a106d"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
 PER_SECOND = 100
 # Records of 1,000 bytes that are written first, so that the throttle has something to slow down.
