@@ -11,4 +11,3 @@ pub use ottla_config::{
 };
 #[expect(deprecated, reason = "earlier releases have these names")]
 pub use ottla_config::{Node, Rules};
-pub(crate) use ottla_config::{ignored, images, seed, tiering};

@@ -34,6 +34,6 @@
 //! # }
 //! ```
 
-pub use crate::broker::faults::{
+pub use ottla_broker::faults::{
     Effect, FaultError, Faults, PartitionOffsets, RecentRequest, Rule, RuleStatus,
 };

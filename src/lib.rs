@@ -42,27 +42,6 @@ pub use node::test_broker::{
 };
 pub use node::{Broker, StartError};
 
-use ottla_broker as broker;
-use ottla_client as client;
-use ottla_diagnostics as diagnostics;
-use ottla_handlers as handlers;
-use ottla_http as http;
-#[cfg(test)]
-use ottla_metadata::raft;
-use ottla_metadata::{cluster, controller};
-use ottla_network as network;
-#[cfg(test)]
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-#[cfg(test)]
-use ottla_records as records;
-use ottla_security as security;
-#[cfg(test)]
-use ottla_storage::log;
-use ottla_storage::log_manager;
-use ottla_system::sys;
-use ottla_types as types;
-
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

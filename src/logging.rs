@@ -9,7 +9,5 @@
 //! `kafka-configs --entity-type broker-loggers` changes them while the broker runs. With
 //! `OTTLA_LOG_FORMAT=json`, each line is a JSON object. Times are in UTC.
 
-pub use ottla_logging::{Date, Log, init, loggers};
-pub(crate) use ottla_logging::{
-    RecentWarnings, ShortLog, Style, is_for_report, shorten_on_terminal, start,
-};
+pub use ottla_logging::{Log, init, loggers};
+pub use ottla_types::Date;

@@ -4,18 +4,17 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ottla_config::added_listeners;
+use ottla_config::{Config, added_listeners, keys};
+use ottla_logging::ShortLog;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::os::{process, terminal};
+use ottla_system::sys::signals::{Quit, Signals};
+use ottla_system::sys::{descriptors, memory};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
-use crate::config::{Config, keys};
-use crate::logging::ShortLog;
 use crate::node::{Broker, StartError, kafka_lines};
-use crate::sys::clock::within;
-use crate::sys::os::{process, terminal};
-use crate::sys::signals::{Quit, Signals};
-use crate::sys::{descriptors, memory};
 
 const END_OF_INPUT: &str = "the end of the standard input";
 

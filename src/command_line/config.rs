@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
-use ottla_config::explanation;
 use ottla_config::flags::Flags;
+use ottla_config::{Scope, UpdateMode, Value, explanation, ignored, table};
 
 use super::{CommandError, Settings};
-use crate::config::{Scope, UpdateMode, Value, ignored, table};
 
 const ARGUMENT: &str = "A key or its variable, to explain it. With --print, a properties file";
 

@@ -7,12 +7,13 @@ use std::path::Path;
 
 use clap::Args;
 use ottla_config::flags::is_setting_variable;
+use ottla_system::sys::thread;
+use ottla_system::sys::thread::Priority;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::CommandError;
 use crate::node::test_broker::port::fixed_address;
-use crate::sys::thread::{self, Priority};
 
 /// Begins the line that lists them.
 pub const IGNORED_VARIABLES: &str = "A broker for tests ignores the variables";

@@ -8,14 +8,14 @@ use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use ottla_config::nearest::nearest;
 
-use super::{Arguments, overview, tools};
+use super::{Arguments, overview};
 
 /// What other servers are started with.
 const START_WORDS: [&str; 6] = ["start", "serve", "server", "up", "broker", "server-start"];
 
 /// All commands, with the tools among them. It describes them, and parses none.
 fn all_commands() -> Command {
-    tools::commands().fold(Arguments::command(), |all, tool| {
+    ottla_tools::commands().fold(Arguments::command(), |all, tool| {
         let name = tool.get_name().to_owned();
         match all.find_subcommand(&name) {
             // `ottla cluster` starts nodes, and has the commands of Kafka's tool.

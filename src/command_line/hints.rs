@@ -4,12 +4,11 @@ use std::io::Write;
 
 use clap::Args;
 use hyper::Method;
+use ottla_types::{Date, Timestamp};
 use serde_json::Value;
 
 use super::faults::client::{CallError, Client, Connect};
 use super::faults::{Failure, output, run_async};
-use crate::logging::Date;
-use crate::types::Timestamp;
 
 const OFF: &str = "Hints are off. Start the broker with ottla.hints.enable=true, or with the variable \
                    KAFKA_OTTLA_HINTS_ENABLE=true.";

@@ -26,11 +26,8 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
-
 use ottla_config::flags::Flags;
-use ottla_tools as tools;
-
-use crate::config::{Config, Sources};
+use ottla_config::{Config, Sources};
 
 /// A Kafka-compatible broker. Without a command, it runs a single node.
 #[derive(Debug, Parser)]
@@ -125,7 +122,7 @@ fn key_and_value(text: &str) -> Result<(String, String), String> {
 }
 
 impl Settings {
-    fn load(self) -> Result<Config, crate::config::ConfigError> {
+    fn load(self) -> Result<Config, ottla_config::ConfigError> {
         Flags { skips_lookup: true, ..self.flags() }.load(&self.sources())
     }
 
@@ -169,7 +166,7 @@ pub fn run(
     err: &mut dyn Write,
 ) -> Action {
     let arguments = with_file_named_as_command(by_name(arguments.into_iter().collect()));
-    if let Some(code) = tools::run_named(&arguments, out, err) {
+    if let Some(code) = ottla_tools::run_named(&arguments, out, err) {
         return Action::Exit(code);
     }
     let out = &mut UntilClosed(out);
@@ -220,7 +217,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
-            let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));
+            let listed = ottla_tools::names().try_for_each(|name| writeln!(out, "{name}"));
             listed.map(|()| 0).map_err(CommandError::from)
         }
         Some(Command::Version) => {
@@ -286,7 +283,7 @@ impl Write for UntilClosed<'_> {
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
     #[error(transparent)]
-    Config(#[from] crate::config::ConfigError),
+    Config(#[from] ottla_config::ConfigError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("{0}")]
@@ -321,7 +318,7 @@ mod tests {
     fn without_arguments_a_broker_is_started() {
         let (action, _, err) = ottla(&["--override", "num.partitions=5"]);
         let Action::Serve(config) = action else { panic!("{err}") };
-        assert_eq!(config.get(crate::config::keys::NUM_PARTITIONS), 5);
+        assert_eq!(config.get(ottla_config::keys::NUM_PARTITIONS), 5);
     }
 
     #[test]
@@ -450,6 +447,6 @@ mod tests {
     fn random_ids_are_printed() {
         let (action, out, _) = ottla(&["storage", "random-uuid"]);
         assert_eq!(code(&action), Some(0));
-        assert!(crate::types::parse_uuid(out.trim()).is_some(), "{out}");
+        assert!(ottla_types::parse_uuid(out.trim()).is_some(), "{out}");
     }
 }

@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::tools;
-use crate::logging::Style;
+use ottla_logging::Style;
 
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
@@ -80,7 +79,7 @@ pub fn template() -> String {
 
 /// What `ottla help` adds.
 pub fn other_tools() -> String {
-    let names = Vec::from_iter(tools::names().filter(|name| !is_in_a_group(name)));
+    let names = Vec::from_iter(ottla_tools::names().filter(|name| !is_in_a_group(name)));
     let mut text = format!("\n{}\n", heading("Kafka's tools"));
     for names in names.chunks(TOOLS_PER_LINE) {
         let line = Vec::from_iter(names.iter().map(|name| format!("{name:30}"))).concat();

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use clap::Args;
 use ottla_config::flags::Flags;
+use ottla_config::keys;
+use ottla_diagnostics::usage::Usage;
 use serde_json::json;
 use tracing::Level;
 
 use super::fixture::{self, Fixture};
 use super::{Action, CommandError, Settings};
-use crate::config::keys;
-use crate::diagnostics::usage::Usage;
 use crate::node::{Broker, local};
-use crate::{logging, server};
+use crate::server;
 
 #[derive(Debug, Args)]
 #[group(id = "serve")]
@@ -53,11 +53,11 @@ pub fn run(
     let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;
     // Scripts wait for Kafka's lines, also where `docker run -t` has given them a terminal.
     let is_for_script = config.has_file() || config.container().is_some() || fixture.json;
-    logging::shorten_on_terminal(!is_for_script && !verbose);
+    ottla_logging::shorten_on_terminal(!is_for_script && !verbose);
     if !(*temporary || fixture.json || fixture.stop_with_stdin) {
         return Ok(Action::Serve(Box::new(config)));
     }
-    let _log = logging::start(&ignored, fixture.json)?;
+    let _log = ottla_logging::start(&ignored, fixture.json)?;
     let mut watched = None;
     let mut announce = |broker: &Broker| {
         watched = print_usage.then(|| Arc::clone(broker.parts()));

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
+use ottla_http::report::Fields;
+use ottla_system::sys::clock::wall_now;
 
 use super::faults::client::{CallError, Client, Connect};
 use super::faults::{Failure, output, run_async};
-use crate::http::report::Fields;
-use crate::sys::clock::wall_now;
 
 /// Time for the broker's report after a wait has timed out.
 const REPORT_TIME: Duration = Duration::from_secs(10);

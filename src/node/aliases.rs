@@ -4,11 +4,11 @@ use std::path::Path;
 
 use ottla_config::added_listeners::is_sasl_ssl;
 use ottla_config::images::compose;
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_config::{Config, keys};
+use ottla_network::{Aliases, Listener, Placement};
 
 use super::quorum;
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::config::{Config, keys};
-use crate::network::{Aliases, Listener, Placement};
 
 /// The files by which Docker and Podman mark a container.
 const CONTAINER_MARKS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
@@ -79,8 +79,9 @@ fn outside_of_image() -> Placement {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::Sources;
+
     use super::*;
-    use crate::config::Sources;
 
     fn placement_with(variables: &[(&str, &str)]) -> Option<Placement> {
         let all = variables.iter().chain(&[("KAFKA_LOG_DIRS", "/data")]);

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker::advertised;
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_config::{Config, keys};
+use ottla_http::needs_credentials;
+
 use super::{Broker, listeners};
-use crate::broker::advertised;
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::config::{Config, keys};
-use crate::http::needs_credentials;
 
 impl Broker {
     pub(crate) fn config(&self) -> Arc<Config> {

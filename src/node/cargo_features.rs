@@ -1,7 +1,8 @@
 //! Refuses settings that this build of the crate cannot follow.
 
+use ottla_config::{Config, keys, seed, tiering};
+
 use super::{StartError, registry};
-use crate::config::{Config, keys, seed, tiering};
 
 /// Call it before the node changes a file.
 pub fn check(config: &Config) -> Result<(), StartError> {

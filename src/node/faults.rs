@@ -10,7 +10,7 @@ impl Broker {
     ///
     /// [`FaultError::Disabled`] unless it was started with `ottla.faults.enable`.
     pub fn faults(&self) -> Result<Faults, FaultError> {
-        crate::broker::faults::faults_of(&self.core.parts)
+        ottla_broker::faults::faults_of(&self.core.parts)
     }
 
     /// Ends the actions in progress, and refuses new ones.

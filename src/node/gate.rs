@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::network::{ConnectionInfo, Dispatcher, PendingReply, Reply};
-use crate::protocol::apis::Api;
-use crate::sys::watch;
+use ottla_network::{ConnectionInfo, Dispatcher, PendingReply, Reply};
+use ottla_protocol::apis::Api;
+use ottla_system::sys::watch;
 
 /// The connection is closed if the sender of `is_open` is dropped first.
 pub fn pass_when_open(

@@ -1,13 +1,13 @@
 //! Binds the ports of the HTTP server.
 
+use ottla_config::listeners::parse_address;
+use ottla_config::{Config, images, keys};
+use ottla_http::Http;
+use ottla_network::{BindError, Listener, ListenerInfo, SocketSettings};
+use ottla_protocol::apis::ListenerKind;
 use tracing::warn;
 
 use super::StartError;
-use crate::config::listeners::parse_address;
-use crate::config::{Config, images, keys};
-use crate::http::Http;
-use crate::network::{BindError, Listener, ListenerInfo, SocketSettings};
-use crate::protocol::apis::ListenerKind;
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set, and on the JMX exporter's port.
 pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {

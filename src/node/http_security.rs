@@ -3,17 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_broker::tls::Tls;
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Config, keys};
+use ottla_http::{Http, HttpSecurity};
+use ottla_network::Listener;
 #[cfg(feature = "program")]
 use ottla_tools::schemas::RemoteRegistry;
 use tracing::warn;
 
 use super::StartError;
 use super::storage::Platform;
-use crate::broker::tls::Tls;
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, keys};
-use crate::http::{Http, HttpSecurity};
-use crate::network::Listener;
 
 /// The name in `listener.name.http.ssl.*`.
 const LISTENER: &str = "HTTP";

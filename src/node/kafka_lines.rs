@@ -3,11 +3,10 @@
 //! Their patterns often include the logger, so in the image the lines have Kafka's loggers. Elsewhere
 //! there are only two lines, with Ottla's.
 
+use ottla_config::Config;
+use ottla_network::Serving;
+use ottla_system::sys::clock::wall_now;
 use tracing::info;
-
-use crate::config::Config;
-use crate::network::Serving;
-use crate::sys::clock::wall_now;
 
 const APP_INFO: &str = "org.apache.kafka.common.utils.AppInfoParser";
 
@@ -27,7 +26,7 @@ pub fn node_started(config: &Config, clients: &[Serving]) {
         info!(target: "kafka.coordinator.group.GroupCoordinator", "[GroupCoordinator {id}]: Startup complete.");
         info!(target: "kafka.server.BrokerServer", "[BrokerServer id={id}] Transition from STARTING to STARTED");
     }
-    info!(target: APP_INFO, "Kafka version: {}", crate::types::KAFKA_VERSION);
+    info!(target: APP_INFO, "Kafka version: {}", ottla_types::KAFKA_VERSION);
     info!(target: APP_INFO, "Kafka commitId: unknown");
     info!(target: APP_INFO, "Kafka startTimeMs: {}", wall_now().0);
     info!(target: "kafka.server.KafkaServer", "[KafkaServer id={id}] started");

@@ -4,12 +4,12 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use ottla_config::{Config, ConfigError, keys};
+use ottla_system::sys::os;
+use ottla_system::sys::os::files;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::sys::removal::Order;
 use socket2::{Domain, Socket, Type};
-
-use crate::config::{Config, ConfigError, keys};
-use crate::sys::os::{self, files};
-use crate::sys::real_disk::RealDisk;
-use crate::sys::removal::Order;
 
 /// Settings that differ between the nodes of a cluster or tie them together.
 pub const OWN_KEYS: [&str; 8] = [

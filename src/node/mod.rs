@@ -31,14 +31,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
-use tracing::{info, warn};
-
+use ottla_broker::BrokerParts;
+use ottla_broker::tls::Tls;
+use ottla_config::listeners::Endpoint;
+use ottla_config::{Config, keys};
+use ottla_http::registry::BuiltIn;
+use ottla_http::{Http, HttpSecurity, Started};
+use ottla_network::{Admissions, Authenticator, Dispatcher, Listener, Serving};
 pub use ottla_node::{StartError, StartFailure, transports};
 use ottla_node::{
     authorizer, core, listeners, open_storage, quorum, sasl, serve, storage, system_platform,
     tiering,
 };
+use ottla_protocol::apis::ListenerKind;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::sys::thread::Runtimes;
+use ottla_system::sys::watch;
+use tracing::{info, warn};
 
 use self::core::{Core, Membership};
 use self::listeners::with_ports;
@@ -46,17 +55,6 @@ use self::seed::Seeding;
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
-use crate::broker::BrokerParts;
-use crate::broker::tls::Tls;
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, keys};
-use crate::handlers;
-use crate::http::registry::BuiltIn;
-use crate::http::{Http, HttpSecurity, Started};
-use crate::network::{Admissions, Authenticator, Dispatcher, Listener, Serving};
-use crate::protocol::apis::ListenerKind;
-use crate::sys::real_disk::RealDisk;
-use crate::sys::thread::Runtimes;
 
 /// Maximum time that a stop waits for requests in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(150);
@@ -387,5 +385,5 @@ fn for_http(
 
 fn dispatcher(parts: &Arc<BrokerParts>) -> Arc<Dispatcher> {
     let parts = parts.clone();
-    Arc::new(move |connection, frame| handlers::handle(&parts, connection, frame))
+    Arc::new(move |connection, frame| ottla_handlers::handle(&parts, connection, frame))
 }

@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
+use ottla_config::{Config, keys};
+use ottla_system::sys::os::{OtherOwner, files};
+
 use super::StartError;
-use crate::config::{Config, keys};
-use crate::sys::os::{OtherOwner, files};
 
 /// Adds the cure to an error of the log directories, if their owner is its cause.
 pub fn explain(config: &Config, error: StartError) -> StartError {

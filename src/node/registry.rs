@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use ottla_config::added_listeners;
+use ottla_config::listeners::parse_address;
+use ottla_config::{Config, added_listeners, keys};
+use ottla_http::registry::BuiltIn;
+use ottla_http::{Started, needs_credentials};
+use ottla_network::{Listener, ListenerInfo, SocketSettings};
+use ottla_protocol::apis::ListenerKind;
 use tracing::warn;
 
 pub use super::listeners::registry_address as address;
 use super::{Broker, Seeding, StartError, listeners};
-use crate::config::listeners::parse_address;
-use crate::config::{Config, keys};
-use crate::http::registry::BuiltIn;
-use crate::http::{Started, needs_credentials};
-use crate::network::{Listener, ListenerInfo, SocketSettings};
-use crate::protocol::apis::ListenerKind;
 
 /// A socket that does not listen yet.
 pub fn bind_port(host: &str, port: u16) -> Result<Listener, StartError> {

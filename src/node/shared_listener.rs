@@ -8,16 +8,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_network::client::Pending;
+use ottla_network::{ConnectionInfo, Dispatcher, Listener, ListenerInfo, Reply, SocketSettings};
+use ottla_protocol::apis::ListenerKind;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::watch;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
 use super::gate;
-use crate::config::Config;
-use crate::network::client::Pending;
-use crate::network::{ConnectionInfo, Dispatcher, Listener, ListenerInfo, Reply, SocketSettings};
-use crate::protocol::apis::ListenerKind;
-use crate::sys::clock::within;
-use crate::sys::watch;
 
 /// A node sends its first request at once; idle connections must not hold up the next one.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(100);

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::cluster::{ClusterImage, Topic};
 use tracing::info;
 
 use super::Broker;
-use crate::cluster::{ClusterImage, Topic};
 
 /// Maximum number of lines for one change of the metadata.
 const MAX_LINES: usize = 10;

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_config::listeners::Endpoint;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::{Amend, Controller};
+use ottla_network::client::Pending;
+use ottla_system::sys::clock::within;
 use ottla_zookeeper::{Environment, Node, Presence};
 use tracing::warn;
 
 use super::core::{Core, GATHERING_TIMEOUT};
 use super::storage::Platform;
 use super::{StartError, permissions, shared_listener};
-use crate::cluster::ClusterImage;
-use crate::config::Config;
-use crate::config::listeners::Endpoint;
-use crate::controller::{Amend, Controller};
-use crate::network::client::Pending;
-use crate::sys::clock::within;
 
 /// Brokers that start together have a majority sooner.
 const ADVICE_DELAY: Duration = Duration::from_secs(5);

@@ -4,6 +4,3 @@ pub mod node;
 mod reference;
 pub mod secured;
 mod tidy;
-
-pub use ottla_network::test_client as client;
-pub use ottla_system::testing::{attempts, certificates};

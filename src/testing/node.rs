@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_config::Config;
 use ottla_node::testing::Process;
+use ottla_protocol::apis::ListenerKind;
 
-use crate::broker::BrokerParts;
-use crate::config::Config;
 use crate::node::Broker;
-use crate::protocol::apis::ListenerKind;
 
 pub type Node = ottla_node::testing::Node<Broker>;
 

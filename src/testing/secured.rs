@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ottla_client::{Client, ClientSettings};
+use ottla_config::{Config, Sources};
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::testing::attempts;
+use ottla_system::testing::certificates::Authority;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::attempts;
-use super::certificates::Authority;
-use crate::client::{Client, ClientSettings};
 use crate::command_line::{self, Action};
-use crate::config::{Config, Sources};
 use crate::node::transports::own_security;
 use crate::node::{Broker, StartError};
-use crate::sys::clock::SystemClock;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

@@ -2,30 +2,29 @@
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::actions::*;
+use ottla_config::Config;
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_protocol::messages::fetch_response::PartitionData as Fetched;
+use ottla_protocol::messages::join_group_response::JoinGroupResponse;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::messages::requests;
+use ottla_protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
+use ottla_protocol::{ErrorCode, Records, Request};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::clock::wall_now;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::testing::attempts;
+use ottla_types::{BrokerId, DirectoryId, ProducerEpoch, ProducerId};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::broker::BrokerParts;
-use crate::broker::faults::actions::*;
-use crate::config::Config;
 use crate::faults::{Effect, FaultError, Rule};
-use crate::log_manager::meta_properties::MetaProperties;
 use crate::node::Broker;
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::fetch_response::PartitionData as Fetched;
-use crate::protocol::messages::join_group_response::JoinGroupResponse;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::messages::requests;
-use crate::protocol::messages::streams_group_heartbeat_request::Topology;
-use crate::protocol::messages::sync_group_response::SyncGroupResponse;
-use crate::protocol::{ErrorCode, Records, Request};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::wall_now;
-use crate::sys::real_disk::RealDisk;
-use crate::testing::attempts;
-use crate::testing::client::Client;
-use crate::types::BrokerId;
-use crate::types::{DirectoryId, ProducerEpoch, ProducerId};
 
 pub const UNKNOWN_MEMBER: i16 = 25;
 const GROUP_NOT_FOUND: i16 = 69;

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use crate::client::consumer::*;
-use crate::client::groups::{GroupType, committed, describe};
-use crate::client::producer::{NewRecord, Partitioner, Producer, ProducerSettings};
-use crate::client::{Client, ClientError};
-use crate::protocol::messages::create_partitions_request::{
+use ottla_client::consumer::*;
+use ottla_client::groups::{GroupType, committed, describe};
+use ottla_client::producer::{NewRecord, Partitioner, Producer, ProducerSettings};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_types::TopicPartition;
+
 use crate::testing::node::Node;
-use crate::types::TopicPartition;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::broker::metrics::Fetcher;
+use ottla_broker::metrics::Fetcher;
+use ottla_system::testing::attempts;
+
 use crate::faults::{Effect, Faults, Rule};
-use crate::testing::attempts;
 use crate::testing::secured::SecuredCluster;
 
 #[test]

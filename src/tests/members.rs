@@ -1,14 +1,15 @@
 //! What a whole node does with members whose connections stay open, or close.
 
+use ottla_diagnostics::Diagnostics;
+use ottla_network::test_client::Client;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::messages::heartbeat_response::HeartbeatResponse;
+use ottla_protocol::messages::requests;
+use ottla_system::testing::attempts;
+use ottla_types::Timestamp;
+
 use super::actions::{Rig, UNKNOWN_MEMBER, add, consumer_heartbeat, reset_keeping_topics};
-use crate::diagnostics::Diagnostics;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
-use crate::protocol::messages::requests;
-use crate::testing::attempts;
-use crate::testing::client::Client;
-use crate::types::Timestamp;
 
 const BREAKPOINTS: &str = "ottla.breakpoints.enable";
 const SHORT_MS: i32 = 100;

@@ -11,7 +11,7 @@ async fn waits_and_reports_cover_all_nodes() {
     let tool = |words: &str| {
         let words =
             format!("ottla {words} --bootstrap-server {servers} --topic orders --max-messages 9");
-        crate::sys::tasks::blocking(move || {
+        ottla_system::sys::tasks::blocking(move || {
             crate::command_line::run(
                 words.split(' ').map(Into::into),
                 &mut Vec::new(),

@@ -1,11 +1,12 @@
 //! SCRAM users, as `kafka-configs` and `kafka-storage format` create them.
 
-use crate::Config;
-use crate::sys::random::Random;
-use crate::testing::attempts;
-use crate::testing::node::Node;
-use crate::types::Timestamp;
+use ottla_system::sys::random::Random;
+use ottla_system::testing::attempts;
 use ottla_tools::{format_storage, run_named};
+use ottla_types::Timestamp;
+
+use crate::Config;
+use crate::testing::node::Node;
 
 /// The exit code and all output.
 fn configs(node: &Node, arguments: &str) -> (u8, String) {
@@ -52,8 +53,10 @@ fn the_first_snapshot_has_users_without_their_passwords() {
     let dir = tempfile::tempdir().unwrap();
     let settings = [("log.dirs", dir.path().to_str().unwrap())];
     let flags = "-t id -s -S SCRAM-SHA-512=[name=alice,password=hunter2]";
-    let (config, disk) =
-        (Config::from_overrides(&settings).unwrap(), crate::sys::real_disk::RealDisk::shared());
+    let (config, disk) = (
+        Config::from_overrides(&settings).unwrap(),
+        ottla_system::sys::real_disk::RealDisk::shared(),
+    );
     format_storage(flags, &config, disk, Random::from_seed(1), Timestamp(1000)).unwrap();
     let snapshot = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     let bytes = std::fs::read(dir.path().join(snapshot)).unwrap();

@@ -1,16 +1,17 @@
 //! The settings that the loader of a seed stores are out of the reach of clients.
 
-use crate::cluster::{ConfigResource, ResourceType};
-use crate::config::Config;
-use crate::config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION};
-use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
-use crate::node::Broker;
-use crate::protocol::Request;
-use crate::protocol::messages::{
+use ottla_config::Config;
+use ottla_config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION};
+use ottla_metadata::cluster::{ConfigResource, ResourceType};
+use ottla_metadata::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
+use ottla_network::test_client::Client;
+use ottla_protocol::Request;
+use ottla_protocol::messages::{
     alter_configs_request as legacy, create_topics_request as creation, describe_configs_request,
     incremental_alter_configs_request as incremental, requests,
 };
-use crate::testing::client::Client;
+
+use crate::node::Broker;
 use crate::testing::node::Node;
 
 /// INVALID_CONFIG.

@@ -1,14 +1,15 @@
 //! What the client makes of the description of a streams group.
 
-use crate::client::Client;
-use crate::client::streams_groups::describe;
-use crate::protocol::Request;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::requests;
-use crate::protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
-use crate::testing::attempts;
+use ottla_client::Client;
+use ottla_client::streams_groups::describe;
+use ottla_protocol::Request;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::requests;
+use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+use ottla_system::testing::attempts;
+use ottla_types::{SortedSet, TopicPartition};
+
 use crate::testing::node::Node;
-use crate::types::{SortedSet, TopicPartition};
 
 fn call<Q: Request>(node: &Node, version: i16, request: &Q) -> Q::Response {
     node.client().call(version, request)

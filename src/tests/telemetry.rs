@@ -3,15 +3,16 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use crate::broker::telemetry::testing::metric;
-use crate::protocol::ErrorCode::{self, InvalidRequest};
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_broker::telemetry::testing::metric;
+use ottla_protocol::ErrorCode::InvalidRequest;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::messages::requests;
-use crate::protocol::{Request, Str};
-use crate::records::compression::{Codec, Compression, compress};
-use crate::testing::attempts;
+use ottla_protocol::messages::requests;
+use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_records::compression::{Codec, Compression, compress};
+use ottla_system::testing::attempts;
+
 use crate::testing::node::Node;
 
 fn call<Q: Request>(node: &Node, request: &Q) -> Q::Response {

@@ -8,7 +8,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ottla_network::test_client as client;
-use ottla_protocol as protocol;
 use tempfile::TempDir;
 
 #[cfg(unix)]

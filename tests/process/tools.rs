@@ -6,12 +6,12 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
-
-use crate::protocol::messages::streams_group_heartbeat_request::{
+use ottla_protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
-use crate::protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use serde_json::{Value, json};
+
 use crate::{Client, PATIENCE, Server};
 
 const SETTINGS: [&str; 6] = [

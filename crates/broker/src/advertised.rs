@@ -4,12 +4,12 @@
 //! which keeps its epoch and its partitions, and from which clients and other nodes get addresses.
 //! Kafka 4 ignores the stored value, and registers the static one.
 
+use ottla_config::NodeConfig;
 use ottla_config::advertised::{KEY, parse};
-
-use crate::cluster::{self, ClusterImage, ConfigResource};
-use crate::config::NodeConfig;
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::types::BrokerId;
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_metadata::cluster;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_types::BrokerId;
 
 /// The node's dynamic addresses, if it has valid ones.
 pub fn dynamic(node: &NodeConfig, image: &ClusterImage) -> Option<Vec<Endpoint>> {

@@ -3,10 +3,11 @@
 use core::net::IpAddr;
 use std::fmt::Debug;
 
+use ottla_protocol::apis::Api;
+use ottla_security::Principal;
+use ottla_security::acl::{Action, Operation, ResourceType};
+
 use super::BrokerParts;
-use crate::protocol::apis::Api;
-use crate::security::Principal;
-pub use crate::security::acl::{Action, CLUSTER_NAME, Operation, ResourceType};
 
 /// Why a decision is needed, for the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,14 +15,13 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::Endpoint;
+use ottla_network::client::{CallError, NodeClients};
+use ottla_system::sys::clock::within;
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
-
-use crate::cluster::Endpoint;
-use crate::network::client::{CallError, NodeClients};
-use crate::sys::clock::within;
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of entries in a request.
 const MAX_ENTRIES: usize = 500;

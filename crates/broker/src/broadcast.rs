@@ -3,13 +3,13 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::client::NodeClients;
+use ottla_protocol::Message;
+use ottla_types::BrokerId;
 use tokio::task::JoinSet;
 
 use super::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::network::client::NodeClients;
-use crate::protocol::Message;
-use crate::types::BrokerId;
 
 /// Connections for scrapes, the web UI or reports only, so that these never delay other requests
 /// between brokers.

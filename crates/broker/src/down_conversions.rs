@@ -6,9 +6,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_protocol::RegionFile;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::protocol::RegionFile;
 
 /// Maximum number of responses that are converted at the same time.
 const MAX_RUNNING: usize = 2;
@@ -49,7 +48,8 @@ pub struct ConversionPermit {
 impl ConversionPermit {
     /// True if the response must be small, because other clients have not read theirs.
     pub fn is_memory_short(&self) -> bool {
-        self.unsent_bytes.load(Ordering::Relaxed) >= crate::sys::memory::budget(MAX_UNSENT_BYTES)
+        self.unsent_bytes.load(Ordering::Relaxed)
+            >= ottla_system::sys::memory::budget(MAX_UNSENT_BYTES)
     }
 
     /// Ends the conversion. Its result is counted until it is dropped.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::client::offsets::LATEST;
-use crate::cluster::ClusterImage;
-use crate::protocol::messages::list_offsets_request::{
+use ottla_client::offsets::LATEST;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::{BrokerId, Offset, SortedMap, SortedSet, TopicPartition};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_types::{BrokerId, Offset, SortedMap, SortedSet, TopicPartition};
+
 use crate::{Broadcast, BrokerParts};
 
 /// The replica id that gets the high watermark instead of the end of the log.

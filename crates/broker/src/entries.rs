@@ -2,23 +2,23 @@
 
 use std::sync::{Arc, Once};
 
+use ottla_coordinator::transaction::command::TransactionalProducer;
+use ottla_network::client::{CallError, NodeClients};
+use ottla_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+use ottla_protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_protocol::{EncodeError, ErrorCode};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{ProducerId, Sort as _, SortedMap, TopicPartition};
 use tracing::warn;
 
 use super::batcher::Entry;
 use super::markers::Marker;
-use crate::coordinator::transaction::command::TransactionalProducer;
-use crate::network::client::{CallError, NodeClients};
-use crate::protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
-};
-use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use crate::protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
-use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
-use crate::protocol::{EncodeError, ErrorCode};
-use crate::sys::hash::HashMap;
-use crate::types::{ProducerId, Sort as _, SortedMap, TopicPartition};
 
 /// Upper estimate for the numbers and lengths of an entry.
 const ENTRY_BYTES: usize = 20;

@@ -3,14 +3,14 @@
 //! Each function is one `match` without a default, so that a new kind of error does not compile
 //! until it has a code.
 
-use crate::log::producers::ProducerError;
-use crate::log::{AppendError, LogError};
-use crate::partition::moves::AlterDirError;
-use crate::partition::table::Missing;
-use crate::partition::{CommitError, PartitionError};
-use crate::protocol::ErrorCode;
-use crate::records::append_plan::{ErrorKind, ValidateError};
-use crate::records::down_conversion::DownConversionError;
+use ottla_partition::moves::AlterDirError;
+use ottla_partition::table::Missing;
+use ottla_partition::{CommitError, PartitionError};
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::{ErrorKind, ValidateError};
+use ottla_records::down_conversion::DownConversionError;
+use ottla_storage::log::producers::ProducerError;
+use ottla_storage::log::{AppendError, LogError};
 use ottla_tiering::read::RemoteError;
 
 /// Kafka's message for [`ErrorCode::InvalidRequest`] when there is no other.

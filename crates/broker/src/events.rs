@@ -8,24 +8,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::group::command::{FetchedOffset, GroupEvent};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::{ConnectionInfo, MismatchObserver};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{PartitionError, Readable};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_security::acl::ResourceType;
+use ottla_storage::log::OffsetSpec;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::BrokerParts;
-use crate::authorizer::ResourceType;
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{FetchedOffset, GroupEvent};
 use crate::faults::apis::is_client_id_of_nodes;
 use crate::faults::recent::Summary;
 use crate::fetch_sessions::FetchContext;
-use crate::log::OffsetSpec;
 use crate::members::MemberRequest;
-use crate::network::{ConnectionInfo, MismatchObserver};
-use crate::partition::waiters::Isolation;
-use crate::partition::{PartitionError, Readable};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::{ErrorCode, RawTaggedField};
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 /// Receives the events of a node, on the threads that serve clients. It must not block.
 pub trait Observer: MismatchObserver + Any {

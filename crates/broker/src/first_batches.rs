@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_system::sys::hash::HashMap;
 use parking_lot::Mutex;
-
-use crate::sys::hash::HashMap;
 
 /// Batches that were in flight with a refused one arrive within this time.
 const IN_FLIGHT: Duration = Duration::from_secs(10);

@@ -35,20 +35,19 @@ pub mod tls;
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_client as client;
-use ottla_config as config;
-use ottla_coordinator as coordinator;
-use ottla_metadata::{cluster, controller, replicated};
-use ottla_network as network;
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_storage::{log, log_manager};
-use ottla_system::sys;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_types as types;
+use ottla_config::RuntimeConfig;
+use ottla_coordinator::{GroupCoordinator, TransactionCoordinator};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::Controller;
+use ottla_partition::moves::Moves;
+use ottla_partition::replication::ReplicaFetchers;
+use ottla_partition::replication::isr_requests::IsrRequests;
+use ottla_partition::table::PartitionTable;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::watch;
+use ottla_types::BrokerId;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -70,20 +69,7 @@ pub use self::quotas::Quotas;
 use self::share::ShareManager;
 use self::share::persister::Persister;
 use self::telemetry::Telemetry;
-use crate::cluster::ClusterImage;
-use crate::config::RuntimeConfig;
-use crate::controller::Controller;
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
-use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
-use crate::partition::moves::Moves;
-use crate::partition::replication::ReplicaFetchers;
-use crate::partition::replication::isr_requests::IsrRequests;
-use crate::partition::table::PartitionTable;
-use crate::sys::clock::Clock;
-use crate::sys::random::Random;
-use crate::sys::watch;
-use crate::types::BrokerId;
 
 /// The parts of a running broker that handlers use.
 #[derive(Debug)]

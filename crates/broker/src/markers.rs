@@ -3,27 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_coordinator::group::command as group;
+use ottla_coordinator::transaction::command::{Markers, MarkersWritten};
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_coordinator::transaction::{TRANSACTION_TOPIC, TransactionMachine};
+use ottla_coordinator::{GROUP_TOPIC, GroupCoordinator, ShardHandle, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::table::PartitionTable;
+use ottla_partition::{Acks, LeaderOffset, Partition};
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::ProducerContext;
+use ottla_system::sys::clock::{Clock, sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use super::OtherBrokers;
 use super::entries::MarkerEntry;
 use super::error_code::{commit_error, partition_error};
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command as group;
-use crate::coordinator::transaction::command::{Markers, MarkersWritten};
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::coordinator::transaction::{TRANSACTION_TOPIC, TransactionMachine};
-use crate::coordinator::{GROUP_TOPIC, GroupCoordinator, ShardHandle, shard_of};
-use crate::log::ProducerContext;
-use crate::partition::table::PartitionTable;
-use crate::partition::{Acks, LeaderOffset, Partition};
-use crate::protocol::ErrorCode;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::control::EndTransactionMarker;
-use crate::sys::clock::{Clock, sleep, within};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// First pause before markers are written again after an error. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -308,13 +308,14 @@ fn is_deleted(
 
 #[cfg(test)]
 mod tests {
+    use ottla_coordinator::testing::{DIRECTORY, ME, formatted_disk, open_logs};
+    use ottla_metadata::cluster::{ClusterDelta, PartitionRegistration, Topic};
+    use ottla_network::client::Tcp;
+    use ottla_storage::log::LogConfig;
+    use ottla_system::sys::clock::ManualClock;
+    use ottla_types::{ProducerEpoch, ProducerId, Timestamp, TopicId};
+
     use super::*;
-    use crate::cluster::{ClusterDelta, PartitionRegistration, Topic};
-    use crate::coordinator::testing::{DIRECTORY, ME, formatted_disk, open_logs};
-    use crate::log::LogConfig;
-    use crate::network::client::Tcp;
-    use crate::sys::clock::ManualClock;
-    use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicId};
 
     const OTHER: BrokerId = BrokerId(2);
 

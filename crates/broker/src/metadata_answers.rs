@@ -8,12 +8,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::ListenerInfo;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::{Message as _, Writer};
 use parking_lot::Mutex;
-
-use crate::cluster::ClusterImage;
-use crate::network::ListenerInfo;
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::{Message as _, Writer};
 
 /// Maximum number of cached responses.
 const ANSWERS: usize = 32;
@@ -128,10 +127,11 @@ impl CachedAnswers {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::RawTaggedField;
+    use ottla_protocol::apis::ListenerKind;
+    use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+
     use super::*;
-    use crate::protocol::RawTaggedField;
-    use crate::protocol::apis::ListenerKind;
-    use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 
     fn request(topics: usize) -> MetadataRequest {
         let topic = |number: usize| MetadataRequestTopic {

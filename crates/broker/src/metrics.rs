@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use histogram::{AtomicHistogram, Histogram};
+use ottla_protocol::apis::Api;
+use ottla_types::SortedMap;
 use thread_local::ThreadLocal;
-
-use crate::protocol::apis::Api;
-use crate::types::SortedMap;
 
 /// The width of a bucket is at most an eighth of its lowest value.
 const GROUPING_POWER: u8 = 3;
@@ -178,7 +177,12 @@ mod tests {
                 metrics.started(Api::Fetch);
                 metrics.finished(Api::Fetch, Duration::from_micros(micros));
             };
-            crate::sys::thread::spawn("count", crate::sys::thread::Priority::Normal, count).unwrap()
+            ottla_system::sys::thread::spawn(
+                "count",
+                ottla_system::sys::thread::Priority::Normal,
+                count,
+            )
+            .unwrap()
         });
         for thread in threads {
             thread.join().unwrap();

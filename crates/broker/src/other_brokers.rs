@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::{ClusterImage, Endpoint};
+use ottla_network::client::{NodeClients, Transport};
+use ottla_protocol::Request;
+use ottla_system::sys::watch;
+use ottla_types::BrokerId;
 use tracing::debug;
 
 use super::batcher::Batcher;
 use super::entries::{MarkerEntry, VerificationEntry};
 use super::share::persister::StateEntry;
-use crate::cluster::{ClusterImage, Endpoint};
-use crate::network::client::{NodeClients, Transport};
-use crate::protocol::Request;
-use crate::sys::watch;
-use crate::types::BrokerId;
 
 /// Sends requests to other brokers on the listener that they have for each other.
 #[derive(Debug)]
@@ -107,9 +107,11 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
+    use ottla_protocol::messages::partition_record::PartitionRecord;
+    use ottla_protocol::messages::topic_record::TopicRecord;
+    use ottla_types::{Offset, TopicId};
+
     use super::*;
-    use crate::protocol::messages::{partition_record::PartitionRecord, topic_record::TopicRecord};
-    use crate::types::{Offset, TopicId};
 
     #[test]
     fn a_request_without_a_response_ends_with_the_leadership() {

@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::BrokerParts;
-use crate::client::offsets::EARLIEST;
-use crate::cluster::ClusterImage;
-use crate::log::TimestampAndOffset;
-use crate::log::epochs::Epochs;
-use crate::network::client::NodeClient;
-use crate::partition::{Partition, Position};
-use crate::protocol::RawTaggedField;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::messages::list_offsets_request::{
+use ottla_client::offsets::EARLIEST;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::client::NodeClient;
+use ottla_partition::{Partition, Position};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_storage::log::TimestampAndOffset;
+use ottla_storage::log::epochs::Epochs;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap};
+
+use super::BrokerParts;
 
 /// The replica id with which followers can be read, too.
 pub const DEBUGGING_REPLICA: i32 = -2;

@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::keys;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::Acks;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_storage::log::ProducerContext;
+use ottla_system::sys::clock::within;
+use ottla_types::{LeaderEpoch, TopicId};
 
 use super::BrokerParts;
 use super::error_code::{commit_error, missing_error, partition_error};
 use super::other_brokers::while_leading;
-use crate::cluster::ClusterImage;
-use crate::config::keys;
-use crate::log::ProducerContext;
-use crate::partition::Acks;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::records::append_plan::AppendOrigin;
-use crate::sys::clock::within;
-use crate::types::{LeaderEpoch, TopicId};
 
 /// The partition that gets a batch.
 pub(super) struct Target<'a> {

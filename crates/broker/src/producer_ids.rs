@@ -5,17 +5,16 @@
 
 use std::sync::Arc;
 
-use crate::sys::watch;
+use ottla_coordinator::transaction::Cluster;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::features::TRANSACTION_VERSION;
+use ottla_metadata::controller::{AllocateProducerIds, Controller, ProducerIdBlock};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, ProducerId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
-
-use crate::cluster::ClusterImage;
-use crate::cluster::features::TRANSACTION_VERSION;
-use crate::controller::{AllocateProducerIds, Controller, ProducerIdBlock};
-use crate::coordinator::transaction::Cluster;
-use crate::protocol::ErrorCode;
-use crate::types::{BrokerId, ProducerId};
 
 /// The remaining ids of this broker.
 #[derive(Debug)]

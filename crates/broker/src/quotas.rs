@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-use tracing::warn;
-
-use crate::cluster::{ClusterDelta, ClusterImage, QuotaEntity, SharedMap};
-use crate::config::{Config, Key, keys};
-use crate::controller::{CLIENT_ID, IP, USER};
-use crate::network::{Admissions, RateLimits};
-use crate::security::quota::{
+use ottla_config::{Config, Key, keys};
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, QuotaEntity, SharedMap};
+use ottla_metadata::controller::{CLIENT_ID, IP, USER};
+use ottla_network::{Admissions, RateLimits};
+use ottla_security::quota::{
     AddressLimits, ClientLimits, ClientQuota, EntityName, QuotaKind, Window,
 };
-use crate::sys::resolver;
+use ottla_system::sys::resolver;
+use parking_lot::{Mutex, MutexGuard};
+use tracing::warn;
 
 /// Quotas by entity and key, as the metadata have them.
 type Stored = SharedMap<(QuotaEntity, Arc<str>), f64>;

@@ -9,30 +9,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::Config;
+use ottla_config::seed::{LOADING, SUSPENDED_RETENTION, folder};
+use ottla_coordinator::group::command::{Commit, Identity, PartitionCommit};
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_network::client::NodeClients;
+use ottla_partition::PartitionError;
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_records::batch::batches;
+use ottla_records::validate::{FORMAT_2_FROM, ProducedBatch};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::tasks::blocking;
 pub use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::BrokerParts;
-use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::Config;
-use crate::config::seed::{LOADING, SUSPENDED_RETENTION, folder};
-pub use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{Commit, Identity, PartitionCommit};
-use crate::coordinator::shard_of;
 use crate::error_code::partition_error;
 use crate::faults::actions::{ResetKind, topics};
 use crate::faults::loaded::Survey;
 use crate::faults::{FaultError, readers};
-use crate::network::client::NodeClients;
-use crate::partition::PartitionError;
-use crate::protocol::{ErrorCode, RawTaggedField};
-use crate::records::batch::batches;
-use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
 use crate::steps::{self, StepError, StepResult, applied, committed, keeps_leaders};
-use crate::sys::clock::within;
-use crate::sys::tasks::blocking;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// The tagged field with an `Order` as a line of JSON and then its batches, or with its result.
 pub const TAG: u32 = 10_011;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::client::NodeClients;
+use ottla_partition::Partition;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_protocol::messages::requests::DescribeCluster;
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_system::sys::clock::sleep;
+use ottla_types::{BrokerId, Offset};
 use serde::{Deserialize, Serialize};
 
 use crate::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::network::client::NodeClients;
-use crate::partition::Partition;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
-use crate::protocol::messages::requests::DescribeCluster;
-use crate::protocol::{ErrorCode, RawTaggedField};
-use crate::sys::clock::sleep;
-use crate::types::{BrokerId, Offset};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 

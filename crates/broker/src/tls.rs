@@ -6,15 +6,14 @@
 
 use std::sync::Arc;
 
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Config, RuntimeConfig};
+use ottla_metadata::cluster::Settings;
+use ottla_security::tls::{ClientTls, SETTINGS, ServerTls, TlsError, fingerprint};
+use ottla_types::{Sort as _, SortedMap};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tracing::{error, info, warn};
-
-use crate::cluster::Settings;
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, RuntimeConfig};
-use crate::security::tls::{ClientTls, SETTINGS, ServerTls, TlsError, fingerprint};
-use crate::types::{Sort as _, SortedMap};
 
 /// Settings that relax the checks of a reload. Only their static values count.
 const ALLOWED_CHANGES: [&str; 2] = ["ssl.allow.dn.changes", "ssl.allow.san.changes"];

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use ottla_protocol::Request;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_types::SortedMap;
+
 use super::link::{Encode, Reply, decode, encode_up_to};
 use super::{Client, ClientError, Connection};
-use crate::protocol::Request;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::types::SortedMap;
 
 /// Limit of the wait for a change, which a later change can hide for good.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,14 +4,15 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_network::exchange::Exchange;
+use ottla_protocol::Message;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+
 use super::link::{
     Body, Encode, Encoded, Expectation, Link, Reply, decode, encode_up_to, version_of,
 };
 use super::runtime::Runtime;
 use super::{Address, Client, ClientError};
-use crate::network::exchange::Exchange;
-use crate::protocol::Message;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 
 /// A connection that is authenticated, and for which the API versions are known.
 pub struct Connection {

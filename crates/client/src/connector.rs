@@ -6,18 +6,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_network::client::{
+    CallError, Channel as _, Framed, FramingError, Security, connect, encrypt, handshake,
+};
+use ottla_network::exchange::{Exchange, Handshake, HandshakeError};
+use ottla_protocol::Message as _;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_security::tls::explain_io;
+use ottla_system::sys::clock::{wall_now, within};
 
 use super::route::{Route, address_text, advice};
 use super::{Address, ClientError, ClientSettings, metadata_request};
-use crate::network::client::{
-    CallError, Channel as _, Framed, FramingError, Security, connect, encrypt, handshake,
-};
-use crate::network::exchange::{Exchange, Handshake, HandshakeError};
-use crate::protocol::Message as _;
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::security::tls::explain_io;
-use crate::sys::clock::{wall_now, within};
 
 const WITHOUT_TLS: &str = "the listener does not use TLS; check security.protocol";
 /// A private address often drops packets, so the advice about tunnels does not wait for the timeout.

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::network::exchange::ResponseError;
-use crate::protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
+use ottla_network::exchange::ResponseError;
+use ottla_protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]

@@ -1,16 +1,16 @@
 //! The records that a fetch returned for one partition. `[P]`
 
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
+use ottla_records::batch::{BatchError, BatchView, batches};
+use ottla_records::compression::stored_records;
+use ottla_records::control::EndTransactionMarker;
+use ottla_records::old_batches::in_format_2;
+use ottla_records::record::{Record, Records};
+use ottla_types::{Sort as _, SortedSet, TopicPartition};
 
 use super::ClientError;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use crate::records::batch::{BatchError, BatchView, batches};
-use crate::records::compression::stored_records;
-use crate::records::control::EndTransactionMarker;
-use crate::records::old_batches::in_format_2;
-use crate::records::record::{Record, Records};
-use crate::types::{Sort as _, SortedSet, TopicPartition};
 
 /// Where reading continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,32 +1,33 @@
 //! Groups and their committed offsets.
 
+use ottla_protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_protocol::messages::consumer_group_describe_response::{
+    Assignment, ConsumerGroupDescribeResponse,
+};
+use ottla_protocol::messages::delete_groups_request::DeleteGroupsRequest;
+use ottla_protocol::messages::delete_groups_response::DeleteGroupsResponse;
+use ottla_protocol::messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_protocol::messages::describe_groups_response::{
+    DescribeGroupsResponse, DescribedGroupMember,
+};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_commit_response::OffsetCommitResponse;
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_protocol::messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequest;
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
 use super::consumer::decode_assignment;
 use super::leaders::by_topic;
 use super::link::{decode, encode_up_to};
 use super::streams_groups::Tasks;
 use super::{Client, ClientError, check, share_groups, streams_groups};
-use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use crate::protocol::messages::consumer_group_describe_response::{
-    Assignment, ConsumerGroupDescribeResponse,
-};
-use crate::protocol::messages::delete_groups_request::DeleteGroupsRequest;
-use crate::protocol::messages::delete_groups_response::DeleteGroupsResponse;
-use crate::protocol::messages::describe_groups_request::DescribeGroupsRequest;
-use crate::protocol::messages::describe_groups_response::{
-    DescribeGroupsResponse, DescribedGroupMember,
-};
-use crate::protocol::messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use crate::protocol::messages::offset_commit_response::OffsetCommitResponse;
-use crate::protocol::messages::offset_delete_request::{
-    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use crate::protocol::messages::offset_delete_response::OffsetDeleteResponse;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequest;
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::{ErrorCode, Str};
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// The newest version that identifies topics by name and has a single group.
 pub(super) const OFFSET_FETCH: i16 = 7;

@@ -6,12 +6,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::Message;
+use ottla_types::SortedMap;
 use tokio::sync::Notify;
 
 use super::link::{Encode, Expectation, Link, Reply, encode, version_of};
 use super::{Address, Client, ClientError};
-use crate::protocol::Message;
-use crate::types::SortedMap;
 
 /// The purpose of a connection. Brokers respond in order, so requests that they hold back, such as
 /// Fetch and JoinGroup, must not share one.
@@ -195,14 +195,15 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
 
+    use ottla_protocol::apis::Api;
+    use ottla_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+    use ottla_protocol::messages::metadata_request::MetadataRequest;
+    use ottla_protocol::messages::metadata_response::MetadataResponse;
+    use ottla_protocol::request::RequestHeader;
+    use ottla_protocol::{Chunk, Reader, response};
+
     use super::*;
     use crate::link::decode;
-    use crate::protocol::apis::Api;
-    use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
-    use crate::protocol::messages::metadata_request::MetadataRequest;
-    use crate::protocol::messages::metadata_response::MetadataResponse;
-    use crate::protocol::request::RequestHeader;
-    use crate::protocol::{Chunk, Reader, response};
 
     const LONG: Duration = Duration::from_secs(60);
     const SHORT: Duration = Duration::from_millis(50);

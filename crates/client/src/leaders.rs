@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
 use super::{Client, ClientError};
-use crate::protocol::ErrorCode;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// How long a partition without a leader is waited for: enough for an election, while one whose
 /// replicas are all down does not hold up the results of the others.

@@ -10,7 +10,7 @@
 //! A cluster can be far away, so round trips must not grow with the number of topics, partitions or
 //! groups. [`offsets`], [`groups`] and [`consumer::RangeReader`] take all of them in one call.
 //!
-//! All of them block, and use the channels of `network::client`: a `link` has the requests to one
+//! All of them block, and use the channels of `ottla_network::client`: a `link` has the requests to one
 //! broker, and `runtime` runs links on the caller's thread while it waits.
 
 mod all_brokers;
@@ -44,14 +44,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
-use ottla_network as network;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_system::sys;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_types as types;
+use ottla_network::client::Security;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::{
+    DescribeClusterBroker, DescribeClusterResponse,
+};
+use ottla_protocol::messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
+use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
+};
+use ottla_protocol::{ErrorCode, Message, Str};
+use ottla_system::sys::clock::Clock;
+use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use tokio::io::DuplexStream;
 
 use self::all_brokers::Peer;
@@ -62,23 +71,6 @@ use self::link::{decode, encode_up_to};
 use self::metadata::Metadata;
 use self::route::Route;
 use self::runtime::Runtime;
-use crate::network::client::Security;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::{
-    DescribeClusterBroker, DescribeClusterResponse,
-};
-use crate::protocol::messages::describe_quorum_request::DescribeQuorumRequest;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::list_groups_request::ListGroupsRequest;
-use crate::protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::{
-    MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
-};
-use crate::protocol::{ErrorCode, Message, Str};
-use crate::sys::clock::Clock;
-use crate::types::{Sort as _, SortedMap, SortedSet, uuid_text};
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -197,7 +189,7 @@ impl Client {
             security: Security::default(),
             local: None,
         };
-        Self::new(settings, sys::clock::SystemClock::shared(), Box::new(|_| {}))
+        Self::new(settings, ottla_system::sys::clock::SystemClock::shared(), Box::new(|_| {}))
     }
 
     /// Another client of the same cluster, with connections of its own and without warnings.

@@ -12,15 +12,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_network::client::Framed;
+use ottla_network::exchange::{Exchange, ResponseError};
+use ottla_protocol::apis::Api;
+use ottla_protocol::{Message, Reader};
+use ottla_system::sys::clock::{Clock, wall_now};
+use ottla_types::Timestamp;
 
 use super::connector::{Connector, Opening, channel_error};
 use super::{Address, Client, ClientError};
-use crate::network::client::Framed;
-use crate::network::exchange::{Exchange, ResponseError};
-use crate::protocol::apis::Api;
-use crate::protocol::{Message, Reader};
-use crate::sys::clock::{Clock, wall_now};
-use crate::types::Timestamp;
 
 /// The newest version of a request that both sides support.
 pub fn version_of<Q: Message>(exchange: &Exchange) -> Result<i16, ClientError> {

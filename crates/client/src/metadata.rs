@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
+use ottla_types::{SortedMap, TopicId};
+
 use super::{Address, ClientError};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
-use crate::types::{SortedMap, TopicId};
 
 /// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,10 +111,11 @@ impl Topic {
 
 #[cfg(test)]
 pub mod tests {
-    use super::*;
-    use crate::protocol::messages::metadata_response::{
+    use ottla_protocol::messages::metadata_response::{
         MetadataResponseBroker, MetadataResponsePartition,
     };
+
+    use super::*;
 
     /// A response with three brokers and the topic `t`, whose partitions have these leaders.
     pub fn response(id: u128, epoch: i32, leaders: &[i32]) -> MetadataResponse {

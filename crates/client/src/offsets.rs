@@ -1,18 +1,19 @@
 //! Offsets of partitions by timestamp, and deletion of records before an offset.
 
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::delete_records_response::DeleteRecordsResponse;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
 use super::all_brokers::Peer;
 use super::leaders::{Results, ask_all_leaders, ask_leaders, by_topic};
 use super::link::{Reply, decode, encode_up_to};
 use super::{Client, ClientError, check};
-use crate::protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
-use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Stands for the end of a partition instead of a timestamp.
 pub const LATEST: i64 = -1;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_network::exchange::Exchange;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_types::{SortedMap, SortedSet};
+
 use super::all_brokers::Peer;
 use super::link::{Encoded, Reply, decode, encode_up_to, version_of};
 use super::{Client, ClientError, Connection, GROUP, coordinator_request, found_coordinator};
-use crate::network::exchange::Exchange;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::types::{SortedMap, SortedSet};
 
 /// Encodes the request with that index.
 type Encoder<'e> = &'e dyn Fn(usize, &mut Exchange) -> Result<Encoded, ClientError>;

@@ -5,9 +5,10 @@
 
 use std::cell::{Cell, RefCell};
 
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_types::SortedSet;
+
 use super::{Address, ClientSettings};
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::types::SortedSet;
 
 /// Prints a warning.
 pub type Report = Box<dyn FnMut(&str)>;

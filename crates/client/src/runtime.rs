@@ -7,11 +7,10 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ottla_system::sys::clock::within;
 use tokio::runtime::Builder;
 use tokio::task::coop::unconstrained;
 use tokio::task::yield_now;
-
-use crate::sys::clock::within;
 
 /// Longest wait. Timeouts, retries and requests to stop are noticed within this time.
 const TICK: Duration = Duration::from_millis(100);

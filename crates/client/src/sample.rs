@@ -3,18 +3,19 @@
 //! Kafka has no snapshot across brokers. But what is equal in two samples was true at any time between
 //! them, so a caller repeats a sample until it is. That works the better, the shorter a sample takes.
 
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_protocol::messages::list_transactions_response::ListTransactionsResponse;
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequest;
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
 use super::all_brokers::Peer;
 use super::groups::OFFSET_FETCH;
 use super::leaders::Results;
 use super::link::{Reply, decode, encode_up_to, version_of};
 use super::offsets::{LOG_LOOKUPS, LogOffsets, as_log_offsets, log_offsets, read_lookups};
 use super::{Client, ClientError, check};
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::protocol::messages::list_transactions_response::ListTransactionsResponse;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequest;
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::{ErrorCode, Str};
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// The first version of OffsetFetch that tells of offsets in open transactions.
 const REQUIRE_STABLE: i16 = 7;

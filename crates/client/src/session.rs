@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_protocol::Message;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_types::SortedMap;
+
 use super::lanes::{Call, Lane, Lanes, Waker};
 use super::link::{Reply, decode};
 use super::metadata::Metadata;
 use super::{Address, BACKOFF, Client, ClientError, Connection, metadata_request};
-use crate::protocol::Message;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::types::SortedMap;
 
 /// Longest pause between requests for metadata while it is out of date.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);

@@ -1,27 +1,26 @@
 //! Administration of share groups: their members and start offsets.
 
-use super::groups::{Group, GroupMember, GroupType};
-use super::leaders::{Results, by_topic};
-use super::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_share_group_offsets_request::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
 };
-use crate::protocol::messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
-use crate::protocol::messages::delete_share_group_offsets_request::{
+use ottla_protocol::messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use ottla_protocol::messages::delete_share_group_offsets_request::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
-use crate::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
-use crate::protocol::messages::describe_share_group_offsets_request::{
+use ottla_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
+use ottla_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use crate::protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
-use crate::protocol::messages::share_group_describe_response::{
-    Member, ShareGroupDescribeResponse,
-};
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use ottla_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use ottla_protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_protocol::messages::share_group_describe_response::{Member, ShareGroupDescribeResponse};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
+use super::groups::{Group, GroupMember, GroupType};
+use super::leaders::{Results, by_topic};
+use super::{Client, ClientError, check};
 
 /// Describes a share group.
 ///

@@ -1,13 +1,14 @@
 //! The description of streams groups. Their offsets are committed as those of consumers are.
 
-use super::groups::{Group, GroupMember, GroupType};
-use super::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
-use crate::protocol::messages::streams_group_describe_response::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_protocol::messages::streams_group_describe_response::{
     Assignment, Member, StreamsGroupDescribeResponse, Subtopology, TopologyDescription,
 };
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
+use super::groups::{Group, GroupMember, GroupType};
+use super::{Client, ClientError, check};
 
 /// Tasks of one subtopology that a member has in the same role.
 #[derive(Clone, Debug)]

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_types::{SortedMap, SortedSet, TopicId, TopicPartition};
+
 use super::BACKOFF;
 use super::leaders::by_topic;
 use super::metadata::Metadata;
-use crate::types::{SortedMap, SortedSet, TopicId, TopicPartition};
 
 /// The epochs with which a heartbeat joins, leaves, and leaves in order to return.
 pub const JOIN_EPOCH: i32 = 0;

@@ -2,36 +2,37 @@
 
 use std::time::Duration;
 
-use super::leaders::{Results, ask_leaders, by_topic};
-use super::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
-use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use crate::protocol::messages::describe_producers_request::{
+use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_protocol::messages::describe_producers_request::{
     DescribeProducersRequest, TopicRequest,
 };
-use crate::protocol::messages::describe_producers_response::{
+use ottla_protocol::messages::describe_producers_response::{
     DescribeProducersResponse, ProducerState,
 };
-use crate::protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
-use crate::protocol::messages::describe_transactions_response::{
+use ottla_protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_protocol::messages::describe_transactions_response::{
     DescribeTransactionsResponse, TransactionState as Description,
 };
-use crate::protocol::messages::end_txn_request::EndTxnRequest;
-use crate::protocol::messages::end_txn_response::EndTxnResponse;
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::protocol::messages::list_transactions_response::{
+use ottla_protocol::messages::end_txn_request::EndTxnRequest;
+use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_protocol::messages::list_transactions_response::{
     ListTransactionsResponse, TransactionState as Listed,
 };
-use crate::protocol::messages::write_txn_markers_request::{
+use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
-use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
-use crate::types::{ProducerEpoch, ProducerId, SortedSet, TopicPartition};
+use ottla_protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_types::{ProducerEpoch, ProducerId, SortedSet, TopicPartition};
+
+use super::leaders::{Results, ask_leaders, by_topic};
+use super::{Client, ClientError, check};
 
 /// The newest versions with which a transaction keeps the producer's epoch.
 const ADD_PARTITIONS: i16 = 3;

@@ -5,11 +5,12 @@
 
 use std::path::PathBuf;
 
+use ottla_security::sasl::ADDED_LISTENER as SASL_SSL;
+use ottla_security::tls::server_name;
+
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::sources::Given;
 use super::{Config, ConfigError, Key, keys};
-pub use crate::security::sasl::ADDED_LISTENER as SASL_SSL;
-use crate::security::tls::server_name;
 
 const DOCKER: &str = "DOCKER";
 const DOCKER_HOST: &str = "host.docker.internal";

@@ -13,9 +13,10 @@
 //! has the broker keys that provide the default, of which the first that is set applies.
 //! `not_yet.txt` lists the keys that are accepted but have no effect yet.
 
-use crate::sys::hash::HashMap;
-use crate::types::Sort as _;
 use std::sync::LazyLock;
+
+use ottla_system::sys::hash::HashMap;
+use ottla_types::Sort as _;
 
 use super::accepted::Accepted;
 use super::value::{Type, Value};

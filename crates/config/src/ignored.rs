@@ -2,6 +2,9 @@
 //!
 //! A warning names the key and never the value, which may be a secret.
 
+use ottla_security::sasl::strimzi_warnings;
+use ottla_security::tls::java_warnings;
+
 use super::definition::is_effective_when_dynamic;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
@@ -9,8 +12,6 @@ use super::{
     Config, Scope, advertised, kafka3, keys, nearest, providers, table, tiering, without_file,
     zookeeper,
 };
-use crate::security::sasl::strimzi_warnings;
-use crate::security::tls::java_warnings;
 
 /// Kafka's values of `group.share.persister.class.name`. All but the first store nothing.
 pub const PERSISTERS: [&str; 3] = [

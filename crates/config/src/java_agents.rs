@@ -34,13 +34,14 @@ pub fn exporter_address(
 /// Parses `[HOST:]PORT:FILE`.
 fn parse_argument(argument: &str) -> Option<((&str, u16), &str)> {
     // The last colon can be that of a drive.
-    argument.rmatch_indices(':').take(if crate::sys::os::IS_WINDOWS { 2 } else { 1 }).find_map(
-        |(at, _)| {
+    argument
+        .rmatch_indices(':')
+        .take(if ottla_system::sys::os::IS_WINDOWS { 2 } else { 1 })
+        .find_map(|(at, _)| {
             let address = &argument[..at];
             let port_alone = address.parse().ok().map(|port| ("", port));
             Some((port_alone.or_else(|| parse_address(address))?, &argument[at + 1..]))
-        },
-    )
+        })
 }
 
 /// True if the exporter's YAML file protects its port. A missing file was part of the former image.

@@ -48,7 +48,7 @@ pub(crate) fn words(env: &[(String, String)]) -> impl Iterator<Item = &str> {
     let values = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
     // In a list of variables in a compose file, quotes are part of the value.
     values
-        .flat_map(|value| split(value, crate::sys::os::IS_WINDOWS))
+        .flat_map(|value| split(value, ottla_system::sys::os::IS_WINDOWS))
         .map(|word| word.trim_matches(['"', '\'']))
 }
 

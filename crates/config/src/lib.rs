@@ -51,17 +51,6 @@ pub mod value;
 mod without_file;
 pub mod zookeeper;
 
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_storage::log;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_system::{properties, sys};
-use ottla_types as types;
-
-use crate::sys::hash::HashMap;
-use crate::types::JavaTrim;
 use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -69,21 +58,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use definition::{Definition, Invalid, Scope, UpdateMode, table};
-pub use keys::Key;
-pub use node::NodeConfig;
-pub use runtime::RuntimeConfig;
-pub use secrets::holds_credentials;
-pub use sources::Sources;
-pub use value::{FromValue, Type, Value};
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::{memory, os, resolver};
+use ottla_types::JavaTrim;
 
-use flags::Flags;
-use images::Container;
-use images::security::InitialUser;
-use images::variables::Variables;
-use listener_config::ListenerKey;
-use sources::{Given, ReadError};
-use topics_at_start::TopicAtStart;
+pub use self::definition::{Definition, Invalid, Scope, UpdateMode, table};
+use self::flags::Flags;
+use self::images::Container;
+use self::images::security::InitialUser;
+use self::images::variables::Variables;
+pub use self::keys::Key;
+use self::listener_config::ListenerKey;
+pub use self::node::NodeConfig;
+pub use self::runtime::RuntimeConfig;
+pub use self::secrets::holds_credentials;
+pub use self::sources::Sources;
+use self::sources::{Given, ReadError};
+use self::topics_at_start::TopicAtStart;
+pub use self::value::{FromValue, Type, Value};
 
 /// The former name of [`NodeConfig`].
 #[deprecated(note = "renamed to `NodeConfig`")]
@@ -238,7 +230,7 @@ impl Config {
                 }
                 None => return "localhost".to_owned(),
             };
-            let is_usable = flags.skips_lookup || sys::resolver::resolve(&name, 0).is_ok();
+            let is_usable = flags.skips_lookup || resolver::resolve(&name, 0).is_ok();
             if is_usable { name } else { "localhost".to_owned() }
         });
         let node = NodeConfig::read_lazily(&config, &|| String::clone(&host_name))?;
@@ -280,7 +272,7 @@ impl Config {
     pub fn memory_budget<T: FromValue + Default + Into<i64>>(&self, key: Key<T>) -> usize {
         let is_set = self.in_force(key.name).is_some();
         let bytes = usize::try_from(self.get(key).into()).unwrap_or(0);
-        if is_set { bytes } else { sys::memory::budget(bytes) }
+        if is_set { bytes } else { memory::budget(bytes) }
     }
 
     /// The current value of a broker key, and its source.
@@ -546,7 +538,7 @@ impl Config {
 /// The computer's name, which may not resolve.
 #[doc(hidden)]
 pub fn host_name() -> String {
-    sys::os::process::host_name()
+    os::process::host_name()
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 //! `listener.name.LISTENER.MECHANISM.KEY` takes precedence over `listener.name.LISTENER.KEY`, and
 //! that over `KEY`. Listener and mechanism are in lower case.
 
+use ottla_security::tls::java_option;
+
 use super::{Config, Definition, FromValue, Key, Scope, Value, keys, table};
-use crate::security::tls::java_option;
 
 const PREFIX: &str = "listener.name.";
 

@@ -1,6 +1,6 @@
 //! Appending to settings of type list, and subtracting from them. `[P]`
 
-use crate::sys::hash::{HashMap, HashSet};
+use ottla_system::sys::hash::{HashMap, HashSet};
 
 /// The values in the text of a list setting.
 fn values(list: &str) -> impl Iterator<Item = &str> {

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf, is_separator};
 
+use ottla_system::properties;
+use ottla_types::JavaTrim as _;
 use regex_lite::Regex;
 
 use super::{java_options, keys};
-use crate::properties;
-use crate::types::JavaTrim as _;
 
 /// The beginning of the keys that define providers.
 pub const PREFIX: &str = "config.providers.";
@@ -220,8 +220,9 @@ pub fn resolve_properties(
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     /// A directory with `open/users.properties`, `open/password` and `closed/password`.
     fn files() -> tempfile::TempDir {

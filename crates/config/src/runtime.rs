@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use ottla_system::sys::hash::HashMap;
 
 use super::definition::Table;
-use super::{Config, ConfigError, Invalid, Scope, Setting, Settings};
-use super::{advertised, checks, keys, providers};
-use crate::sys::hash::HashMap;
+use super::{
+    Config, ConfigError, Invalid, Scope, Setting, Settings, advertised, checks, keys, providers,
+};
 
 /// Origin of the defaults of all brokers.
 const DEFAULT: &str = "dynamic default";

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use ::config::{Map, Source, Value, ValueKind};
+use ottla_system::properties;
 
 use super::images::Template;
 use super::images::variables::{Variables, key_of_variable};
 use super::providers::Providers;
 use super::{ConfigError, ignored};
-use crate::properties;
 
 /// The sources of a configuration.
 #[derive(Clone, Default)]

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_records::batch::TimestampType;
+use ottla_records::compression::{Codec, Compression, CompressionType};
+use ottla_storage::log::compaction::cleaner::CleanerLimits;
+use ottla_storage::log::{CleanupPolicy, LogConfig, TieringConfig};
+
 use super::{Config, Definition, FromValue, Scope, Value, keys, seed};
-use crate::log::compaction::cleaner::CleanerLimits;
-use crate::log::{CleanupPolicy, LogConfig, TieringConfig};
-use crate::records::batch::TimestampType;
-use crate::records::compression::{Codec, Compression, CompressionType};
 
 /// The settings of a topic in the metadata image.
 pub type Overrides = BTreeMap<Arc<str>, Arc<str>>;

@@ -9,7 +9,8 @@
 //! wurstmeister's image pastes each topic into a shell command for `kafka-topics`. So files for it have
 //! `--config` before a setting, quotes around values, and spaces after colons.
 
-use crate::properties::natural_lines;
+use ottla_system::properties::natural_lines;
+
 use crate::seed;
 
 /// A topic to create, unless it exists.

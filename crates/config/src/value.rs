@@ -1,8 +1,9 @@
 //! Values of configuration keys, parsed and printed as in Java. `[P]`
 
-use crate::sys::hash::HashSet;
-use crate::types::JavaTrim as _;
 use std::fmt;
+
+use ottla_system::sys::hash::HashSet;
+use ottla_types::JavaTrim as _;
 
 /// The type of a key, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

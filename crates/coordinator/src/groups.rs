@@ -5,8 +5,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::group::command::GroupEvent;
+use ottla_config::{RuntimeConfig, keys};
 use ottla_groups::{Kind, SilentMember};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::Clock;
+use ottla_types::BrokerId;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -16,11 +20,7 @@ use super::group::command::{
 use super::group::{Environment, GroupConfig, GroupMachine, Metadata};
 use super::jobs::JobThreads;
 use super::shards::{CarryOut, Coordinator, ShardHandle};
-use crate::cluster::ClusterImage;
-use crate::config::{RuntimeConfig, keys};
-use crate::protocol::ErrorCode;
-use crate::sys::clock::Clock;
-use crate::types::BrokerId;
+use crate::group::command::GroupEvent;
 
 /// Coordinates the groups of this broker. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use ottla_groups::{Job, JobResult};
+use ottla_system::sys::tasks;
 use tokio::sync::Semaphore;
-
-use crate::sys::tasks;
 
 /// Limits the jobs that run at the same time. Regular expressions have threads of their own,
 /// because any client can send one that takes long, and no assignment must wait for that.
@@ -40,8 +39,9 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
+    use ottla_system::sys::clock::within;
+
     use super::*;
-    use crate::sys::clock::within;
 
     #[tokio::test]
     async fn an_assignment_does_not_wait_for_a_regular_expression() {

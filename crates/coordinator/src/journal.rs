@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use crate::sys::watch;
+use ottla_metadata::replicated::{Appended, Journal, RECORDS_PER_BATCH, Refusal};
+use ottla_partition::{Acks, CommitError, LeaderOffset, Partition, PartitionError};
+use ottla_protocol::EncodeError;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::BatchBuilder;
+use ottla_records::compression::CompressionError;
+use ottla_storage::log::producers::ProducerError;
+use ottla_storage::log::{AppendError, ProducerContext};
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::watch;
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::machine::ShardRecord;
-use crate::log::producers::ProducerError;
-use crate::log::{AppendError, ProducerContext};
-use crate::partition::{Acks, CommitError, LeaderOffset, Partition, PartitionError};
-use crate::protocol::EncodeError;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::BatchBuilder;
-use crate::records::compression::CompressionError;
-use crate::replicated::{Appended, Journal, RECORDS_PER_BATCH, Refusal};
-use crate::sys::clock::Clock;
-use crate::types::{LeaderEpoch, Offset};
 
 /// Approximate maximum size of a batch whose records need not be atomic, unless the partition
 /// accepts less.

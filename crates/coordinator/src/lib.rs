@@ -22,15 +22,6 @@ mod tests;
 pub mod transaction;
 mod undo_log;
 
-use ottla_config as config;
-use ottla_metadata::{cluster, replicated};
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_storage::log;
-use ottla_system::sys;
-use ottla_types as types;
-
 pub use self::groups::{GroupCoordinator, GroupEnvironment};
 pub use self::machine::{KeyValue, Producer, ShardMachine, ShardRecord};
 pub use self::shards::{Coordinator, ShardHandle, java_hash, shard_of};

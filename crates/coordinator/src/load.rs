@@ -9,20 +9,20 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, PartitionError, Position, Reader};
+use ottla_records::append_plan::ValidateError;
+use ottla_records::batch::{BatchError, BatchView, batches};
+use ottla_records::compression::{CompressionError, decompress};
+use ottla_records::control::EndTransactionMarker;
+use ottla_records::old_batches::in_format_2;
+use ottla_records::record::{RecordError, Records};
+use ottla_storage::log::LogSlice;
+use ottla_system::sys::tasks;
+use ottla_types::{LeaderEpoch, Offset, SortedMap};
 use tracing::{info, warn};
 
 use super::machine::{ShardMachine, ShardRecord};
-use crate::log::LogSlice;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
-use crate::records::append_plan::ValidateError;
-use crate::records::batch::{BatchError, BatchView, batches};
-use crate::records::compression::{CompressionError, decompress};
-use crate::records::control::EndTransactionMarker;
-use crate::records::old_batches::in_format_2;
-use crate::records::record::{RecordError, Records};
-use crate::sys::tasks;
-use crate::types::{LeaderEpoch, Offset, SortedMap};
 
 /// Number of bytes per read (`offsets.load.buffer.size`).
 const LOAD_BUFFER: usize = 5 * 1024 * 1024;

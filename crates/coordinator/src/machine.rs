@@ -4,14 +4,13 @@ use std::convert::Infallible;
 use std::fmt::Display;
 
 use bytes::Bytes;
-
-use crate::log::ProducerContext;
-use crate::protocol::EncodeError;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::BatchOptions;
-use crate::records::control::EndTransactionMarker;
-use crate::replicated::{Machine, Now};
-use crate::types::{ProducerEpoch, ProducerId};
+use ottla_metadata::replicated::{Machine, Now};
+use ottla_protocol::EncodeError;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::BatchOptions;
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::ProducerContext;
+use ottla_types::{ProducerEpoch, ProducerId};
 
 /// A state machine whose records are in one partition of an internal topic.
 pub trait ShardMachine:

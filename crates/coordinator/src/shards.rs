@@ -6,8 +6,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
 use ottla_logging::ROUTINE;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::replicated::{
+    Handle, Machine, NoAnswer, Notice, Now, Observer, RunError, Runtime, TypedCommand,
+};
+use ottla_partition::table::PartitionTable;
+use ottla_partition::{LeaderOffset, Partition, PartitionError};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::{Clock, sleep, within};
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -16,16 +26,6 @@ use tracing::{error, info, warn};
 use super::journal::{JournalError, ShardJournal};
 use super::load::{self, LoadError};
 use super::machine::ShardMachine;
-use crate::cluster::ClusterImage;
-use crate::partition::table::PartitionTable;
-use crate::partition::{LeaderOffset, Partition, PartitionError};
-use crate::protocol::ErrorCode;
-use crate::replicated::{
-    Handle, Machine, NoAnswer, Notice, Now, Observer, RunError, Runtime, TypedCommand,
-};
-use crate::sys::clock::{Clock, sleep, within};
-use crate::sys::hash::HashMap;
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Pause before a shard is loaded again, when descriptors or memory were exhausted.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::{Offset, SortedMap};
+use ottla_types::{Offset, SortedMap};
 
 /// The earlier values of the entries of a map. Empty while all records are committed; the journal
 /// limits how many can be uncommitted.

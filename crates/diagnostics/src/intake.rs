@@ -3,18 +3,19 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::broker::BrokerParts;
-use crate::broker::events::{Event, Observer, Origin};
-use crate::broker::faults::recent::cut;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::GroupEvent;
+use ottla_broker::BrokerParts;
+use ottla_broker::events::{Event, Observer, Origin};
+use ottla_broker::faults::recent::cut;
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::GroupEvent;
+use ottla_network::{ConnectionInfo, Mismatch, MismatchObserver};
+use ottla_partition::waiters::Isolation;
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::apis::Api;
+use ottla_types::TopicPartition;
+
 use crate::hints::{Hints, evidence};
-use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
-use crate::partition::waiters::Isolation;
-use crate::protocol::RawTaggedField;
-use crate::protocol::apis::Api;
 use crate::recorder::{Finding, Session};
-use crate::types::TopicPartition;
 use crate::{Diagnostics, charts, report};
 
 impl Observer for Diagnostics {

@@ -6,19 +6,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::ends::ends;
+use ottla_broker::share::persister::offsets::{initialized_partitions, summaries_of};
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_client::offsets::LATEST;
+use ottla_coordinator::group::command::{FetchOffsets, List, ListOne, Listing};
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
 use ottla_groups::Kind;
 use ottla_groups::share::state::StateSummary;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_system::sys::clock::within;
+use ottla_types::{Offset, SortedSet, TopicPartition};
 
-use crate::broker::ends::ends;
-use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
-use crate::broker::{Broadcast, BrokerParts};
-use crate::client::offsets::LATEST;
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{FetchOffsets, List, ListOne, Listing};
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::report::groups::is_valid_commit;
-use crate::sys::clock::within;
-use crate::types::{Offset, SortedSet, TopicPartition};
 
 /// Maximum total length of the names in a metric, because clients choose the number of groups and
 /// their names. Further groups are omitted.

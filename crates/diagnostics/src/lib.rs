@@ -19,28 +19,13 @@ pub mod usage;
 use std::any::Any;
 use std::sync::Arc;
 
-use ottla_broker as broker;
-use ottla_client as client;
-use ottla_config as config;
-use ottla_coordinator as coordinator;
-use ottla_logging as logging;
-use ottla_metadata::cluster;
-use ottla_network as network;
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_storage::log;
-use ottla_system::sys;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_types as types;
+use ottla_broker::BrokerParts;
+use ottla_broker::members::Members;
+use ottla_config::{RuntimeConfig, keys};
+use ottla_system::sys::clock::Clock;
 
 use self::hints::Hints;
 use self::recorder::Recorder;
-use crate::broker::BrokerParts;
-use crate::broker::members::Members;
-use crate::config::{RuntimeConfig, keys};
-use crate::sys::clock::Clock;
 
 /// The observer of a node.
 #[derive(Debug)]

@@ -4,11 +4,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_broker::BrokerParts;
+use ottla_broker::events::{Event, Origin};
 use serde::{Deserialize, Serialize};
 
 use crate::Diagnostics;
-use crate::broker::BrokerParts;
-use crate::broker::events::{Event, Origin};
 
 /// The most that any client has done. The node's own work does not count, such as the load of a seed.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]

@@ -1,6 +1,6 @@
 //! A limit for the size of responses. `[P]`
 
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::{ApiError, ErrorCode};
 
 /// Approximate maximum size of a response without records. Common clients reject responses above
 /// 100 MB.

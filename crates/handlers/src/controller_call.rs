@@ -3,11 +3,12 @@
 use std::future::Future;
 use std::time::Duration;
 
+use ottla_metadata::controller::{ControllerMachine, Results};
+use ottla_metadata::replicated::TypedCommand;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_system::sys::clock;
+
 use super::RequestContext;
-use crate::controller::{ControllerMachine, Results};
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::replicated::TypedCommand;
-use crate::sys::clock;
 
 /// Refuses a request that addresses a standby controller, as Kafka does. Passed on to the active
 /// one, it would seem to come from this node, and its sender would go on depending on both.

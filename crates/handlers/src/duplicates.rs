@@ -1,10 +1,10 @@
 //! Separates the elements that a request contains once from those that it repeats. `[P]`
 
-use crate::sys::hash::HashSet;
 use std::hash::Hash;
 use std::mem::take;
 
 use indexmap::IndexMap;
+use ottla_system::sys::hash::HashSet;
 
 /// Merges repeated topics and partitions: a topic keeps its first position, and of a repeated
 /// partition only the last entry is kept.

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::events::{Event, Origin};
+use ottla_network::ConnectionInfo;
+use ottla_protocol::apis::Api;
+
 use super::{Call, RequestContext};
-use crate::broker::BrokerParts;
-use crate::broker::events::{Event, Origin};
-use crate::network::ConnectionInfo;
-use crate::protocol::apis::Api;
 
 impl RequestContext<'_> {
     /// If nothing observes the broker, this costs a branch.

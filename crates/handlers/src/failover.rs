@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::sys::watch;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::watch;
+use ottla_types::BrokerId;
 
 use super::RequestContext;
-use crate::sys::clock::within;
-use crate::types::BrokerId;
-use ottla_metadata::cluster::ClusterImage;
 
 /// The metadata for a client that asks for leaders.
 pub async fn image(context: &RequestContext<'_>) -> Arc<ClusterImage> {

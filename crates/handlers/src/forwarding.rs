@@ -6,25 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_broker::BrokerParts;
+use ottla_metadata::controller::Controller;
+use ottla_network::exchange::Exchange;
+use ottla_network::{ConnectionInfo, Reply};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::api_versions_response::ApiVersion;
+use ottla_protocol::messages::default_principal_data::DefaultPrincipalData;
+use ottla_protocol::messages::envelope_request::EnvelopeRequest;
+use ottla_protocol::messages::envelope_response::EnvelopeResponse;
+use ottla_protocol::request::RequestHeader;
+use ottla_protocol::{
+    ApiError, Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Writer,
+};
+use ottla_security::Principal;
 use tracing::{info, warn};
 
 use super::controller_call::check_active;
 use super::quotas::Meter;
 use super::table::{self, Forwarding, Row};
 use super::{Call, RequestContext};
-use crate::broker::BrokerParts;
-use crate::controller::Controller;
-use crate::network::exchange::Exchange;
-use crate::network::{ConnectionInfo, Principal, Reply};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::api_versions_response::ApiVersion;
-use crate::protocol::messages::default_principal_data::DefaultPrincipalData;
-use crate::protocol::messages::envelope_request::EnvelopeRequest;
-use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::request::RequestHeader;
-use crate::protocol::{
-    ApiError, Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Writer,
-};
 
 /// Length of the size field in front of a response.
 const SIZE_BYTES: usize = 4;
@@ -230,10 +231,11 @@ fn joined(chunks: Vec<Chunk>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use ottla_network::test_client::{Client, encode};
+    use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+    use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+
     use super::*;
-    use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
-    use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-    use crate::testing::client::{Client, encode};
     use crate::testing::node::Node;
 
     fn enveloped<Q: Message>(request: &Q) -> EnvelopeRequest {

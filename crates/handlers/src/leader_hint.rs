@@ -1,7 +1,7 @@
 //! The current leader of a partition, for clients that asked another broker (KIP-951). `[P]`
 
-use crate::types::{BrokerId, LeaderEpoch, Sort as _};
 use ottla_metadata::cluster::{BrokerRegistration, ClusterImage};
+use ottla_types::{BrokerId, LeaderEpoch, Sort as _};
 
 /// The leader of a partition in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +64,9 @@ fn node<'a>(broker: &'a BrokerRegistration, listener: &'a str) -> Option<LeaderE
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use ottla_metadata::cluster::{Endpoint, SecurityProtocol};
+
+    use super::*;
 
     #[test]
     fn clients_of_an_alias_get_the_listener_of_a_broker_without_it() {

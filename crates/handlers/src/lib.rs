@@ -38,28 +38,20 @@ mod tests;
 mod topics;
 mod transactions;
 
-pub use self::topics::auto_creation::topic as automatic_topic;
-
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_broker as broker;
-use ottla_broker::metrics;
-use ottla_config as config;
-use ottla_coordinator as coordinator;
-use ottla_logging as logging;
-#[cfg(test)]
-use ottla_metadata::raft;
-use ottla_metadata::{controller, replicated};
-use ottla_network as network;
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_storage::{log, log_manager};
-use ottla_system::sys;
-use ottla_tiering as tiering;
-use ottla_types as types;
+use ottla_broker::BrokerParts;
+use ottla_broker::events::Event;
+use ottla_broker::metrics::Fetcher;
+use ottla_config::keys;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::request::{RequestError, RequestHeader};
+use ottla_protocol::response::AnyResponse;
+use ottla_protocol::{DecodeError, ErrorCode, Reader, Request, Response, response};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
@@ -68,16 +60,7 @@ use self::access::rules::Rule;
 use self::quotas::Meter;
 use self::refusals::Notes;
 use self::table::{Forwarding, Row};
-use crate::broker::BrokerParts;
-use crate::broker::events::Event;
-use crate::config::keys;
-use crate::metrics::Fetcher;
-use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::request::{RequestError, RequestHeader};
-use crate::protocol::response::AnyResponse;
-use crate::protocol::{DecodeError, ErrorCode, Reader, Request, Response, response};
-use ottla_metadata::cluster::ClusterImage;
+pub use self::topics::auto_creation::topic as automatic_topic;
 
 /// One request with its connection and the broker that processes it.
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +73,7 @@ pub struct RequestContext<'a> {
     pub client_id: &'a str,
     /// The API of the request.
     pub api: Api,
-    /// Version of the request, one of those in [`crate::protocol::apis`].
+    /// Version of the request, one of those in [`ottla_protocol::apis`].
     pub api_version: i16,
     /// Monotonic time of arrival, from which deadlines are counted.
     pub received: Duration,

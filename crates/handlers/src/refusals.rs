@@ -6,17 +6,17 @@
 use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
+use ottla_broker::events::{Event, Refusal};
+use ottla_broker::faults::recent::{Summary, cut};
 use ottla_groups::Quoted;
+use ottla_protocol::apis::Api;
+use ottla_protocol::{ErrorCode, ItemError, Str, Subject};
+use ottla_security::acl::ResourceType;
+use ottla_types::{ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
 use tracing::info;
 
 use super::RequestContext;
-use crate::broker::authorizer::ResourceType;
-use crate::broker::events::{Event, Refusal};
-use crate::broker::faults::recent::{Summary, cut};
-use crate::protocol::apis::Api;
-use crate::protocol::{ErrorCode, ItemError, Str, Subject};
-use crate::types::{ProducerEpoch, ProducerId};
 
 /// Reasons are cut to this length.
 const MAX_REASON_CHARS: usize = 400;

@@ -6,8 +6,16 @@
 //!
 //! The module has `async fn handle(&RequestContext<'_>, XRequest)`, which returns `XResponse` or an
 //! [`Outcome`](super::Outcome) of it. The access rules are those of Kafka's `KafkaApis` and
-//! `ControllerApis`. Keys and versions are in [`crate::protocol::apis`], because clients need them,
+//! `ControllerApis`. Keys and versions are in [`ottla_protocol::apis`], because clients need them,
 //! too.
+
+use ottla_network::PendingReply;
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::requests;
+use ottla_protocol::{Reader, Request};
+use ottla_security::acl::Operation::{
+    Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
+};
 
 use super::access::rules::{
     Both, ByListener, ByProducerKind, ByVersion, Cluster, Either, Group, Open, PerResource,
@@ -17,13 +25,6 @@ use super::{
     Call, IntoReply, cluster, configs, fetch, forwarding, groups, produce, quorum, security, share,
     streams, telemetry, topics, transactions,
 };
-use crate::broker::authorizer::Operation::{
-    Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
-};
-use crate::network::PendingReply;
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::requests;
-use crate::protocol::{Reader, Request};
 
 /// How an API is served.
 pub(super) struct Row {

@@ -1,16 +1,12 @@
 //! The core of a node with these handlers, and a client.
 
-pub use ottla_network::test_client as client;
-pub use ottla_system::testing::{attempts, fuzz};
-
 pub mod node {
     use std::sync::Arc;
 
     use bytes::Bytes;
+    use ottla_broker::BrokerParts;
+    use ottla_network::{ConnectionInfo, PendingReply};
     use ottla_node::testing::{self, Bare, Handlers};
-
-    use crate::broker::BrokerParts;
-    use crate::network::{ConnectionInfo, PendingReply};
 
     pub type Node = testing::Node<Bare<All>>;
 

@@ -14,18 +14,18 @@ use std::net::{IpAddr, SocketAddr};
 use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::http::uri::Authority;
+use ottla_broker::BrokerParts;
+use ottla_config::added_listeners::is_sasl_ssl;
+use ottla_config::ignored::SUPER_USERS;
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_security::Principal;
+use ottla_types::JavaTrim as _;
 
 use super::Started;
 use super::login::{Logins, Peer};
 use super::responses::Refusal;
-use crate::broker::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::config::added_listeners::is_sasl_ssl;
-use crate::config::ignored::SUPER_USERS;
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, keys};
-use crate::network::Principal;
-use crate::types::JavaTrim as _;
 
 /// Endings that do not exist in the public DNS.
 const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".test"];
@@ -186,9 +186,10 @@ fn is_own(host: &str, image: Option<&ClusterImage>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::cluster::{BrokerRegistration, Endpoint};
+    use ottla_types::BrokerId;
+
     use super::*;
-    use crate::cluster::{BrokerRegistration, Endpoint};
-    use crate::types::BrokerId;
 
     #[test]
     fn hosts_that_others_can_own_are_refused() {
@@ -197,14 +198,14 @@ mod tests {
             listener: "PLAINTEXT".into(),
             host: "kafka.example.com".into(),
             port: 9092,
-            security_protocol: crate::cluster::SecurityProtocol::Plaintext,
+            security_protocol: ottla_metadata::cluster::SecurityProtocol::Plaintext,
         };
         let broker = BrokerRegistration {
             id: BrokerId(1),
             epoch: 0,
             incarnation_id: uuid::Uuid::nil(),
             endpoints: vec![endpoint],
-            features: crate::types::SortedMap::new(),
+            features: ottla_types::SortedMap::new(),
             rack: None,
             fenced: false,
             in_controlled_shutdown: false,

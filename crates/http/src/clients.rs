@@ -4,11 +4,12 @@
 
 use std::fmt;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::telemetry::{ClientSeries, OWN_LABELS};
+use ottla_security::quota::{QuotaKind, Usage};
+use ottla_types::uuid_text;
+
 use super::families::{Families, label};
-use crate::broker::BrokerParts;
-use crate::broker::telemetry::{ClientSeries, OWN_LABELS};
-use crate::security::quota::{QuotaKind, Usage};
-use crate::types::uuid_text;
 
 /// Maximum number of users and client ids for each kind of quota. The busiest are shown.
 const MAX_QUOTA_SERIES: usize = 1000;

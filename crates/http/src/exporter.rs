@@ -6,13 +6,13 @@
 
 use std::fmt;
 
+use ottla_diagnostics::lag::GroupOffset;
 use ottla_groups::Kind;
+use ottla_metadata::cluster::PartitionRegistration;
+use ottla_types::BrokerId;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use crate::cluster::PartitionRegistration;
-use crate::diagnostics::lag::GroupOffset;
-use crate::types::BrokerId;
 
 /// Writes this node's part of the metrics.
 pub fn encode(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {

@@ -5,15 +5,15 @@
 
 use std::fmt;
 
+use ottla_network::LoginCounts;
+use ottla_partition::PartitionFigures;
+use ottla_partition::traffic::Traffic;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::registry::Registry;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
 use super::{exporter, groups, tiering};
-use crate::network::LoginCounts;
-use crate::partition::PartitionFigures;
-use crate::partition::traffic::Traffic;
 
 /// Kafka's percentiles.
 const QUANTILES: [(f64, &str); 6] = [

@@ -10,16 +10,15 @@ use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::http::request;
 use hyper::{Method, StatusCode};
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::json::Fields;
+use ottla_broker::faults::rule::unknown;
+use ottla_broker::faults::{FaultError, Faults, json as format};
 use serde_json::{Value, json};
 
-use super::access;
 use super::login::Peer;
 use super::responses::{Refusal, json_answer};
-use super::{Answer, HttpState};
-use crate::broker::BrokerParts;
-use crate::broker::faults::json::{self as format, Fields};
-use crate::broker::faults::rule::unknown;
-use crate::broker::faults::{FaultError, Faults};
+use super::{Answer, HttpState, access};
 
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
@@ -136,7 +135,7 @@ async fn respond(
     })?;
     let starting = || FaultError::Unavailable("The broker is starting.".to_owned());
     let broker = node.started.get().ok_or_else(starting)?;
-    let faults = crate::broker::faults::faults_of(&broker.parts)?;
+    let faults = ottla_broker::faults::faults_of(&broker.parts)?;
     // Before the login, so that other sites cannot make a browser guess passwords.
     let site = check_site(request, Some(&broker.parts));
     site.map_err(|(status, reason)| Refusal::new(status, reason))?;

@@ -4,24 +4,25 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::Broadcast;
+use ottla_broker::metrics::{Fetcher, RequestMetrics, RequestTimes};
+use ottla_broker::share::ShareFigures;
+use ottla_broker::tiering::Tiering;
+use ottla_diagnostics::lag::Groups;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::raft::QuorumStatus;
+use ottla_network::LoginCounts;
+use ottla_partition::PartitionFigures;
+use ottla_partition::traffic::Traffic;
+use ottla_protocol::apis::Api;
+use ottla_system::sys::process;
+use ottla_system::sys::process::DiskBytes;
+use ottla_types::{BrokerId, SortedMap};
 use parking_lot::Mutex;
 
 use super::Started;
 use super::clients::Clients;
 use super::rates::{Rates, Samples};
-use crate::broker::Broadcast;
-use crate::broker::share::ShareFigures;
-use crate::broker::tiering::Tiering;
-use crate::cluster::ClusterImage;
-use crate::diagnostics::lag::Groups;
-use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
-use crate::network::LoginCounts;
-use crate::partition::PartitionFigures;
-use crate::partition::traffic::Traffic;
-use crate::protocol::apis::Api;
-use crate::raft::QuorumStatus;
-use crate::sys::process::{self, DiskBytes};
-use crate::types::{BrokerId, SortedMap};
 
 /// Durations of requests cover the last five minutes, as in Kafka.
 const WINDOW: Duration = Duration::from_secs(300);

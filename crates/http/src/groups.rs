@@ -3,11 +3,11 @@
 
 use std::fmt;
 
+use ottla_diagnostics::lag::ShareOffset;
 use ottla_groups::Kind;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use crate::diagnostics::lag::ShareOffset;
 
 const PREFIX: &str = "kafka_server_group_coordinator_metrics";
 

@@ -5,17 +5,17 @@
 
 use hyper::StatusCode;
 use hyper::http::request;
+use ottla_config::keys;
+use ottla_diagnostics::Diagnostics;
+use ottla_diagnostics::recorder::Finding;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::access::{self, User};
 use super::login::Peer;
 use super::responses::Refusal;
 use super::{HttpState, Started, faults};
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::config::keys;
-use crate::diagnostics::Diagnostics;
-use crate::diagnostics::recorder::Finding;
-use crate::types::Timestamp;
 
 /// The broker and the user, if the request may reach this route or those of reports.
 pub(super) async fn admit<'a>(

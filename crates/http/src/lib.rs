@@ -51,22 +51,17 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use ottla_broker as broker;
-use ottla_broker::metrics;
-use ottla_client as client;
-use ottla_config as config;
-use ottla_diagnostics as diagnostics;
-use ottla_handlers as handlers;
-use ottla_metadata::{cluster, raft};
-use ottla_network as network;
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_system::sys;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_types as types;
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_config::{Config, keys};
+use ottla_metadata::raft::QuorumStatus;
+use ottla_network::client::SecureTransport;
+use ottla_network::http_limits::MAX_DATA_REQUESTS;
+use ottla_network::{Acceptor, Admissions, Authenticator, Listener, http_limits};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_security::tls::{ServerTls, explain_io};
+use ottla_system::sys::clock::{SystemClock, sleep};
+use ottla_system::sys::thread::Runtimes;
+use ottla_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -83,17 +78,6 @@ use self::readiness::BrokerLogin;
 use self::responses::{Refusal, json_result};
 use self::slots::{Slot, Slots};
 use self::view::View;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::{Broadcast, BrokerParts};
-use crate::config::{Config, keys};
-use crate::network::client::SecureTransport;
-use crate::network::http_limits::{self, MAX_DATA_REQUESTS};
-use crate::network::{Acceptor, Admissions, Authenticator, Listener};
-use crate::raft::QuorumStatus;
-use crate::security::tls::{ServerTls, explain_io};
-use crate::sys::clock::{SystemClock, sleep};
-use crate::sys::thread::Runtimes;
-use crate::types::BrokerId;
 
 /// Time for a client to send its request while others wait to be accepted.
 const CONNECTION_GRACE: Duration = Duration::from_millis(100);
@@ -283,7 +267,7 @@ impl Http {
         let _ = node.started.set(Arc::clone(&broker));
         self.thread.first().spawn(async move {
             let samples = node.collector.samples.keep_taking(&broker);
-            let history = diagnostics::charts::run(&broker.parts, &node.view.others);
+            let history = ottla_diagnostics::charts::run(&broker.parts, &node.view.others);
             tokio::join!(biased; samples, history, node.broker_login.keep_trying(&broker));
         });
     }

@@ -6,6 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_client::{ClientSettings, LocalBroker};
+use ottla_network::{ConnectionInfo, ListenerInfo, Reply};
+use ottla_protocol::apis::ListenerKind;
+use ottla_protocol::{Chunk, Region};
+use ottla_system::sys::page_cache::run_blocking;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::runtime::Handle;
@@ -13,13 +19,6 @@ use tokio::task::JoinSet;
 
 use super::access::User;
 use crate::Started;
-use crate::broker::BrokerParts;
-use crate::client::{ClientSettings, LocalBroker};
-use crate::handlers;
-use crate::network::{ConnectionInfo, ListenerInfo, Reply};
-use crate::protocol::apis::ListenerKind;
-use crate::protocol::{Chunk, Region};
-use crate::sys::page_cache::run_blocking;
 
 /// Most bytes that one side of a connection has written and the other has not read.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -93,7 +92,8 @@ async fn serve(
     loop {
         let mut frame = vec![0; socket.read_u32().await? as usize];
         socket.read_exact(&mut frame).await?;
-        let chunks = match handlers::handle(&parts, Arc::clone(&session), frame.into()).await {
+        let chunks = match ottla_handlers::handle(&parts, Arc::clone(&session), frame.into()).await
+        {
             Reply::Answer(chunks) | Reply::AnswerThen(chunks, _) => chunks,
             Reply::Silence => continue,
             Reply::Close => return Ok(()),

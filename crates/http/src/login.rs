@@ -11,15 +11,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderMap};
+use ottla_network::Authenticator;
+use ottla_network::client::Security;
+use ottla_security::Principal;
+use ottla_security::tls::ServerTls;
 #[cfg(feature = "view")]
 use ottla_tools::schemas::RemoteRegistry;
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 
 use super::Started;
-use crate::network::client::Security;
-use crate::network::{Authenticator, Principal};
-use crate::security::tls::ServerTls;
-use crate::types::SortedMap;
 
 /// Maximum number of failed logins of one address in a [`WINDOW`]. Logins in progress count as failed,
 /// so it exceeds the number of requests that run at a time.
@@ -191,8 +192,9 @@ impl Failures {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     #[test]
     fn an_address_has_a_few_guesses_a_minute() {

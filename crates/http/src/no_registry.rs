@@ -3,8 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_network::Listener;
+
 use super::Started;
-use crate::network::Listener;
 
 #[derive(Debug)]
 pub enum BuiltIn {}

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use hyper::http::request;
+use ottla_broker::Broadcast;
 
 use super::login::Peer;
 use super::{Answer, HttpState, text};
-use crate::broker::Broadcast;
 
 #[derive(Default)]
 pub struct View {

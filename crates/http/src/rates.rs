@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ottla_metadata::raft::LogActivity;
+use ottla_system::sys::clock::sleep;
 use parking_lot::Mutex;
 
 use super::Started;
-use crate::raft::LogActivity;
-use crate::sys::clock::sleep;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Averages begin at the oldest sample, so they cover 30 to 40 seconds.

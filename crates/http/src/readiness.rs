@@ -3,12 +3,13 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use ottla_metadata::cluster::{ClusterImage, PartitionRegistration};
+use ottla_network::client::{LoginStatus, try_login};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, Sort as _};
+
 use super::Started;
-use crate::cluster::{ClusterImage, PartitionRegistration};
-use crate::network::client::{LoginStatus, try_login};
-use crate::sys::clock::{sleep, within};
-use crate::sys::watch;
-use crate::types::{BrokerId, Sort as _};
 
 /// Pause after a login that was accepted, and after any other result.
 const ACCEPTED_PAUSE: Duration = Duration::from_secs(10);
@@ -156,9 +157,11 @@ fn problem(
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::partition_record::PartitionRecord;
+    use ottla_protocol::messages::topic_record::TopicRecord;
+    use ottla_types::{Offset, TopicId};
+
     use super::*;
-    use crate::protocol::messages::{partition_record::PartitionRecord, topic_record::TopicRecord};
-    use crate::types::{Offset, TopicId};
 
     /// Replicas, ISR, adding replicas and leader.
     type Partition = (&'static [i32], &'static [i32], &'static [i32], i32);

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::http::request;
+use ottla_diagnostics::report::records::{Mark, Records};
+use ottla_diagnostics::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
+use ottla_security::acl::Operation;
+use ottla_types::BrokerId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -11,10 +15,6 @@ use super::login::Peer;
 use super::responses::Refusal;
 use super::slots::Slot;
 use super::{HttpState, access, hints};
-use crate::broker::authorizer::Operation;
-use crate::diagnostics::report::records::{Mark, Records};
-use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT, Inspector, MAX_TIMEOUT, WaitFailure};
-use crate::types::BrokerId;
 
 /// True for the paths of these routes.
 pub fn owns(path: &str) -> bool {

@@ -5,10 +5,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::clock::{Clock, within};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-
-use crate::sys::clock::{Clock, within};
 
 /// A fixed number of slots.
 pub struct Slots {
@@ -95,9 +94,10 @@ impl Drop for Slot {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::clock::{TimerClock, sleep};
+    use ottla_types::Timestamp;
+
     use super::*;
-    use crate::sys::clock::{TimerClock, sleep};
-    use crate::types::Timestamp;
 
     #[tokio::test(start_paused = true)]
     async fn a_newcomer_displaces_the_oldest_holder_after_its_grace_period() {

@@ -4,10 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::families::{Families, Label, Metric, label, partition_labels};
-use crate::broker::tiering::{TierFigures, TieredPartition, Tiering};
-use crate::types::SortedMap;
+use ottla_broker::tiering::{TierFigures, TieredPartition, Tiering};
 use ottla_tiering::stats::TopicStats;
+use ottla_types::SortedMap;
+
+use super::families::{Families, Label, Metric, label, partition_labels};
 
 const PREFIX: &str = "kafka_server_brokertopicmetrics";
 

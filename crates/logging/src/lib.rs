@@ -14,8 +14,6 @@ use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_system::sys;
-use ottla_types as types;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
@@ -27,7 +25,6 @@ use self::output::Output;
 pub use self::short::{EXPOSURE, ROUTINE, ShortLog};
 pub use self::style::Style;
 pub use self::warnings::RecentWarnings;
-pub use crate::types::Date;
 
 /// Global as the log is: the command line decides it, and [`init`] is public and has no arguments.
 static SHORTENS: AtomicBool = AtomicBool::new(false);

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_system::sys::clock::wall_now;
+use ottla_types::{Date, Timestamp};
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -10,8 +12,6 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::loggers::{logger_of, target_of};
-use crate::sys::clock::wall_now;
-use crate::types::{Date, Timestamp};
 
 /// The loggers that explain what clients do wrong. The first word of their lines is a label.
 pub const FINDINGS: [&str; 2] = ["hints", "refusals"];

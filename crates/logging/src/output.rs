@@ -10,11 +10,10 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::thread::{Priority, spawn};
+use ottla_types::text::is_unsafe;
 use parking_lot::{Condvar, Mutex};
 use tracing::warn;
-
-use crate::sys::thread::{Priority, spawn};
-use ottla_types::text::is_unsafe;
 
 /// Maximum size of the buffer.
 const LIMIT: usize = 1 << 20;

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_system::sys::clock::wall_now;
+use ottla_types::Date;
 use tracing::{Event, Level, Subscriber, dispatcher};
 use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::FormatFields as _;
@@ -14,8 +16,6 @@ use super::Style;
 use super::line::FINDINGS;
 use super::loggers::logger_of;
 use super::output::{Output, escaped};
-use crate::sys::clock::wall_now;
-use crate::types::Date;
 
 /// The `name:` of a line about a usual step, which the short log leaves out.
 pub const ROUTINE: &str = "routine";

@@ -3,7 +3,7 @@
 use std::env::var_os;
 use std::io::{self, IsTerminal as _};
 
-use crate::sys::os::terminal;
+use ottla_system::sys::os::terminal;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Style {

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_system::sys::clock::wall_now;
+use ottla_types::Timestamp;
 use parking_lot::Mutex;
 use tracing::{Event, Level, Subscriber, dispatcher};
 use tracing_subscriber::Layer;
@@ -11,8 +13,6 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::layer::Context;
 
 use super::output::escaped;
-use crate::sys::clock::wall_now;
-use crate::types::Timestamp;
 
 const MAX_LINES: usize = 100;
 const MAX_LINE_BYTES: usize = 1000;

@@ -6,12 +6,3 @@ pub mod cluster;
 pub mod controller;
 pub mod raft;
 pub mod replicated;
-
-use ottla_config as config;
-use ottla_network as network;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_storage::log;
-use ottla_system::sys;
-use ottla_types as types;

@@ -14,13 +14,16 @@
 //! New connections also wait while `max.connection.creation.rate` is exceeded. Those of an address above
 //! its `connection_creation_rate` are closed, except on the controller's listeners.
 
-use crate::sys::hash::{HashMap, HashSet};
-use crate::types::SortedMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_protocol::apis::ListenerKind;
+use ottla_security::quota::{AddressLimits, AddressQuota};
+use ottla_system::sys::clock::{Clock, SystemClock, sleep, within};
+use ottla_system::sys::hash::{HashMap, HashSet};
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
@@ -28,9 +31,6 @@ use tracing::{debug, info, warn};
 
 use super::ListenerInfo;
 use super::connection_rates::{ConnectionRates, RateLimits};
-use crate::protocol::apis::ListenerKind;
-use crate::security::quota::{AddressLimits, AddressQuota};
-use crate::sys::clock::{Clock, SystemClock, sleep, within};
 
 /// Maximum number of connections that are kept open for a while before they are refused.
 const MAX_THROTTLED: usize = 32;

@@ -8,9 +8,10 @@ use std::io::{self, Read as _};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use ottla_system::sys::os::process::open_proc;
+
 use super::ListenerInfo;
 use super::routes::Routes;
-use crate::sys::os::process::open_proc;
 
 /// Addresses from which Docker Desktop and Podman's virtual machine forward published ports. With the
 /// host's network, they are on one of the container's own.
@@ -165,9 +166,10 @@ fn read_routes() -> io::Result<Routes> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::apis::ListenerKind;
+
     use super::Placement::*;
     use super::*;
-    use crate::protocol::apis::ListenerKind;
 
     const OWN: &str = "192.0.2.7";
     const LOCAL: &str = "LOCALHOST";

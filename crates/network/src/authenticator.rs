@@ -9,18 +9,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_security::Principal;
+use ottla_security::sasl::{
+    Credentials, DelegationToken, Identity, Jwks, Mechanism, Now, Rejection, ScramCredential,
+    ScramHash, Server, Session, Step,
+};
+use ottla_system::sys::clock::{Clock, sleep};
+use ottla_system::sys::tasks::blocking;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::warn;
 
 use super::jwks::SigningKeys;
-use crate::security::Principal;
-use crate::security::sasl::{
-    Credentials, DelegationToken, Identity, Jwks, Mechanism, Now, Rejection, ScramCredential,
-    ScramHash, Server, Session, Step,
-};
-use crate::sys::clock::{Clock, sleep};
-use crate::sys::tasks::blocking;
 
 /// Maximum number of expensive checks at a time. They share the threads that wait for disks.
 const CHECKS: usize = 4;

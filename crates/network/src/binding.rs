@@ -5,11 +5,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::task::Poll;
 
+use ottla_system::sys::{os, resolver};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpStream;
 
 use super::listener::SocketSettings;
-use crate::sys::{os, resolver};
 
 pub(super) const ANY_IPV4: &str = "0.0.0.0";
 

@@ -14,11 +14,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_system::sys::os::MAPS_ARE_LAZY;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::frame_buffers::{FrameBuffer, FrameBuffers};
-use crate::sys::os::MAPS_ARE_LAZY;
 
 /// Maximum number of bytes in large frames of all connections.
 #[derive(Debug)]

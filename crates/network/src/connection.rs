@@ -22,8 +22,9 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use crate::sys::watch;
 use bytes::{Bytes, BytesMut};
+use ottla_system::sys::clock::{IdleTimer, sleep, within};
+use ottla_system::sys::watch;
 use thiserror::Error;
 use tracing::{debug, warn};
 
@@ -38,7 +39,6 @@ use super::{
     Authenticator, ConnectionInfo, Dispatcher, FollowUp, Mismatch, MismatchObserver, PendingReply,
     Reply, stopped,
 };
-use crate::sys::clock::{IdleTimer, sleep, within};
 
 /// Responses of more bytes are sent before the next request is processed.
 const COALESCED: usize = 64 * 1024;

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use ottla_protocol::apis::ListenerKind;
+use ottla_security::quota::TokenBucket;
+use ottla_types::SortedMap;
+
 use super::ListenerInfo;
-use crate::protocol::apis::ListenerKind;
-use crate::security::quota::TokenBucket;
-use crate::types::SortedMap;
 
 /// Connections per second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

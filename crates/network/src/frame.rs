@@ -219,9 +219,9 @@ mod tests {
         let frame = |len: i32| [&len.to_be_bytes()[..], &vec![7; len as usize]].concat();
         let corpus = [frame(8), frame(40), frame(900), [frame(9), frame(10)].concat()];
         let mut seed = 0;
-        crate::testing::fuzz::fuzz(3000, &corpus, |bytes| {
+        ottla_system::testing::fuzz::fuzz(3000, &corpus, |bytes| {
             seed += 1;
-            let random = crate::sys::random::Random::from_seed(seed);
+            let random = ottla_system::sys::random::Random::from_seed(seed);
             let (mut buffer, mut rest, mut taken) = (BytesMut::new(), bytes, 0);
             loop {
                 match take_front(&mut buffer, MAX) {

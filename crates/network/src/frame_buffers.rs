@@ -8,9 +8,8 @@ use std::io;
 use std::sync::Arc;
 
 use memmap2::{MmapMut, MmapOptions};
+use ottla_system::sys::{memory, os};
 use parking_lot::Mutex;
-
-use crate::sys::{memory, os};
 
 /// Minimum size of a buffer. Larger sizes are powers of two, so that a buffer can be reused for
 /// many frames.

@@ -12,10 +12,10 @@ use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use ottla_security::tls::{ClientTls, explain_io};
 use tokio::net::TcpStream;
 
 use super::client::{connect, encrypt};
-use crate::security::tls::{ClientTls, explain_io};
 
 /// Common web firewalls refuse requests without a `User-Agent`.
 pub(super) const AGENT: HeaderValue =

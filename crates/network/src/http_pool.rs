@@ -24,13 +24,13 @@ use hyper_util::client::legacy::connect::{
     CaptureConnection, Connected, Connection, capture_connection,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use ottla_security::tls::{ClientTls, explain_io};
+use ottla_system::sys::clock::within;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
 use super::client::{Pending, Socket, connect, encrypt};
 use super::http_client::AGENT;
-use crate::security::tls::{ClientTls, explain_io};
-use crate::sys::clock::within;
 
 /// The read buffer of a connection.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -312,11 +312,11 @@ impl Write for PooledSocket {
 #[cfg(test)]
 mod tests {
     use http_body_util::Full;
+    use ottla_system::sys::clock::sleep;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::sys::clock::sleep;
 
     #[tokio::test]
     async fn an_upload_that_the_server_does_not_read_frees_its_bytes() {

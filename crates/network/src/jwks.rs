@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_security::sasl::{Jwks, JwksSource};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::tasks::blocking;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::oauth;
-use crate::security::sasl::{Jwks, JwksSource};
-use crate::sys::clock::{sleep, within};
-use crate::sys::tasks::blocking;
 
 /// Minimum time between two requests for unknown keys, which any client can cause.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(10);

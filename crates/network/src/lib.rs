@@ -42,13 +42,6 @@ mod tls;
 mod tokens;
 mod turns;
 
-use ottla_protocol as protocol;
-use ottla_security as security;
-use ottla_system::sys;
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_types as types;
-
 use std::any::Any;
 use std::fmt;
 use std::future::Future;
@@ -57,11 +50,11 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::sys::watch;
 use bytes::Bytes;
-
-use crate::protocol::Chunk;
-use crate::protocol::apis::ListenerKind;
+use ottla_protocol::Chunk;
+use ottla_protocol::apis::ListenerKind;
+use ottla_security::Principal;
+use ottla_system::sys::watch;
 
 pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Placement};
@@ -76,7 +69,6 @@ pub use self::http_pool::{HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy};
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
 pub use self::tls::TlsAcceptor;
 pub use self::tokens::TokenRefresher;
-pub use crate::security::Principal;
 
 /// The listener that accepted a connection.
 #[derive(Debug)]

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_security::Principal;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::predecessor::once_free;
+use ottla_system::sys::{os, watch};
 use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -22,10 +25,7 @@ use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::stream::{self, Stream};
 use super::tls::TlsAcceptor;
-use super::{ConnectionInfo, Dispatcher, ListenerInfo, Principal, stopped};
-use crate::sys::clock::within;
-use crate::sys::os;
-use crate::sys::predecessor::once_free;
+use super::{ConnectionInfo, Dispatcher, ListenerInfo, stopped};
 
 /// Pause after the first failed attempt to accept while descriptors or memory are exhausted.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

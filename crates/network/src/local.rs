@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use crate::sys::resolver;
+use ottla_system::sys::resolver;
 
 /// The addresses of a host, if all of them belong to this computer. Blocks for the name lookup.
 pub fn addresses(host: &str) -> Option<Vec<IpAddr>> {

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_security::Principal;
+use ottla_security::sasl::{Failure, Gate, Session, Step};
+use ottla_system::sys::clock::within;
 use tracing::{debug, info, warn};
 
 use super::connection::{Connection, End};
 use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, take_front, take_raw_front};
-use super::{Authenticator, Mismatch, Principal, Reply, stopped};
-use crate::security::sasl::{Failure, Gate, Session, Step};
-use crate::sys::clock::within;
+use super::{Authenticator, Mismatch, Reply, stopped};
 
 /// Maximum time from the start of a login to its end.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);

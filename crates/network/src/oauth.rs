@@ -9,12 +9,12 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Uri};
+use ottla_security::sasl::{ClientLogin, Endpoint, LoginError, MAX_DOCUMENT_BYTES, TokenRequest};
+use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::{wall_now, within};
+use ottla_system::sys::tasks::blocking;
 
 use super::{HttpClient, HttpError};
-use crate::security::sasl::{ClientLogin, Endpoint, LoginError, MAX_DOCUMENT_BYTES, TokenRequest};
-use crate::security::tls::ClientTls;
-use crate::sys::clock::{wall_now, within};
-use crate::sys::tasks::blocking;
 
 /// The status and body of a response.
 type Response = (u16, Bytes);

@@ -7,16 +7,16 @@ use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use ottla_protocol::{Chunk, Region};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::os;
+use ottla_system::sys::page_cache::run_blocking;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::stream::Stream;
 use super::tls::TlsStream;
 use super::turns;
-use crate::protocol::{Chunk, Region};
-use crate::sys::clock::within;
-use crate::sys::os;
-use crate::sys::page_cache::run_blocking;
 
 /// Maximum number of slices in one system call.
 const SLICES: usize = 64;

@@ -71,8 +71,9 @@ fn address(hex: &str) -> Option<Ipv4Addr> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     const TABLE: &str = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\n\
                          eth0\t00000000\tFE0200C0\t0003\t0\t0\t0\t00000000\t0\n\

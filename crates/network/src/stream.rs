@@ -11,13 +11,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::os;
 use tokio::io::{AsyncReadExt as _, Interest};
 use tokio::net::TcpStream;
 
 use super::frame::UNCOUNTED_BYTES;
 use super::tls::TlsStream;
-use crate::sys::clock::sleep;
-use crate::sys::os;
 
 /// Interval between checks of a connection that is not read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

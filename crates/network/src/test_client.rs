@@ -6,9 +6,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::protocol::apis::Api;
-use crate::protocol::{Message, Reader, Writer};
+use ottla_protocol::apis::Api;
+use ottla_protocol::{Message, Reader, Writer};
 
 /// Maximum time to wait for a response.
 const PATIENCE: Duration = Duration::from_secs(60);

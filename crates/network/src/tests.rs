@@ -5,6 +5,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ottla_protocol::{Region, RegionFile};
+use ottla_system::sys::disk::{Disk, DiskFile, Open};
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::sys::thread::Priority;
+use ottla_system::sys::{self, page_cache, thread};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -12,12 +18,6 @@ use tokio::sync::Semaphore;
 
 use super::client::{Tcp, Transport as _};
 use super::*;
-use crate::protocol::{Region, RegionFile};
-use crate::sys::disk::{Disk, DiskFile, Open};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::page_cache;
-use crate::sys::real_disk::RealDisk;
-use crate::sys::thread::{self, Priority};
 
 /// Less than one of the announced frames needs.
 const BUDGET: usize = 64 << 20;

@@ -10,14 +10,14 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_security::sasl::{ClientLogin, LoginError, TokenRequest};
+use ottla_system::sys::clock::{SystemClock, sleep, wall_now, within};
+use ottla_system::sys::thread::{Priority, spawn};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::oauth::fetch_token;
-use crate::security::sasl::{ClientLogin, LoginError, TokenRequest};
-use crate::sys::clock::{SystemClock, sleep, wall_now, within};
-use crate::sys::thread::{Priority, spawn};
 
 /// The pause when all retries have failed, as in Kafka.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);

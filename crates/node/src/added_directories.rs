@@ -6,15 +6,16 @@
 
 use std::path::PathBuf;
 
+use ottla_config::NodeConfig;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_storage::log::file_names::META_PROPERTIES;
+use ottla_storage::log_manager::LogStore;
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::removal::Order;
+use ottla_types::{BrokerId, TopicPartition, directory};
+
 use super::StartError;
-use crate::cluster::{ClusterImage, directory};
-use crate::config::NodeConfig;
-use crate::log::file_names::META_PROPERTIES;
-use crate::log_manager::LogStore;
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::sys::disk::Disk;
-use crate::sys::removal::Order;
-use crate::types::{BrokerId, TopicPartition};
 
 /// The unformatted log directories of a broker whose metadata directory is formatted.
 pub fn find(node: &NodeConfig, disk: &dyn Disk) -> Vec<PathBuf> {
@@ -77,11 +78,12 @@ fn missing_sole_replica(
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::Config;
+    use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+
     use super::*;
-    use crate::config::Config;
     use crate::open_storage;
     use crate::storage::Platform;
-    use crate::sys::memory_disk::{Fault, MemoryDisk};
 
     #[test]
     fn a_start_that_fails_while_formatting_leaves_no_directory_formatted() {

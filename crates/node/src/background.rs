@@ -4,11 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::clock::{Clock, sleep};
+use ottla_system::sys::tasks::DiskTask;
+use ottla_system::sys::thread::Priority;
 use tokio::sync::{Notify, oneshot};
-
-use crate::sys::clock::{Clock, sleep};
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
 
 /// A periodic job.
 pub struct Job {
@@ -91,8 +90,9 @@ async fn work_off(jobs: Vec<Job>, clock: Arc<dyn Clock>, mut stopped: oneshot::R
 mod tests {
     use std::sync::mpsc;
 
+    use ottla_system::sys::clock::SystemClock;
+
     use super::*;
-    use crate::sys::clock::SystemClock;
 
     #[test]
     fn jobs_run_at_their_intervals_until_they_are_stopped() {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::other_replicas::OtherReplicas;
+use ottla_config::keys;
+use ottla_config::topic::cleaner_limits;
+use ottla_storage::log::compaction::cleaner::Pace;
+use ottla_system::sys::clock::{Clock, sleep};
+use ottla_system::sys::tasks::between_steps;
+use ottla_types::TopicPartition;
 use tracing::info;
 
 use super::background::Background;
-use crate::broker::BrokerParts;
-use crate::broker::other_replicas::OtherReplicas;
-use crate::config::keys;
-use crate::config::topic::cleaner_limits;
-use crate::log::compaction::cleaner::Pace;
-use crate::sys::clock::{Clock, sleep};
-use crate::sys::tasks::between_steps;
-use crate::types::TopicPartition;
 
 /// Period over which a rate of bytes is measured, as in Kafka.
 const RATE_PERIOD: Duration = Duration::from_millis(300);

@@ -8,7 +8,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_broker::seed::is_loading;
+use ottla_broker::{BrokerParts, advertised, failure_detection, members};
+use ottla_config::listeners::Endpoint;
+use ottla_config::{Config, RuntimeConfig, keys, seed};
+use ottla_diagnostics::hints;
+use ottla_metadata::cluster::{ClusterImage, features};
+use ottla_metadata::controller::{ControllerCloser, RegisterBroker};
+use ottla_network::{Admissions, Dispatcher, Listener};
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::watch;
+use ottla_types::Offset;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::warn;
@@ -26,18 +37,6 @@ use super::{
     StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
     unsupported,
 };
-use crate::broker::members;
-use crate::broker::seed::is_loading;
-use crate::broker::{BrokerParts, advertised, failure_detection};
-use crate::cluster::{ClusterImage, features};
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, RuntimeConfig, keys, seed};
-use crate::controller::{ControllerCloser, RegisterBroker};
-use crate::diagnostics::hints;
-use crate::log_manager::LogStore;
-use crate::network::{Admissions, Dispatcher, Listener};
-use crate::sys::clock::within;
-use crate::types::Offset;
 
 /// How long a new cluster waits for brokers that have started together with this one.
 pub const GATHERING_TIMEOUT: Duration = Duration::from_secs(8);

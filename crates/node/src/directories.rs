@@ -5,16 +5,15 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage};
+use ottla_metadata::controller::{AssignReplicas, Controller, DirectoryAssignment};
+use ottla_partition::moves::ReportDirectory;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::sleep;
+use ottla_types::{BrokerId, TopicPartition};
 use tokio::runtime::Handle;
 use tracing::{debug, warn};
-
-use crate::cluster::records::level;
-use crate::cluster::{ClusterDelta, ClusterImage};
-use crate::controller::{AssignReplicas, Controller, DirectoryAssignment};
-use crate::log_manager::LogStore;
-use crate::partition::moves::ReportDirectory;
-use crate::sys::clock::sleep;
-use crate::types::{BrokerId, TopicPartition};
 
 /// Pause after the first failed attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -84,7 +83,7 @@ async fn try_assign(
     Ok(all)
 }
 
-/// Reports single replicas that move: see [`crate::partition::moves`].
+/// Reports single replicas that move: see [`ottla_partition::moves`].
 pub fn reporter(controller: Controller, node: BrokerId, runtime: Handle) -> Box<ReportDirectory> {
     Box::new(move |topic_id, partition, directory| {
         let (heard, receiver) = mpsc::channel();

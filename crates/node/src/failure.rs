@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::sys::watch;
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::controller::Controller;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::watch;
+use ottla_types::DirectoryId;
 use tracing::error;
-
-use crate::cluster::records::level;
-use crate::controller::Controller;
-use crate::log_manager::LogStore;
-use crate::types::DirectoryId;
 
 /// The first fatal failure. Cheap to clone.
 #[derive(Clone, Debug)]

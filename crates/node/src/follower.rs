@@ -11,15 +11,14 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::sys::watch;
+use ottla_config::RuntimeConfig;
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ConfigResource, Settings};
+use ottla_system::sys::tasks::DiskTask;
+use ottla_system::sys::thread::Priority;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, Offset};
 use tokio::sync::oneshot;
 use tracing::warn;
-
-use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, Settings};
-use crate::config::RuntimeConfig;
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
-use crate::types::{BrokerId, Offset};
 
 /// Applies the difference between two images.
 pub type Apply = dyn FnMut(&ClusterDelta, &ClusterImage) + Send;

@@ -1,9 +1,9 @@
 //! Finds what the metadata log holds and this node ignores: settings without effect, and ACLs and
 //! tokens that its settings do not enable. `[P]`
 
-use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, ResourceType};
-use crate::config::{Config, Scope, ignored, seed};
-use crate::types::SortedSet;
+use ottla_config::{Config, Scope, ignored, seed};
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ConfigResource, ResourceType};
+use ottla_types::SortedSet;
 
 /// Maximum number of warnings about settings, because clients can store any key for a broker.
 const MAX_SETTINGS: usize = 500;
@@ -73,8 +73,9 @@ fn owner(config: &Config, resource: &ConfigResource) -> Option<(Scope, String)> 
 mod tests {
     use std::sync::Arc;
 
+    use ottla_types::BrokerId;
+
     use super::*;
-    use crate::types::BrokerId;
 
     #[test]
     fn stored_settings_and_acls_without_effect_get_one_warning() {

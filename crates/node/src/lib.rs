@@ -35,33 +35,19 @@ pub mod unsupported;
 
 use std::sync::Arc;
 
-use ottla_broker as broker;
-use ottla_broker::metrics;
-use ottla_config as config;
-use ottla_coordinator as coordinator;
-use ottla_diagnostics as diagnostics;
-use ottla_metadata::{cluster, controller, raft};
-use ottla_network as network;
-use ottla_partition as partition;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_security as security;
-use ottla_storage::{log, log_manager};
-use ottla_system::sys;
-use ottla_types as types;
+use ottla_config::Config;
+use ottla_network::client::Tcp;
+use ottla_network::{Listener, Serving, Shared};
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::sys::descriptors;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::real_disk::RealDisk;
 use tracing::info;
 
 pub use self::start_error::{StartError, StartFailure};
 use self::storage::Platform;
 use self::transports::SecureTransports;
-use crate::config::Config;
-use crate::log_manager::LogStore;
-use crate::network::client::Tcp;
-use crate::network::{Listener, Serving, Shared};
-use crate::sys::clock::SystemClock;
-use crate::sys::descriptors;
-use crate::sys::random::Random;
-use crate::sys::real_disk::RealDisk;
 
 /// The real disk, clock and network.
 pub fn system_platform() -> Platform {

@@ -16,19 +16,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_broker::{BrokerParts, advertised};
+use ottla_config::listeners::Endpoint;
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
+use ottla_protocol::ErrorCode;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, DirectoryId, Offset};
 use tracing::{info, warn};
-
-use crate::broker::{BrokerParts, advertised};
-use crate::cluster::records::level;
-use crate::cluster::{self, ClusterImage};
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, keys};
-use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
-use crate::log_manager::LogStore;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, DirectoryId, Offset};
 
 /// The states of a broker, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

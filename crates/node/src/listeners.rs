@@ -4,25 +4,24 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::tls::Tls;
+use ottla_config::images::compose;
+use ottla_config::listeners::{Endpoint, SecurityProtocol, parse_ip_overrides};
+use ottla_config::{Config, Key, keys};
+use ottla_network::{
+    Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
+    Shared, SocketSettings, TlsAcceptor, http_limits,
+};
+use ottla_protocol::apis::ListenerKind;
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::{memory, resolver};
 use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::authorizer::check_principal_builder;
 use super::storage::open_files;
 use super::{StartError, StartFailure};
-use crate::broker::BrokerParts;
-use crate::broker::tls::Tls;
-use crate::config::images::compose;
-use crate::config::listeners::{Endpoint, SecurityProtocol, parse_ip_overrides};
-use crate::config::{Config, Key, keys};
-use crate::network::http_limits;
-use crate::network::{
-    Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
-    Shared, SocketSettings, TlsAcceptor,
-};
-use crate::protocol::apis::ListenerKind;
-use crate::sys::hash::HashMap;
-use crate::sys::{memory, resolver};
 
 /// Memory for large requests if `queued.max.request.bytes` sets no limit. Kafka has no limit then
 /// and can run out of memory.
@@ -252,8 +251,9 @@ fn unsigned(value: i32) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::certificates::Authority;
+
     use super::*;
-    use crate::testing::certificates::Authority;
 
     #[test]
     fn connection_limit_overrides_with_unknown_hosts_are_ignored() {

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_config::keys;
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ConfigResource};
+use ottla_network::Admissions;
+use ottla_types::TopicPartition;
 use tokio::runtime::Handle;
 use tracing::warn;
-
-use crate::broker::BrokerParts;
-use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource};
-use crate::config::keys;
-use crate::network::Admissions;
-use crate::types::TopicPartition;
 
 use super::failure::Failure;
 use super::follower::{Follower, apply_settings};

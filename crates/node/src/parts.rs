@@ -3,32 +3,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
-use tokio::runtime::Handle;
-use uuid::Uuid;
-
-use crate::broker::events::Observer;
-use crate::broker::faults::FaultState;
-use crate::broker::members::Members;
-use crate::broker::share::persister::Persister;
-use crate::broker::tiering::Tiering;
-use crate::broker::{
+use ottla_broker::events::Observer;
+use ottla_broker::faults::FaultState;
+use ottla_broker::members::Members;
+use ottla_broker::metrics::RequestMetrics;
+use ottla_broker::share::persister::Persister;
+use ottla_broker::tiering::Tiering;
+use ottla_broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
     ProducerIds, Quotas, RefusedFirstBatches,
 };
-use crate::cluster::ClusterImage;
-use crate::config::{Config, RuntimeConfig, keys};
-use crate::controller::Controller;
-use crate::coordinator::group::GroupConfig;
-use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
-use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
-use crate::diagnostics::Diagnostics;
-use crate::log_manager::LogStore;
-use crate::metrics::RequestMetrics;
-use crate::partition::moves::{MoveLimits, Moves};
-use crate::partition::replication::isr_requests::IsrRequests;
-use crate::partition::table::{PartitionTable, Surroundings};
-use crate::types::BrokerId;
+use ottla_config::{Config, RuntimeConfig, keys};
+use ottla_coordinator::group::GroupConfig;
+use ottla_coordinator::transaction::{TransactionConfig, TransactionMachine};
+use ottla_coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
+use ottla_diagnostics::Diagnostics;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::Controller;
+use ottla_partition::moves::{MoveLimits, Moves};
+use ottla_partition::replication::isr_requests::IsrRequests;
+use ottla_partition::table::{PartitionTable, Surroundings};
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::watch;
+use ottla_types::BrokerId;
+use tokio::runtime::Handle;
+use uuid::Uuid;
 
 use super::storage::{self, Platform};
 use super::{directories, replication};

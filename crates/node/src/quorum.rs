@@ -4,6 +4,24 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_config::images::DEFAULT_CLUSTER_ID;
+use ottla_config::listeners::Endpoint;
+use ottla_config::rules::SettingRules;
+use ottla_config::{Config, NodeConfig, RuntimeConfig, keys};
+use ottla_metadata::controller;
+use ottla_metadata::controller::bootstrap::{Levels, format_metadata, levels};
+use ottla_metadata::controller::{
+    Controller, ControllerCloser, ControllerOptions, ControllerStart, PartitionLimits, Serving,
+    SnapshotRules, TokenSettings,
+};
+use ottla_metadata::raft::{
+    KRAFT_VERSIONS, MetadataLogOptions, PeerSettings, ReplicaKey, Retention, Timeouts, Voter,
+    VoterEndpoint, VoterSet,
+};
+use ottla_storage::log_manager::LogStore;
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_storage::log_manager::unused::check_unused;
+use ottla_types::{BrokerId, DirectoryId, uuid_text};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -11,22 +29,6 @@ use uuid::Uuid;
 use super::quorum_servers::{bootstrap_servers, other_controller};
 use super::storage::Platform;
 use super::{StartError, replication};
-use crate::config::images::DEFAULT_CLUSTER_ID;
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, NodeConfig, RuntimeConfig, keys};
-use crate::controller::bootstrap::{Levels, format_metadata, levels};
-use crate::controller::{
-    self, Controller, ControllerCloser, ControllerOptions, ControllerStart, PartitionLimits,
-    Serving, SettingRules, SnapshotRules, TokenSettings,
-};
-use crate::log_manager::LogStore;
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::log_manager::unused::check_unused;
-use crate::raft::{
-    KRAFT_VERSIONS, MetadataLogOptions, PeerSettings, ReplicaKey, Retention, Timeouts, Voter,
-    VoterEndpoint, VoterSet,
-};
-use crate::types::{BrokerId, DirectoryId, uuid_text};
 
 /// True if the configuration names no other node.
 pub fn is_alone(config: &Config) -> bool {
@@ -249,13 +251,14 @@ fn unsigned(value: i64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::Sources;
+    use ottla_network::client::Tcp;
+    use ottla_system::sys::clock::ManualClock;
+    use ottla_system::sys::memory_disk::MemoryDisk;
+    use ottla_system::sys::random::Random;
+    use ottla_types::Timestamp;
+
     use super::*;
-    use crate::config::Sources;
-    use crate::network::client::Tcp;
-    use crate::sys::clock::ManualClock;
-    use crate::sys::memory_disk::MemoryDisk;
-    use crate::sys::random::Random;
-    use crate::types::Timestamp;
 
     #[test]
     fn a_node_is_a_quorum_of_its_own_unless_others_are_configured() {

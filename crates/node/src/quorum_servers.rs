@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, NodeConfig, keys};
-use crate::network::client::Transport;
+use ottla_config::listeners::Endpoint;
+use ottla_config::{Config, NodeConfig, keys};
+use ottla_network::client::Transport;
 
 type Address = (String, u16);
 
@@ -67,8 +67,9 @@ fn is_same_name(one: &str, other: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_network::client::{Channel, Pending};
+
     use super::*;
-    use crate::network::client::{Channel, Pending};
 
     /// A computer that is called `alias`.
     #[derive(Debug)]

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, LeaderRecoveryState};
+use ottla_metadata::controller::{AlterPartition, AlteredPartition};
+use ottla_partition::isr::IsrAnswer;
+use ottla_partition::replicas::NO_BROKER_EPOCH;
+use ottla_partition::replication::isr_requests::{IsrAnswers, IsrRequest};
+use ottla_partition::replication::{FetchSettings, ReplicaFetchers};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::BrokerId;
+
 use super::storage::Platform;
-use crate::broker::BrokerParts;
-use crate::cluster::{ClusterDelta, ClusterImage, LeaderRecoveryState};
-use crate::config::{Config, keys};
-use crate::controller::{AlterPartition, AlteredPartition};
-use crate::partition::isr::IsrAnswer;
-use crate::partition::replicas::NO_BROKER_EPOCH;
-use crate::partition::replication::isr_requests::{IsrAnswers, IsrRequest};
-use crate::partition::replication::{FetchSettings, ReplicaFetchers};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
 
 /// The fetchers of this node, which begin with its metadata.
 pub fn fetchers(config: &Config, platform: &Platform) -> ReplicaFetchers {

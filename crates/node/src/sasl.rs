@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::{ClusterImage, Security};
+use ottla_network::{Authenticator, Listener, LoginSettings, StoredUsers};
+use ottla_security::Principal;
+use ottla_security::sasl::{
+    ClientLogin, DelegationToken, Mechanism, ScramCredential, ScramHash, Server, SettingsError,
+};
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::sys::watch;
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::StartError;
 use super::core::Core;
-use crate::cluster::{ClusterImage, Security};
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::config::{Config, keys};
-use crate::network::{Authenticator, Listener, LoginSettings, StoredUsers};
-use crate::security::Principal;
-use crate::security::sasl::{
-    ClientLogin, DelegationToken, Mechanism, ScramCredential, ScramHash, Server, SettingsError,
-};
-use crate::sys::clock::SystemClock;
-use crate::sys::watch;
-use crate::types::SortedMap;
 
 /// Keys that Kafka reads only with the prefix of a listener and a mechanism.
 const OF_ONE_MECHANISM: [&str; 4] = [

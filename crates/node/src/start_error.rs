@@ -3,15 +3,14 @@
 use std::io;
 use std::path::PathBuf;
 
+use ottla_broker::tls::ListenerTlsError;
+use ottla_metadata::controller::ControllerStartError;
+use ottla_metadata::controller::bootstrap::FormatError;
+use ottla_network::BindError;
+use ottla_protocol::ApiError;
+use ottla_storage::log_manager::StoreError;
+use ottla_storage::log_manager::meta_properties::MetaPropertiesError;
 use thiserror::Error;
-
-use crate::broker::tls::ListenerTlsError;
-use crate::controller::ControllerStartError;
-use crate::controller::bootstrap::FormatError;
-use crate::log_manager::StoreError;
-use crate::log_manager::meta_properties::MetaPropertiesError;
-use crate::network::BindError;
-use crate::protocol::ApiError;
 
 /// Why a broker does not start. The message tells the user what to do.
 #[derive(Debug, Error)]

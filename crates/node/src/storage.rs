@@ -3,26 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::tiering::RemoteStore;
+use ottla_config::{Config, RuntimeConfig, keys, topic};
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, is_internal_topic};
+use ottla_network::client::Transport;
+use ottla_storage::log::LogConfig;
+use ottla_storage::log_manager::{Known, LogStore, StoreError, StoreOptions};
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::file_rules::FileRules;
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::random::Random;
+use ottla_tiering::record::METADATA_TOPIC;
+use ottla_types::{BrokerId, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use super::background::Job;
 use super::transports::SecureTransports;
-use crate::broker::tiering::RemoteStore;
-use crate::cluster::records::level;
-use crate::cluster::{ClusterImage, ConfigResource, is_internal_topic};
-use crate::config::{Config, RuntimeConfig, keys, topic};
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::log::LogConfig;
-use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
-use crate::network::client::Transport;
-use crate::sys::clock::Clock;
-use crate::sys::disk::Disk;
-use crate::sys::file_rules::FileRules;
-use crate::sys::hash::HashMap;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, TopicId, TopicPartition};
-use ottla_tiering::record::METADATA_TOPIC;
 
 /// Maximum number of files that stay open without being in use.
 const OPEN_FILES: usize = 32_768;

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use ottla_system::testing::{attempts, certificates, fuzz};
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::{Faults, faults_of};
+use ottla_broker::tls::Tls;
+use ottla_config::Config;
+use ottla_network::test_client::Client;
+use ottla_network::{Admissions, ConnectionInfo, PendingReply, Serving};
+use ottla_protocol::apis::ListenerKind;
+use ottla_system::sys::thread::Runtimes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::core::{Core, Membership};
 use super::{listeners, open_storage, serve, system_platform};
-use crate::broker::BrokerParts;
-use crate::broker::faults::{Faults, faults_of};
-use crate::broker::tls::Tls;
-use crate::config::Config;
-use crate::network::test_client::Client;
-use crate::network::{Admissions, ConnectionInfo, PendingReply, Serving};
-use crate::protocol::apis::ListenerKind;
-use crate::sys::thread::Runtimes;
 
 /// What a [`Node`] runs.
 pub trait Process {
@@ -150,8 +149,8 @@ impl<P: Process> Node<P> {
         let entries = std::fs::read_dir(self.directory.path().join("data").join(partition));
         for entry in entries.unwrap() {
             let file = std::fs::File::open(entry.unwrap().path()).unwrap();
-            crate::sys::os::files::sync(&file).unwrap();
-            crate::sys::os::evict(&file);
+            ottla_system::sys::os::files::sync(&file).unwrap();
+            ottla_system::sys::os::evict(&file);
         }
     }
 

@@ -3,14 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::tiering::RemoteStore;
+use ottla_config::{Config, tiering};
 #[cfg(feature = "tiered-storage")]
 use tracing::{info, warn};
 
 use super::StartError;
 use super::background::Background;
-use crate::broker::BrokerParts;
-use crate::broker::tiering::RemoteStore;
-use crate::config::{Config, tiering};
 
 /// The store in a broker's settings, if tiering is on. It need not be reachable.
 pub fn open_store(config: &Config) -> Result<Option<RemoteStore>, StartError> {

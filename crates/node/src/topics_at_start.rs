@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_config::{Config, keys};
+use ottla_metadata::controller::{Controller, CreateTopic, CreateTopics, Results};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::clock::{sleep, within};
 use tracing::{info, warn};
 
 use super::StartError;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::config::{Config, keys};
-use crate::controller::{Controller, CreateTopic, CreateTopics, Results};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::sys::clock::{sleep, within};
 
 /// Pause before the controller is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);

@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
+use ottla_broker::tls::Tls;
+use ottla_config::Config;
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::listeners::SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
+use ottla_network::client::{SecureTransport, Security, Transport};
+use ottla_security::tls::ClientTls;
 use tracing::{info, warn};
 
 use super::quorum_servers::other_controller;
 use super::storage::Platform;
 use super::{StartError, sasl};
-use crate::broker::tls::Tls;
-use crate::config::Config;
-use crate::config::listeners::SecurityProtocol::{self, Plaintext, SaslPlaintext, SaslSsl, Ssl};
-use crate::network::client::{SecureTransport, Security, Transport};
-use crate::security::tls::ClientTls;
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";

@@ -9,30 +9,31 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_config::{Config, tiering};
+use ottla_metadata::cluster::records::MetadataRecord;
+use ottla_metadata::cluster::{
+    ClusterDelta, ClusterImage, ConfigResource, ResourceType, Settings, features,
+};
+use ottla_metadata::raft::read_stored;
+use ottla_protocol::Message as _;
+use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
+use ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord;
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::end_transaction_record::EndTransactionRecord;
+use ottla_protocol::messages::feature_level_record::FeatureLevelRecord;
+use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_storage::log::checkpoint_text::decode_offsets;
+use ottla_storage::log::file_names::{
+    FileKind, LOG_START_CHECKPOINT, METADATA_LOG, Phase, REMOTE_LOG_INDEX_CACHE, SegmentFile,
+};
+use ottla_system::sys::disk::{Disk, read_small_file};
+use ottla_tiering::record::METADATA_TOPIC;
+use ottla_types::Offset;
 use tracing::debug;
 
 use super::StartError;
 use super::failure::Failure;
-use crate::cluster::records::MetadataRecord;
-use crate::cluster::{
-    ClusterDelta, ClusterImage, ConfigResource, ResourceType, Settings, features,
-};
-use crate::config::{Config, tiering};
-use crate::log::checkpoint_text::decode_offsets;
-use crate::log::file_names::{
-    FileKind, LOG_START_CHECKPOINT, METADATA_LOG, Phase, REMOTE_LOG_INDEX_CACHE, SegmentFile,
-};
-use crate::protocol::Message as _;
-use crate::protocol::messages::{
-    abort_transaction_record::AbortTransactionRecord,
-    begin_transaction_record::BeginTransactionRecord, config_record::ConfigRecord,
-    end_transaction_record::EndTransactionRecord, feature_level_record::FeatureLevelRecord,
-    remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
-};
-use crate::raft::read_stored;
-use crate::sys::disk::{Disk, read_small_file};
-use crate::types::Offset;
-use ottla_tiering::record::METADATA_TOPIC;
 
 /// Maximum number of topics that a message names.
 const MAX_NAMES: usize = 10;

@@ -6,16 +6,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_records::append_plan::{AppendOrigin, AppendPlan, ValidateError};
+use ottla_records::validate::{AppendRules, ProducedBatch, validate};
+use ottla_storage::log::{AppendInfo, LogError, ProducerContext, VerificationGuard};
+use ottla_system::sys::tasks;
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::task::JoinHandle;
 
 use super::role::{PartitionState, min_in_sync};
 use super::{Partition, PartitionError};
-use crate::log::LogError;
-use crate::log::{AppendInfo, ProducerContext, VerificationGuard};
-use crate::records::append_plan::{AppendOrigin, AppendPlan, ValidateError};
-use crate::records::validate::{AppendRules, ProducedBatch, validate};
-use crate::sys::tasks;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// Which replicas must have records before the producer is answered: `acks` of a Produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

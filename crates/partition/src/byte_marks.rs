@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::Offset;
+use ottla_types::Offset;
 
 /// Maximum number of batches. Above it neighbours are merged, whose bytes then count when the end
 /// of the last one is reached.

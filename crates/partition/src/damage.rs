@@ -3,14 +3,15 @@
 
 use std::io;
 
+use ottla_storage::log::damage::Trust;
+use ottla_storage::log::damage::check::{are_sound, check_segment};
+use ottla_storage::log::{LogError, ReadError, Ticket};
+use ottla_storage::log_manager::LogHolder;
+use ottla_system::sys::page_cache::{CacheMiss, OnMiss};
+use ottla_types::{BrokerId, Offset};
+
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
-use crate::log::damage::Trust;
-use crate::log::damage::check::{are_sound, check_segment};
-use crate::log::{LogError, ReadError, Ticket};
-use crate::log_manager::LogHolder;
-use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::types::{BrokerId, Offset};
 
 /// Number of bytes that are examined where a follower is stuck. It asks for as many by default.
 const SUSPECT_BYTES: usize = 1 << 20;

@@ -7,10 +7,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::types::SortedMap;
 
 /// A fetch that waits in the queues of one or more partitions.
 #[derive(Debug, Default)]

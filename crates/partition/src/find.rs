@@ -1,14 +1,15 @@
 //! Finds batches and aborted transactions, in the log or in remote segments.
 
+use ottla_storage::log::damage::Trust;
+use ottla_storage::log::{AbortSearch, AbortedTransaction, LogSlice, ReadError};
+use ottla_system::sys::page_cache::{CacheMisses, OnMiss};
+use ottla_types::Offset;
+
 use super::role::PartitionState;
-use super::{CacheMisses, Partition, PartitionError};
-use crate::log::damage::Trust;
-use crate::log::{AbortSearch, AbortedTransaction, LogSlice, ReadError};
-use crate::sys::page_cache::OnMiss;
-use crate::types::Offset;
+use super::{Partition, PartitionError};
 
 impl Partition {
-    /// Finds batches as [`crate::log::Log::read`] does. `None` if something was added to `misses`,
+    /// Finds batches as [`ottla_storage::log::Log::read`] does. `None` if something was added to `misses`,
     /// which can be the check of a segment that the read does not trust.
     pub(super) fn find_batches(
         &self,

@@ -6,14 +6,14 @@
 //! are, and the offsets that the follower adopts: high watermark and log start.
 
 use bytes::Bytes;
+use ottla_records::batch::batches;
+use ottla_storage::log::{AppendError, LogError};
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError, Position};
-use crate::log::{AppendError, LogError};
-use crate::records::batch::batches;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::{Finding, Order};
-use crate::types::{LeaderEpoch, Offset};
 
 /// What a leader has answered to a fetch of one partition.
 #[derive(Clone, Debug)]

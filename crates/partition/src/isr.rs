@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::replicas::{Follower, NO_BROKER_EPOCH, Replicas};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// A requested change of the ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -67,18 +67,13 @@ mod tests;
 pub mod traffic;
 pub mod waiters;
 
-use ottla_metadata::cluster;
-use ottla_network as network;
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_storage::{log, log_manager};
-use ottla_system::sys;
-use ottla_tiering as tiering;
-use ottla_types as types;
-
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use ottla_storage::log::{AppendError, Log, LogConfig, LogError, ReadError};
+use ottla_storage::log_manager::LogHolder;
+use ottla_system::sys::clock::Clock;
+use ottla_types::{BrokerId, Offset, TopicPartition};
 use parking_lot::Mutex;
 
 pub use self::append::{Acks, Appended, CommitError, LeaderOffset, Syncing};
@@ -93,11 +88,6 @@ pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
 use self::traffic::{Traffic, TrafficCounter};
-use crate::log::{AppendError, Log, LogConfig, LogError, ReadError};
-use crate::log_manager::LogHolder;
-use crate::sys::clock::Clock;
-pub use crate::sys::page_cache::CacheMisses;
-use crate::types::{BrokerId, Offset, TopicPartition};
 
 /// One partition's replica on this broker.
 #[derive(Debug)]
@@ -185,7 +175,7 @@ pub enum PartitionError {
     MovedToRemote,
     /// The records are in remote storage, and not in memory.
     #[error(transparent)]
-    Remote(#[from] tiering::read::RemoteError),
+    Remote(#[from] ottla_tiering::read::RemoteError),
     /// The batch is invalid.
     #[error(transparent)]
     Append(#[from] AppendError),

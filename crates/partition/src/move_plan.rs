@@ -4,7 +4,7 @@
 //! diverge, reads and appends what it lacks, and starts over when the log no longer has the records
 //! that come next.
 
-use crate::types::{DirectoryId, LeaderEpoch, Offset};
+use ottla_types::{DirectoryId, LeaderEpoch, Offset};
 
 /// The state of the log that is copied.
 #[derive(Clone, Copy, Debug)]

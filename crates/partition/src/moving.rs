@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_storage::log::damage::Trust;
+use ottla_storage::log::{AppendError, Log, LogSlice, Ticket};
+use ottla_storage::log_manager::{FutureLog, LogStore};
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::tasks::between_steps;
+use ottla_types::{DirectoryId, LeaderEpoch, Offset, TopicId};
 
 use super::move_plan::{Copied, Source, Step, change, next_step, restart_at};
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
-use crate::log::damage::Trust;
-use crate::log::{AppendError, Log, LogSlice, Ticket};
-use crate::log_manager::{FutureLog, LogStore};
-use crate::sys::removal::Order;
-use crate::sys::tasks::between_steps;
-use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicId};
 
 /// The progress of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,17 +4,18 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_storage::log::producers::ProducerEntry;
+use ottla_storage::log::{
+    AbortSearch, AbortedTransaction, LogSlice, OffsetFor, OffsetSpec, TimeSearch,
+    TimestampAndOffset,
+};
+use ottla_system::sys::page_cache::{CacheMisses, OnMiss, run_blocking};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, ProducerId, SortedSet};
+
 use super::replicas::FollowerFetch;
 use super::role::{PartitionState, Role, min_in_sync};
 use super::waiters::{FetchWaiter, Isolation};
 use super::{Partition, PartitionError};
-use crate::log::producers::ProducerEntry;
-use crate::log::{
-    AbortSearch, AbortedTransaction, LogSlice, OffsetFor, OffsetSpec, TimeSearch,
-    TimestampAndOffset,
-};
-use crate::sys::page_cache::{CacheMisses, OnMiss, run_blocking};
-use crate::types::{BrokerId, LeaderEpoch, Offset, ProducerId, SortedSet};
 
 /// Number of loads during a lookup by time; usually there is one for each segment.
 const LOOKUP_RETRIES: usize = 10_000;

@@ -5,24 +5,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_storage::log::epochs::Epochs;
+use ottla_storage::log::tiered::{RemoteState, SegmentUpload};
+use ottla_storage::log::{
+    AbortSearch, AbortedTransaction, LogConfig, LogSlice, OffsetSpec, Ticket, TimestampAndOffset,
+    first_record_from,
+};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::page_cache::{CacheMisses, run_blocking};
+use ottla_tiering::history::LogOutline;
+use ottla_tiering::plan::LocalSegment;
+use ottla_tiering::read::{Download, RemoteError, RemoteLog, RemoteRead};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::MutexGuard;
 use tokio::sync::Notify;
 
 use super::role::{PartitionState, Role};
-use super::{CacheMisses, LookupError, OffsetQuestion, Partition, PartitionError};
-use crate::log::Ticket;
-use crate::log::epochs::Epochs;
-use crate::log::tiered::{RemoteState, SegmentUpload};
-use crate::log::{
-    AbortSearch, AbortedTransaction, LogConfig, LogSlice, OffsetSpec, TimestampAndOffset,
-    first_record_from,
-};
-use crate::sys::clock::within;
-use crate::sys::page_cache::run_blocking;
-use crate::tiering::history::LogOutline;
-use crate::tiering::plan::LocalSegment;
-use crate::tiering::read::{Download, RemoteError, RemoteLog, RemoteRead};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use super::{LookupError, OffsetQuestion, Partition, PartitionError};
 
 /// Maximum time of a wait for remote records that has no limit of its own.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -242,7 +241,7 @@ impl Partition {
         if is_same { Ok(state) } else { Err(PartitionError::NotLeaderOrFollower) }
     }
 
-    /// See [`Log::restore_first_epochs`](crate::log::Log::restore_first_epochs). Waits for the disk.
+    /// See [`Log::restore_first_epochs`](ottla_storage::log::Log::restore_first_epochs). Waits for the disk.
     pub fn restore_first_epochs(&self, view: &TieredView) -> Result<bool, PartitionError> {
         Ok(self.lock_as_in(view)?.log.restore_first_epochs()?)
     }
@@ -289,7 +288,7 @@ impl Partition {
         Ok(self.state.lock().log.largest_timestamp(base)?)
     }
 
-    /// See [`Log::begin_upload`](crate::log::Log::begin_upload). Waits for the disk.
+    /// See [`Log::begin_upload`](ottla_storage::log::Log::begin_upload). Waits for the disk.
     pub fn begin_upload(
         &self,
         view: &TieredView,

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::types::{BrokerId, Offset, SortedMap};
+use ottla_types::{BrokerId, Offset, SortedMap};
 
 /// The broker epoch of a follower that has not sent any.
 pub const NO_BROKER_EPOCH: i64 = -1;

@@ -5,8 +5,9 @@
 //! metadata show that one may have less than it has said: it is new, has restarted or lost its log,
 //! or follows another leader. That cancels a compaction that relies on it.
 
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::{Partition, Position};
-use crate::types::{LeaderEpoch, Offset};
 
 /// See the module. It is not stored, so it is 0 after a start.
 #[derive(Clone, Copy, Debug, Default)]

@@ -12,6 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_storage::log::{Log, LogError};
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::byte_marks::ByteMarks;
 use super::isr::{IsrAnswer, IsrChange};
 use super::remote::Tier;
@@ -19,8 +22,6 @@ use super::replicas::{ActiveBrokers, Assignment, Replicas};
 use super::replicated_end::ReplicatedEnd;
 use super::waiters::{Growth, OffsetWaiters, Watchers};
 use super::{Partition, PartitionError};
-use crate::log::{Log, LogError};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The leadership of a partition according to the metadata log.
 #[derive(Clone, Debug)]

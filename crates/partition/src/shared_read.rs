@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_storage::log::{AbortSearch, AbortedSet, FileSlice, ListedBatch};
+use ottla_system::sys::page_cache::{CacheMiss, CacheMisses};
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::fetch_queue::FetchQueue;
 use super::waiters::Isolation;
-use super::{CacheMisses, Limits, Partition, PartitionError};
-use crate::log::{AbortSearch, AbortedSet, FileSlice, ListedBatch};
-use crate::sys::page_cache::CacheMiss;
-use crate::types::{LeaderEpoch, Offset};
+use super::{Limits, Partition, PartitionError};
 
 /// Consecutive batches of one segment.
 #[derive(Debug)]

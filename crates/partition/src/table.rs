@@ -9,21 +9,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_metadata::cluster::{
+    ChangedPartition, ClusterDelta, ClusterImage, LeaderRecoveryState, PartitionRegistration,
+    ResourceType, SharedMap, Topic,
+};
+use ottla_storage::log::{LogConfig, LogError};
+use ottla_storage::log_manager::{DirectoryChoice, LogHolder, LogStore};
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::removal::Order;
+use ottla_types::{BrokerId, TopicId, TopicPartition, directory};
 use parking_lot::Mutex;
 
 use super::replicas::{ActiveBrokers, Assignment};
 use super::role::Leadership;
 use super::traffic::Traffic;
 use super::{Partition, PartitionFigures};
-use crate::cluster::{
-    ChangedPartition, ClusterDelta, ClusterImage, LeaderRecoveryState, PartitionRegistration,
-    ResourceType, SharedMap, Topic, directory,
-};
-use crate::log::{LogConfig, LogError};
-use crate::log_manager::{DirectoryChoice, LogHolder, LogStore};
-use crate::sys::clock::Clock;
-use crate::sys::removal::Order;
-use crate::types::{BrokerId, TopicId, TopicPartition};
 
 /// Returns the current settings for the logs of a topic.
 pub type LogConfigs = dyn Fn(&ClusterImage, &str) -> LogConfig + Send + Sync;
@@ -521,13 +521,14 @@ fn leadership(
 
 #[cfg(test)]
 mod tests {
+    use ottla_storage::log_manager::StoreOptions;
+    use ottla_storage::log_manager::meta_properties::MetaProperties;
+    use ottla_system::sys::clock::ManualClock;
+    use ottla_system::sys::memory_disk::MemoryDisk;
+    use ottla_system::sys::random::Random;
+    use ottla_types::{DirectoryId, Timestamp};
+
     use super::*;
-    use crate::log_manager::StoreOptions;
-    use crate::log_manager::meta_properties::MetaProperties;
-    use crate::sys::clock::ManualClock;
-    use crate::sys::memory_disk::MemoryDisk;
-    use crate::sys::random::Random;
-    use crate::types::{DirectoryId, Timestamp};
 
     const LOCAL: BrokerId = BrokerId(1);
 

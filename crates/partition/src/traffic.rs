@@ -3,9 +3,10 @@
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_records::append_plan::ErrorKind;
+use ottla_storage::log::{AppendError, LogError, ReadError};
+
 use super::PartitionError;
-use crate::log::{AppendError, LogError, ReadError};
-use crate::records::append_plan::ErrorKind;
 
 /// Requests, records and bytes since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

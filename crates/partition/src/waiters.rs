@@ -14,11 +14,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_types::Offset;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::fetch_queue::FetchQueue;
-use crate::types::Offset;
 
 /// Up to which offset a reader can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,7 @@
 //! and the errors of the check. `[P]`
 
 use bytes::Bytes;
-
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::batch::{
     BatchError, BatchHeader, BatchView, HEADER_LEN, STAMP_LEN, TimestampType, stamp,

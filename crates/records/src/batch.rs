@@ -24,7 +24,7 @@
 //! No length is trusted: every access is checked, and nothing is allocated.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::compression::Codec;
 use super::crc::{Crc32c, crc32c};

@@ -1,8 +1,7 @@
 //! Builds record batches, for coordinators, the metadata log, compaction and recompression. `[P]`
 
 use bytes::Bytes;
-
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::batch::{Attributes, BatchHeader, HEADER_LEN, MAGIC_V2, TimestampType};
 use super::compression::{Compression, CompressionError, compress};

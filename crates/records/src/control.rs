@@ -4,8 +4,7 @@
 //! depends on the type. In partitions, a control batch has one record.
 
 use bytes::Bytes;
-
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::batch::BatchView;
 use super::batch_builder::{BatchBuilder, BatchOptions};

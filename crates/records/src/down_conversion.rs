@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use crate::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 use super::append_plan::ValidateError;
 use super::batch::{BatchView, MAGIC_V2, TimestampType, batches};

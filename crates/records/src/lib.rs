@@ -18,5 +18,3 @@ mod snappy;
 mod tests;
 mod up_conversion;
 pub mod validate;
-
-use ottla_types as types;

@@ -18,7 +18,7 @@
 use std::borrow::Cow;
 use std::io::Read as _;
 
-use crate::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 use super::append_plan::{BatchProblem, ValidateError};
 use super::batch::{Attributes, BatchError, BatchHeader, BatchView, LOG_OVERHEAD, TimestampType};

@@ -55,11 +55,12 @@ fn convert(outer: &BatchView<'_>) -> Result<Bytes, ValidateError> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::{Offset, Timestamp};
+
     use super::*;
     use crate::batch::batches;
     use crate::compression::{Codec, Compression};
     use crate::down_conversion::DownConverter;
-    use crate::types::{Offset, Timestamp};
 
     #[test]
     fn offsets_keep_the_gaps_of_compaction() {

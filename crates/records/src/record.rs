@@ -14,7 +14,7 @@
 //! Varints use zig-zag encoding. Key, value and headers are slices of the batch.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use crate::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 use super::batch::{BatchHeader, TimestampType};
 
@@ -501,6 +501,7 @@ mod tests {
 
     use bytes::Bytes;
     use kafka_protocol::records as theirs;
+    use ottla_types::{ProducerEpoch, ProducerId};
     use proptest::prelude::*;
 
     use super::super::batch::BatchView;
@@ -508,7 +509,6 @@ mod tests {
     use super::super::compression::{Codec, Compression, decompress};
     use super::super::record_stream::RecordStream;
     use super::*;
-    use crate::types::{ProducerEpoch, ProducerId};
 
     type Pair = (Vec<u8>, Option<Vec<u8>>);
 

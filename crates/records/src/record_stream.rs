@@ -4,7 +4,7 @@
 
 use std::io::{self, BufRead, Read as _};
 
-use crate::types::Timestamp;
+use ottla_types::Timestamp;
 
 use super::batch::{BatchHeader, TimestampType};
 use super::record::{RecordError, RecordOutline, short_record, unzigzag_32, unzigzag_64};

@@ -3,7 +3,7 @@
 //! The rules are those of Kafka 3.9: a set has one wrapper, or any number of uncompressed messages
 //! of one format. Its offsets are ignored, because clients have filled them in many ways.
 
-use crate::types::Timestamp;
+use ottla_types::Timestamp;
 
 use super::append_plan::{BatchFacts, BatchProblem, PlannedBatch, ValidateError};
 use super::batch::{BatchHeader, BatchView, TimestampType};

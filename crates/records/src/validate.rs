@@ -16,8 +16,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-
-use crate::types::{LeaderEpoch, ProducerId, Timestamp};
+use ottla_types::{LeaderEpoch, ProducerId, Timestamp};
 
 use super::append_plan::{
     AppendOrigin, AppendPlan, BatchFacts, BatchProblem, GivenBatches, PlannedBatch, RecordProblem,

@@ -8,26 +8,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_broker::BrokerParts;
+use ottla_client::fetch::Aborted;
+use ottla_network::test_client::{decode, encode};
+use ottla_network::{ConnectionInfo, ListenerInfo, Reply};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::{AbortedTransaction, FetchResponse, PartitionData};
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_protocol::{Chunk, Message, Records};
+use ottla_records::batch::batches;
+use ottla_records::compression::stored_records;
+use ottla_records::record;
+use ottla_security::Principal;
+use ottla_system::sys::clock::{Clock, within};
 
 use super::excuses::Excuse;
 use super::model::{Kind, Place, Record};
-use crate::broker::BrokerParts;
-use crate::client::fetch::Aborted;
-use crate::handlers;
-use crate::network::test_client::{decode, encode};
-use crate::network::{ConnectionInfo, ListenerInfo, Principal, Reply};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{AbortedTransaction, FetchResponse, PartitionData};
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::protocol::{Chunk, Message, Records};
-use crate::records::batch::batches;
-use crate::records::compression::stored_records;
-use crate::records::record;
-use crate::sys::clock::{Clock, within};
 
 /// How long a client waits for an answer before it closes the connection.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -94,7 +94,9 @@ pub async fn answer(
     info: Arc<ConnectionInfo>,
     frame: Bytes,
 ) -> Option<Bytes> {
-    let Reply::Answer(chunks) = handlers::handle(&parts, info, frame).await else { return None };
+    let Reply::Answer(chunks) = ottla_handlers::handle(&parts, info, frame).await else {
+        return None;
+    };
     let mut bytes = BytesMut::new();
     for chunk in chunks {
         match chunk {

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use crate::testing::fuzz;
+use ottla_system::testing::fuzz;
 
 /// An enum whose variants are counted by their names.
 macro_rules! counted {

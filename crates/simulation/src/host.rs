@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::network::client::Tcp;
-use crate::node::storage::Platform;
-use crate::sys::clock::Clock;
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::random::Random;
-use crate::types::Timestamp;
+use ottla_network::client::Tcp;
+use ottla_node::storage::Platform;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::random::Random;
+use ottla_types::Timestamp;
 
 /// The wall clock at the beginning.
 pub const START: Timestamp = Timestamp(1_700_000_000_000);

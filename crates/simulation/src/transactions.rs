@@ -4,6 +4,25 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use ottla_protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+};
+use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_protocol::messages::end_txn_request::EndTxnRequest;
+use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::clients::{Batch, GROUP, PARTITIONS, Surroundings, fetch_offset};
@@ -12,25 +31,6 @@ use super::excuses::Excuse;
 use super::model::{
     Kind, Model, Outcome, Place, RECORDS_PER_TRANSACTION, TRANSACTIONAL, TransactionId,
 };
-use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
-use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
-use crate::protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
-};
-use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use crate::protocol::messages::end_txn_request::EndTxnRequest;
-use crate::protocol::messages::end_txn_response::EndTxnResponse;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
-use crate::protocol::{ErrorCode, Str};
-use crate::types::Timestamp;
 
 /// `transaction.timeout.ms` of the producers.
 const TIMEOUT_MS: i32 = 20_000;

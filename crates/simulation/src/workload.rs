@@ -1,9 +1,10 @@
 //! Which records the producers write, and where.
 
+use ottla_system::sys::random::Random;
+use ottla_types::Timestamp;
+
 use super::clients::PARTITIONS;
 use super::model::{Kind, Place, Record, TRANSACTIONAL};
-use crate::sys::random::Random;
-use crate::types::Timestamp;
 
 /// A compacted partition that gets single records of equal size, and neither tombstones nor markers. So
 /// its segments often have the same size before and after a compaction.

@@ -1,16 +1,15 @@
 //! A directory as a store. The library writes `NAME#NUMBER`, syncs and renames it, and syncs the folders.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
+use ottla_system::sys::os::files;
+use ottla_system::sys::page_cache::run_blocking;
 use tokio::sync::Mutex;
 
 use crate::backend::unless_missing;
-use crate::sys::os::files;
-use crate::sys::page_cache::run_blocking;
 
 pub struct Directory {
     pub files: LocalFileSystem,

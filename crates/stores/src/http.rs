@@ -14,11 +14,11 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use ottla_network::{HttpPool, HttpPoolError, HttpPoolSettings};
+use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::within;
 
-use crate::network::{HttpPool, HttpPoolError, HttpPoolSettings};
 use crate::progress::Progress;
-use crate::security::tls::ClientTls;
-use crate::sys::clock::within;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response that is not a range of an object.

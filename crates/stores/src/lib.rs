@@ -15,9 +15,4 @@ mod store;
 mod tests;
 mod worker;
 
-use ottla_network as network;
-use ottla_security as security;
-use ottla_system::sys;
-use ottla_types as types;
-
 pub use self::settings::StoreSettings;

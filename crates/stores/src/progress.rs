@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use object_store::client::{HttpError, HttpRequestBody};
+use ottla_system::sys::clock::within;
 use tokio::sync::Notify;
-
-use crate::sys::clock::within;
 
 /// The longest time in which a request neither sends nor receives.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -82,9 +81,9 @@ impl Body for WatchedBody {
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
+    use ottla_system::sys::clock::sleep;
 
     use super::*;
-    use crate::sys::clock::sleep;
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_upload_goes_on_and_a_stalled_one_ends() {

@@ -7,8 +7,8 @@ use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::types::SortedMap;
-use crate::types::file_url::file_of_url;
+use ottla_types::SortedMap;
+use ottla_types::file_url::file_of_url;
 
 const CHUNK_BYTES: u64 = 4 << 20;
 /// The smallest part that S3 and GCS accept. Each upload holds one part in memory.

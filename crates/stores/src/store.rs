@@ -8,14 +8,14 @@ use std::{env, io};
 use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, GetOptions, MultipartUpload};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::object_store::ObjectStore;
+use ottla_system::sys::page_cache::run_blocking;
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore};
 
 use crate::backend::{Backend, Variables};
 use crate::settings::StoreSettings;
-use crate::sys::clock::within;
-use crate::sys::disk::DiskFile;
-use crate::sys::object_store::ObjectStore;
-use crate::sys::page_cache::run_blocking;
 use crate::worker::Worker;
 
 /// Memory for the parts of all uploads. One larger part has it to itself.

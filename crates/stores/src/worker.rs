@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::object_store::{ObjectStore, StoreCall};
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::thread;
+use ottla_system::sys::thread::Priority;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::store::Store;
-use crate::sys::disk::DiskFile;
-use crate::sys::object_store::{ObjectStore, StoreCall};
-use crate::sys::removal::Order;
-use crate::sys::thread::{self, Priority};
 
 /// For files and DNS. They inherit the priority, and end when idle.
 const BLOCKING_THREADS: usize = 8;

@@ -7,5 +7,3 @@ pub mod properties;
 pub mod sys;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-
-use ottla_types as types;

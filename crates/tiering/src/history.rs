@@ -6,10 +6,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::log::epochs::Epochs;
+use ottla_storage::log::epochs::Epochs;
+use ottla_types::{Offset, Sort as _};
+
 use crate::record::RemoteSegment;
 use crate::table::SegmentTable;
-use crate::types::{Offset, Sort as _};
 
 /// The offsets and epochs of a replica.
 #[derive(Clone, Debug)]

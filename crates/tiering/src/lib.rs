@@ -31,9 +31,3 @@ pub mod stats;
 pub mod table;
 #[cfg(test)]
 mod tests;
-
-use ottla_protocol as protocol;
-use ottla_records as records;
-use ottla_storage::log;
-use ottla_system::sys;
-use ottla_types as types;

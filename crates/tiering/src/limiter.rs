@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use ottla_system::sys::clock::{Clock, within};
+use ottla_types::pace::MovePace;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::sys::clock::{Clock, within};
-use crate::types::pace::MovePace;
 
 /// A waiting call looks at changed limits after this time.
 const RECHECK: Duration = Duration::from_secs(1);

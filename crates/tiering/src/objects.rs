@@ -8,12 +8,12 @@
 
 use std::ops::Range;
 
+use ottla_records::crc::crc32c;
+use ottla_types::uuid_text;
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::record::RemoteSegment;
-use crate::records::crc::crc32c;
-use crate::types::uuid_text;
 
 /// Maximum size of a manifest that is read.
 pub const MAX_MANIFEST_BYTES: u64 = 1 << 20;

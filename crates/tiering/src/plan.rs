@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_storage::log::{LogConfig, TieringConfig};
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Timestamp};
+
 use crate::history::{History, LogOutline, shared_end};
-use crate::log::{LogConfig, TieringConfig};
 use crate::record::{RemoteSegment, SegmentState};
-use crate::sys::removal::Order;
 use crate::table::SegmentTable;
-use crate::types::{Offset, Timestamp};
 
 /// A segment on the leader's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

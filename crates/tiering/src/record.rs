@@ -7,16 +7,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use uuid::Uuid;
-
-use crate::log::epochs::Epochs;
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     remote_log_segment_metadata_record as added,
     remote_log_segment_metadata_update_record as updated,
 };
-use crate::protocol::{EncodeError, Message as _, Reader, Writer};
-use crate::sys::removal::{Finding, Order};
-use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, uuid_text};
+use ottla_protocol::{EncodeError, Message as _, Reader, Writer};
+use ottla_storage::log::epochs::Epochs;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, uuid_text};
+use uuid::Uuid;
 
 /// The name of the topic.
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_types::{Offset, SortedMap};
 use uuid::Uuid;
 
 use crate::record::{Event, RemoteSegment, SegmentState};
-use crate::types::{Offset, SortedMap};
 
 /// A segment whose deletion has not finished.
 #[derive(Clone, Debug)]

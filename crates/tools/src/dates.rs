@@ -4,9 +4,7 @@ use jiff::SpanRelativeTo;
 use jiff::civil::DateTime;
 use jiff::fmt::temporal::SpanParser;
 use jiff::tz::Offset;
-
-use crate::types::Date;
-use crate::types::Timestamp;
+use ottla_types::{Date, Timestamp};
 
 /// Milliseconds since 1970 of `2026-01-31T23:59:59.999`, optionally followed by `Z`, `+02`, `+0200`
 /// or `+02:00`. The default is UTC. As in Java, numbers need no leading zeros, and the last one
@@ -118,8 +116,9 @@ impl DateFormat {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     #[test]
     fn times_are_read_as_kafka_reads_them() {

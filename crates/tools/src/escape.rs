@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::types::text::is_unsafe;
+use ottla_types::text::is_unsafe;
 
 /// Appends bytes as text, with escapes such as `\n` and `\x1b` for all that is not printable.
 pub fn append_visible(bytes: &[u8], out: &mut Vec<u8>) {
@@ -116,7 +116,7 @@ mod tests {
         };
         let sample = b"\x1b[2J\"\xc3\xa4\"\n\xc2\x9b\xff\x7f".to_vec();
         assert_eq!(visible(&sample), r#"\x1b[2J"ä"\n\xc2\x9b\xff\x7f"#);
-        crate::testing::fuzz::fuzz(500, &[sample], |bytes| {
+        ottla_system::testing::fuzz::fuzz(500, &[sample], |bytes| {
             assert!(!visible(bytes).contains(char::is_control));
         });
     }

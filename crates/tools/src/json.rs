@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use ottla_types::{Sort as _, TopicPartition};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use crate::Failure;
 use crate::text_file::read_text;
-use crate::types::{Sort as _, TopicPartition};
 
 /// A partition in such a file.
 #[derive(Clone, Debug, Deserialize)]

@@ -39,17 +39,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::{Args, Command, Parser};
-
-use ottla_client as client;
-use ottla_config as config;
-use ottla_metadata::{controller, raft};
-use ottla_network as network;
-use ottla_protocol as protocol;
-use ottla_storage::{log, log_manager};
-#[cfg(test)]
-use ottla_system::testing;
-use ottla_system::{properties, sys};
-use ottla_types as types;
+use ottla_client::{Client, ClientError};
+use ottla_config::listeners::SecurityProtocol;
+use ottla_network::client::Security;
+use ottla_types::{JavaTrim as _, KAFKA_VERSION};
 
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};
@@ -60,10 +53,6 @@ pub use self::security::scram::scram_upsertion;
 pub use self::storage::format::format_storage;
 use self::syntax::{Entry, Given, Syntax, entry, run};
 pub use self::topics::empty::why_not_emptied;
-use crate::client::{Client, ClientError};
-use crate::config::listeners::SecurityProtocol;
-use crate::network::client::Security;
-use crate::types::{JavaTrim as _, KAFKA_VERSION};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
@@ -237,7 +226,7 @@ fn read_properties(path: &Path) -> Result<Properties, Failure> {
 
 /// At once, because it explains why a file is not found.
 fn warn_of_paths(text: &str) {
-    for (line, warning) in properties::path_warnings(text) {
+    for (line, warning) in ottla_system::properties::path_warnings(text) {
         let _ = writeln!(io::stderr(), "Warning: line {line}: {warning}");
     }
 }
@@ -245,7 +234,7 @@ fn warn_of_paths(text: &str) {
 fn parse_properties(text: &str) -> Properties {
     let text = &client_config::librdkafka::escape_backslashes(text);
     warn_of_paths(text);
-    properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
+    ottla_system::properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
 }
 
 /// Properties of the form KEY=VALUE; a missing value is empty.
@@ -281,13 +270,13 @@ fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) 
 
 /// Lets SIGINT, SIGTERM and SIGHUP ask the client to stop, instead of ending the process.
 fn stop_on_signals(client: &Client) -> io::Result<()> {
-    sys::signals::store_in(&client.stop_flag())
+    ottla_system::sys::signals::store_in(&client.stop_flag())
 }
 
 /// Ends the process as the signal in a client's stop flag would have, if there is one.
 fn end_if_signalled(stop: &AtomicUsize) -> io::Result<()> {
     let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) else { return Ok(()) };
-    sys::signals::end_as(signal)
+    ottla_system::sys::signals::end_as(signal)
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
@@ -380,7 +369,7 @@ pub fn client_settings(
     env: &[(String, String)],
     servers: &str,
     client_id: &str,
-) -> Result<(client::ClientSettings, Vec<String>), String> {
+) -> Result<(ottla_client::ClientSettings, Vec<String>), String> {
     let mut config = ClientConfig::new(properties);
     config.env = env.to_vec();
     config.settings(Servers::Brokers(servers), client_id).map_err(|error| error.to_string())

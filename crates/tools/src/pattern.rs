@@ -68,8 +68,9 @@ fn posix_class(text: &str) -> Option<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     #[test]
     fn names_match_as_a_whole() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::sys::clock::{Clock, SystemClock};
-use crate::sys::os::terminal;
+use ottla_system::sys::clock::{Clock, SystemClock};
+use ottla_system::sys::os::terminal;
 
 /// Work that ends sooner shows nothing.
 const DELAY: Duration = Duration::from_secs(1);

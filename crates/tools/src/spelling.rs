@@ -207,8 +207,9 @@ fn add_default(
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     fn tool(name: &str) -> Command {
         crate::commands().find(|command| command.get_name() == name).unwrap()

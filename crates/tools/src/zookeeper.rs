@@ -3,17 +3,17 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Sources, java_options};
+use ottla_network::client::Tcp;
 use ottla_security::credentials::parse_password;
 use ottla_security::sasl::{ScramCredential, ScramHash, random_salt};
+use ottla_system::sys::clock::{SystemClock, sleep, within};
+use ottla_types::SortedMap;
 use ottla_zookeeper::client::{Ensemble, Error, Session};
 use ottla_zookeeper::{brokers, users};
 
 use crate::Failure;
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Sources, java_options};
-use crate::network::client::Tcp;
-use crate::sys::clock::{SystemClock, sleep, within};
-use crate::types::SortedMap;
 
 /// The tools that take the option. `cub kafka-ready` uses the first.
 pub const TOOLS: [&str; 4] = ["broker-api-versions", "configs", "reassign-partitions", "topics"];

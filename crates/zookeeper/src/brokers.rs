@@ -1,10 +1,10 @@
 //! The running brokers: ephemeral nodes in `/brokers/ids`, in Kafka's format.
 
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::client::{Error, Mode, Session};
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::types::Timestamp;
 
 const PATH: &str = "/brokers/ids";
 const CONTROLLER: &str = "/controller";

@@ -29,15 +29,6 @@ mod volume;
 
 use std::sync::Arc;
 
-use ottla_config as config;
-use ottla_metadata::{cluster, controller, raft};
-use ottla_network as network;
-use ottla_protocol as protocol;
-use ottla_security as security;
-use ottla_storage::{log, log_manager};
-use ottla_system::{properties, sys};
-use ottla_types as types;
-
 pub use self::presence::{Node, Presence};
 pub use self::start::prepare;
 
@@ -47,10 +38,10 @@ type Address = (String, u16);
 /// What is used of the computer. Tests replace each part.
 #[derive(Clone)]
 pub struct Environment {
-    pub disk: Arc<dyn sys::disk::Disk>,
-    pub clock: Arc<dyn sys::clock::Clock>,
-    pub random: sys::random::Random,
-    pub transport: Arc<dyn network::client::Transport>,
+    pub disk: Arc<dyn ottla_system::sys::disk::Disk>,
+    pub clock: Arc<dyn ottla_system::sys::clock::Clock>,
+    pub random: ottla_system::sys::random::Random,
+    pub transport: Arc<dyn ottla_network::client::Transport>,
 }
 
 /// The last resort in errors.

@@ -4,15 +4,15 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_config::images::DEFAULT_CLUSTER_ID;
+use ottla_network::client::Pending;
+use ottla_system::sys::clock::sleep;
+use ottla_types::uuid_text;
 use tracing::warn;
 
 use crate::client::{Ensemble, Error, Mode, Session, Tree};
-use crate::config::Config;
-use crate::config::images::DEFAULT_CLUSTER_ID;
-use crate::network::client::Pending;
 use crate::roster::{self, Cluster, Member, Roster, Standing};
-use crate::sys::clock::sleep;
-use crate::types::uuid_text;
 use crate::volume::OldData;
 use crate::{Environment, START_AFRESH, brokers, metadata, settings};
 

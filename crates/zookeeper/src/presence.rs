@@ -6,22 +6,23 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_config::listeners::Endpoint;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::Amend;
+use ottla_network::client::{Channel, Pending, Transport};
+use ottla_system::sys::clock;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::disk::DiskLock;
+use ottla_system::sys::tasks::blocking;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
 use crate::client::{Ensemble, Error, Session};
-use crate::cluster::ClusterImage;
-use crate::config::Config;
-use crate::config::listeners::Endpoint;
-use crate::controller::Amend;
 use crate::metadata::{Completion, Provisional};
-use crate::network::client::{Channel, Pending, Transport};
 use crate::roster::{self, Roster, Standing};
-use crate::sys::clock::{self, within};
-use crate::sys::disk::DiskLock;
-use crate::sys::tasks::blocking;
 use crate::{Environment, brokers, metadata, volume};
 
 /// Less than the delay after which a broker with an empty volume founds a cluster.

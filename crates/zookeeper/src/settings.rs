@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_config::zookeeper::{CONNECT, CONNECTION_TIMEOUT, SET_ACL};
+use ottla_config::{Config, keys};
+
 use crate::Address;
 use crate::client::{Ensemble, Error};
-use crate::config::zookeeper::{CONNECT, CONNECTION_TIMEOUT, SET_ACL};
-use crate::config::{Config, keys};
 
 /// The wait for a ZooKeeper that does not seem to exist.
 const SHORT_WAIT: Duration = Duration::from_secs(4);

@@ -3,21 +3,22 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_config::Config;
+use ottla_config::zookeeper::{CONNECT, IMPORT_PREFIX};
+use ottla_metadata::cluster::records::MetadataRecord;
+use ottla_metadata::controller::bootstrap;
+use ottla_metadata::controller::bootstrap::Levels;
+use ottla_metadata::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use ottla_network::client::Pending;
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_storage::log_manager::unused::check_unused;
+use ottla_system::sys::file_rules::FileRules;
+use ottla_types::BrokerId;
 use tracing::{info, warn};
 
-use crate::cluster::records::MetadataRecord;
-use crate::config::Config;
-use crate::config::zookeeper::{CONNECT, IMPORT_PREFIX};
-use crate::controller::bootstrap::{self, Levels};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::log_manager::unused::check_unused;
 use crate::meeting::{Admission, Meeting};
 use crate::metadata::{self, Import};
-use crate::network::client::Pending;
-use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::roster::Standing;
-use crate::sys::file_rules::FileRules;
-use crate::types::BrokerId;
 use crate::volume::{self, Contents, OldData, Staging};
 use crate::{Environment, Presence, START_AFRESH, settings};
 

@@ -1,8 +1,9 @@
 //! Where a cluster is reached and keeps its data, for a person at a terminal.
 
+use ottla_config::Config;
+use ottla_logging::{ShortLog, Style};
+
 use super::layout::Layout;
-use crate::config::Config;
-use crate::logging::{ShortLog, Style};
 use crate::node::banner::{first_command, http_page};
 use crate::server::program;
 

@@ -16,6 +16,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_diagnostics::report::MAX_TIMEOUT;
+use ottla_http::faults::{MAX_BODY_BYTES, check_site};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::os::ChildSignal;
+use ottla_types::Sort as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -25,12 +30,6 @@ use super::ledger::{Ledger, node_id};
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
 use super::{pages, report};
-use crate::diagnostics::report::MAX_TIMEOUT;
-use crate::http;
-use crate::http::faults::{MAX_BODY_BYTES, check_site};
-use crate::sys::clock::{sleep, within};
-use crate::sys::os::ChildSignal;
-use crate::types::Sort as _;
 
 const NODE_ACTIONS: [&str; 4] = ["kill-node", "pause-node", "resume-node", "restart-node"];
 
@@ -110,7 +109,9 @@ impl Control {
                 Err(refusal) => Err(refusal),
             },
             ("GET", "/hints") => pages::hints(&self.processes, &request.into_parts().0).await,
-            (_, path) if http::report::owns(path) => self.report(request.into_parts().0).await,
+            (_, path) if ottla_http::report::owns(path) => {
+                self.report(request.into_parts().0).await
+            }
             // In a task of its own, so that a client that disconnects leaves nothing half done.
             _ => tokio::spawn(self.respond(request)).await.unwrap_or_else(failed),
         };
@@ -348,7 +349,7 @@ fn with_own_choices(refusal: Refusal, segments: &[&str]) -> Refusal {
     let own = match segments {
         _ if refusal.status != StatusCode::NOT_FOUND => return refusal,
         // It is the action's group or topic that is missing.
-        ["actions", name] if http::faults::ACTIONS.iter().any(|it| it.0 == *name) => {
+        ["actions", name] if ottla_http::faults::ACTIONS.iter().any(|it| it.0 == *name) => {
             return refusal;
         }
         ["actions", _] => NODE_ACTIONS.join(", "),

@@ -7,16 +7,16 @@ use std::path::PathBuf;
 
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::{as_log_dir, may_write_unasked};
+use ottla_config::listeners::parse_address;
+use ottla_config::seed::has_schemas;
+use ottla_config::{Key, keys};
+use ottla_network::is_port_taken;
+use ottla_system::sys::predecessor::once_free;
+use ottla_system::sys::random::Random;
 
 use super::Arguments;
 use crate::command_line::CommandError;
-use crate::config::listeners::parse_address;
-use crate::config::seed::has_schemas;
-use crate::config::{Key, keys};
-use crate::network::is_port_taken;
 use crate::node::local::ReservedPorts;
-use crate::sys::predecessor::once_free;
-use crate::sys::random::Random;
 
 /// Distance between the port for clients and that for controllers.
 const CONTROLLER_PORTS: u16 = 1000;

@@ -9,11 +9,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 use serde_json::{Value, json};
 
 use super::peer::{Caller, Refusal};
 use super::processes::Processes;
-use crate::types::{Sort as _, SortedMap, SortedSet};
 
 const RULES: &str = "/faults/rules";
 

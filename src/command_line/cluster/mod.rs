@@ -23,6 +23,10 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ottla_config::keys;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::os::IS_WINDOWS;
+use ottla_system::sys::signals::Signals;
 use tokio::net::TcpListener;
 
 use self::control::Control;
@@ -30,12 +34,8 @@ use self::layout::Layout;
 use self::processes::{Processes, State};
 use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
-use crate::config::keys;
 use crate::node::local::{OWN_KEYS, check_replicas};
 use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
-use crate::sys::clock::{sleep, within};
-use crate::sys::os::IS_WINDOWS;
-use crate::sys::signals::Signals;
 
 const NOT_ON_WINDOWS: &str = "`ottla cluster` is not available on Windows. Start one node with \
                               `ottla`, or run the cluster in WSL or Docker.";

@@ -5,12 +5,12 @@ use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, LOCATION};
 use hyper::http::request;
 use hyper::{Method, Response, StatusCode};
+use ottla_http::faults::check_site;
+use ottla_types::Sort as _;
 use serde_json::{Value, json};
 
 use super::peer::{self, Caller, Refusal};
 use super::processes::Processes;
-use crate::http::faults::check_site;
-use crate::types::Sort as _;
 
 const NO_NODE: &str = "No node of the cluster is running.";
 

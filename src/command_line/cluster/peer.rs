@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode};
+use ottla_config::listeners::parse_address;
+use ottla_network::client::{NodeClient, Tcp, connect};
+use ottla_network::{HttpClient, HttpError};
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_system::sys::clock::within;
 use serde_json::{Value, json};
 
 use super::layout::Layout;
-use crate::config::listeners::parse_address;
-use crate::network::client::{NodeClient, Tcp, connect};
-use crate::network::{HttpClient, HttpError};
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::sys::clock::within;
 
 /// Rules do not apply to this client id, and its requests are not listed.
 const CLIENT_ID: &str = "ottla-faults";

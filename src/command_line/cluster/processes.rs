@@ -8,6 +8,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use ottla_config::flags::TEMPORARY_CLUSTER;
+use ottla_config::{Config, Sources};
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::os::{ChildSignal, children, files};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_types::uuid_text;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
@@ -16,13 +23,6 @@ use super::log_file::LogFile;
 use super::peer;
 use super::watchdog::{Leftovers, Watchdog, signal};
 use crate::command_line::CommandError;
-use crate::config::{Config, Sources};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::sys::clock::{sleep, within};
-use crate::sys::os::{ChildSignal, children, files};
-use crate::sys::random::Random;
-use crate::sys::real_disk::RealDisk;
-use crate::types::uuid_text;
 
 /// Pause between checks whether a process has ended or paused, and whether a node is ready.
 const PROCESS_POLL: Duration = Duration::from_millis(1);

@@ -8,14 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::http::request;
 use hyper::{Method, StatusCode};
+use ottla_http::report::Fields;
+use ottla_logging::is_for_report;
+use ottla_system::sys::clock::{SystemClock, sleep, within};
+use ottla_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
-use crate::http::report::Fields;
-use crate::logging::is_for_report;
-use crate::sys::clock::{SystemClock, sleep, within};
-use crate::types::Timestamp;
 
 /// Time for a node to make a report. After it, the node counts as frozen.
 const REPORT_TIME: Duration = Duration::from_secs(3);

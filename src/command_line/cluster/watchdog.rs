@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::os::{ChildSignal, children};
 use serde::{Deserialize, Serialize};
 
 use super::layout::TEMPORARY_PREFIX;
-use crate::sys::clock::sleep;
-use crate::sys::os::{ChildSignal, children};
 
 /// A killed node may still create a file, so the removal is tried so often, with this pause.
 const REMOVAL_ATTEMPTS: usize = 50;

@@ -16,10 +16,10 @@ use clap::Parser as _;
 use clap::error::{ContextKind, ErrorKind};
 use hyper::Response;
 use hyper::header::CONTENT_TYPE;
+use ottla_system::sys::clock::{SystemClock, sleep, within};
 
 use self::options::Options;
 use self::transfer::Transfer;
-use crate::sys::clock::{SystemClock, sleep, within};
 
 /// Between attempts, as in curl.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);

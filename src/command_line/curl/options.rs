@@ -10,9 +10,9 @@ use bytes::Bytes;
 use clap::Parser;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Method, Request};
+use ottla_security::tls::ClientTls;
 
 use super::{Exit, Failure, url};
-use crate::security::tls::ClientTls;
 
 /// The part of curl that health checks and init jobs use: one URL, with HTTP/1.1 or HTTPS.
 #[derive(Debug, Parser)]

@@ -5,11 +5,11 @@ use std::io;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, LOCATION};
 use hyper::{Method, Request, Response};
+use ottla_network::client::connect;
+use ottla_network::{HttpClient, HttpError};
 
 use super::options::Options;
 use super::{Exit, Failure, url};
-use crate::network::client::connect;
-use crate::network::{HttpClient, HttpError};
 
 /// curl's default.
 const MAX_REDIRECTS: usize = 50;

@@ -9,12 +9,11 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode, Uri};
-use serde_json::Value;
-
-use crate::network::{HttpClient, HttpError};
-use crate::security::tls::ClientTls;
-use crate::sys::clock::within;
+use ottla_network::{HttpClient, HttpError};
+use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::within;
 use ottla_tools::client_security;
+use serde_json::Value;
 
 const DEFAULT_URL: &str = "http://localhost:9404";
 const URL_VARIABLE: &str = "OTTLA_FAULTS_URL";

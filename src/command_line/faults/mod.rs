@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
+use ottla_broker::faults::names;
+use ottla_broker::faults::rule::unknown;
+use ottla_protocol::apis::Api;
+use ottla_system::sys::clock::sleep;
 use serde_json::{Value, json};
 
 use self::client::{CallError, Client, Connect};
-use crate::broker::faults::names;
-use crate::broker::faults::rule::unknown;
-use crate::protocol::apis::Api;
-use crate::sys::clock::sleep;
 
 /// Interval between the requests of `requests --follow`.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,11 +1,9 @@
 //! The tables of `ottla faults`. `[P]`
 
-use ottla_types::text::is_unsafe;
-use serde_json::Value;
-
-use crate::logging::Date;
-use crate::types::Timestamp;
 use ottla_tools::table::{Column, lines};
+use ottla_types::text::is_unsafe;
+use ottla_types::{Date, Timestamp};
+use serde_json::Value;
 
 /// The fields of a rule that have no column of their own.
 const CONDITIONS: [&str; 10] = [

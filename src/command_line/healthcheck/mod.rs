@@ -19,21 +19,21 @@ use bytes::Bytes;
 use clap::Args;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
+use ottla_config::listeners::{Endpoint, SecurityProtocol, parse_address};
+use ottla_config::{Config, keys};
+use ottla_network::client::{
+    CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
+};
+use ottla_network::exchange::ResponseError;
+use ottla_network::{HttpClient, HttpError};
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_system::sys::clock::{SystemClock, sleep, within};
+use ottla_tools::client_security;
 
 use self::watch::{Marks, PAUSE, START_PAUSE, Wait};
 use super::{CommandError, Settings};
-use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
-use crate::config::{Config, keys};
-use crate::network::client::{
-    CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
-};
-use crate::network::exchange::ResponseError;
-use crate::network::{HttpClient, HttpError};
 use crate::node::transports::{own_security, security_for_brokers};
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::sys::clock::{SystemClock, sleep, within};
-use ottla_tools::client_security;
 
 /// The client id, for the broker's log.
 const CLIENT_ID: &str = "ottla-healthcheck";

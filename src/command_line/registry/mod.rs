@@ -6,19 +6,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use ottla_config::Sources;
+use ottla_http::registry::{Access, Server};
 use ottla_registry::Registry;
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::sys::os::process::reap_orphans;
+use ottla_system::sys::signals::Signals;
+use ottla_system::sys::{descriptors, tasks};
 use tracing::{info, warn};
 
 pub use self::settings::Settings;
 use super::{CommandError, key_and_value};
-use crate::config::Sources;
-use crate::http::registry::{Access, Server};
-use crate::logging;
 use crate::node::registry::bind_port;
-use crate::sys::clock::SystemClock;
-use crate::sys::os::process::reap_orphans;
-use crate::sys::signals::Signals;
-use crate::sys::{descriptors, tasks};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -34,7 +33,7 @@ pub struct Arguments {
 pub fn run(Arguments { file, overrides }: Arguments) -> Result<u8, CommandError> {
     let settings = Settings::load(&Sources::from_process(file, overrides));
     let settings = settings.map_err(CommandError::Refused)?;
-    let _log = logging::init()?;
+    let _log = ottla_logging::init()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.spawn(reap_orphans());
     let result = runtime.block_on(async {

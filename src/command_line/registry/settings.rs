@@ -10,18 +10,16 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::java_options;
+use ottla_client::ClientSettings;
+use ottla_config::listeners::parse_address;
 use ottla_config::providers::resolve_properties;
+use ottla_config::{Sources, java_options};
+use ottla_http::registry::{BROKER_TIMEOUT, CLIENT_ID, Cors, PasswordFile, Standalone};
 use ottla_registry::{Defaults, Level, TopicSettings};
+use ottla_security::sasl::jaas;
+use ottla_security::tls::{ServerTls, java_option};
 use ottla_system::properties;
-
-use crate::client::ClientSettings;
-use crate::config::Sources;
-use crate::config::listeners::parse_address;
-use crate::http::registry::{BROKER_TIMEOUT, CLIENT_ID, Cors, PasswordFile, Standalone};
-use crate::security::sasl::jaas;
-use crate::security::tls::{ServerTls, java_option};
-use crate::types::SortedSet;
+use ottla_types::SortedSet;
 
 const VARIABLE_PREFIX: &str = "SCHEMA_REGISTRY_";
 const CLIENT_PREFIX: &str = "kafkastore.";

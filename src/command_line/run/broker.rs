@@ -12,18 +12,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use ottla_diagnostics::usage::Usage;
+use ottla_logging::is_for_report;
+use ottla_system::sys::os::children;
+use ottla_system::sys::thread;
+use ottla_system::sys::thread::Priority;
+use ottla_types::Timestamp;
 use serde::Deserialize;
 
 use super::options::Options;
 use super::say;
 use crate::command_line::CommandError;
 use crate::command_line::fixture::IGNORED_VARIABLES;
-use crate::diagnostics::usage::Usage;
-use crate::logging::is_for_report;
 use crate::node::sasl_ssl::SaslSsl;
-use crate::sys::os::children;
-use crate::sys::thread::{self, Priority};
-use crate::types::Timestamp;
 
 /// So many of the last warnings and errors explain a failure.
 const KEPT_LINES: usize = 10;

@@ -15,12 +15,13 @@ use std::path::Path;
 use std::process::ExitStatus;
 
 use clap::Args;
+use ottla_diagnostics::usage::Usage;
+use ottla_system::sys::os::foreground;
+use ottla_system::sys::os::foreground::Foreground;
 
 use self::broker::BrokerProcess;
 use self::options::Options;
 use super::CommandError;
-use crate::diagnostics::usage::Usage;
-use crate::sys::os::foreground::{self, Foreground};
 
 /// The exit codes of `env`, `timeout` and `docker run`.
 const NO_BROKER: u8 = 125;

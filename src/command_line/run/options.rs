@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ottla_config::keys;
+use ottla_config::seed::has_schemas;
 
 use crate::command_line::{AddedListeners, CommandError, key_and_value};
-use crate::config::keys;
-use crate::config::seed::has_schemas;
 use crate::node::test_broker::port::taken_on;
 
 const KAFKA_PORT: u16 = 9092;

@@ -9,7 +9,7 @@
 
 use std::fmt::Write as _;
 
-use crate::security::sasl::jaas::quote;
+use ottla_security::sasl::jaas::quote;
 
 const CLIENTS: [&str; 4] = ["producer", "consumer", "admin", "streams"];
 

@@ -1,7 +1,8 @@
 //! The texts of the files with which clients reach the listener of `--sasl-ssl`. `[P]`
 
+use ottla_security::sasl::jaas::quote;
+
 use super::SaslSsl;
-use crate::security::sasl::jaas::quote;
 
 const HEAD: &str = "# Ottla writes this file at each start.\n";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";

@@ -10,17 +10,18 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_config::added_listeners::{self, SASL_SSL, is_sasl_ssl};
+use ottla_config::added_listeners::{self, is_sasl_ssl};
+use ottla_config::listeners::Endpoint;
+use ottla_config::{Config, keys};
+use ottla_network::Listener;
+use ottla_security::sasl::ADDED_LISTENER as SASL_SSL;
+use ottla_security::tls::GeneratedStore;
+use ottla_system::sys::clock::wall_now;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use self::client_settings::ClientSettings;
 use super::{Broker, StartError, banner, quorum, registry};
-use crate::config::listeners::Endpoint;
-use crate::config::{Config, keys};
-use crate::network::Listener;
-use crate::security::tls::GeneratedStore;
-use crate::sys::clock::wall_now;
 
 /// Each node would have a CA of its own.
 pub const NOT_FOR_CLUSTERS: &str = "--sasl-ssl (ottla.sasl.ssl.login) is only for a single broker. \

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_config::Config;
+use ottla_http::Started;
+use ottla_network::Dispatcher;
+
 use super::StartError;
-use crate::broker::BrokerParts;
-use crate::config::Config;
-use crate::http::Started;
-use crate::network::Dispatcher;
 
 pub struct Seeding;
 

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::loaded::{LoadedTopics, Written};
+use ottla_broker::seed::{GroupOffset, SeedWriter};
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::topic::{Overrides, get, log_config};
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_tools::folder::{Chunk, Folder, Target, summary};
+use ottla_types::{SortedMap, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::{metadata, on_thread, schemas};
-use crate::broker::BrokerParts;
-use crate::broker::faults::loaded::{LoadedTopics, Written};
-use crate::broker::seed::{GroupOffset, SeedWriter};
-use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::topic::{Overrides, get, log_config};
-use crate::config::{Config, keys};
-use crate::types::{SortedMap, TopicPartition};
 
 /// With the delay, they outlast the session of a broker that has died.
 pub const ATTEMPTS: usize = 40;

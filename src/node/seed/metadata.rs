@@ -4,35 +4,36 @@
 
 use std::time::Duration;
 
-use ottla_node::topics_at_start;
-use ottla_registry::TOPIC_CONFIGS;
-use ottla_tools::folder::{Fingerprint, Folder};
-
-use super::memory::{self, Changes};
-use crate::broker::BrokerParts;
-use crate::broker::faults::actions::TOPICS_PER_DELETION;
-use crate::broker::seed::{GROUP_TOPIC, is_internal, is_loading};
-use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
-use crate::config::seed::SUSPENDED_RETENTION;
-use crate::config::topic::retention_ms;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::config::{Config, keys};
-use crate::controller::seed::{data_topics, stored};
-use crate::controller::{
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::actions::TOPICS_PER_DELETION;
+use ottla_broker::seed::{is_internal, is_loading};
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::seed::SUSPENDED_RETENTION;
+use ottla_config::topic::retention_ms;
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_config::{Config, keys};
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_handlers::automatic_topic;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
+use ottla_metadata::controller::seed::{data_topics, stored};
+use ottla_metadata::controller::{
     AlterSettings, Controller, DeleteTopics, IncrementalAlterConfigs, RehearseSeed, SettingChange,
     TopicRef,
 };
-use crate::handlers::automatic_topic;
-use crate::node::StartError;
-use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_node::topics_at_start;
+use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::sys::clock::within;
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_registry::TOPIC_CONFIGS;
+use ottla_system::sys::clock::within;
+use ottla_tools::folder::{Fingerprint, Folder};
+
+use super::memory::{self, Changes};
+use crate::node::StartError;
 
 /// How long a change waits to reach this node before it is sent again.
 const RESEND_DELAY: Duration = Duration::from_millis(500);

@@ -21,24 +21,24 @@ mod turn;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::actions::ResetKind;
+use ottla_broker::faults::apis::is_client_id_of_nodes;
+use ottla_broker::seed::{PendingReset, Seed};
+use ottla_broker::steps::applied;
+use ottla_config::{Config, keys, seed};
+use ottla_http::Started;
+use ottla_network::Dispatcher;
 use ottla_node::topics_at_start;
+use ottla_protocol::apis::ListenerKind;
+use ottla_system::sys::tasks::blocking;
+use ottla_system::sys::thread::{Priority, run_with_stack};
+use ottla_system::sys::watch;
 use ottla_tools::folder::{Fingerprint, Folder};
 use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::{StartError, gate};
-use crate::broker::BrokerParts;
-use crate::broker::faults::actions::ResetKind;
-use crate::broker::faults::apis::is_client_id_of_nodes;
-use crate::broker::seed::{PendingReset, Seed};
-use crate::broker::steps::applied;
-use crate::config::{Config, keys, seed};
-use crate::http::Started;
-use crate::network::Dispatcher;
-use crate::protocol::apis::ListenerKind;
-use crate::sys::tasks::blocking;
-use crate::sys::thread::{Priority, run_with_stack};
-use crate::sys::watch;
 
 /// Parsers of schemas recurse, up to their limits.
 const STACK_BYTES: usize = 8 << 20;

@@ -5,23 +5,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::seed::SeedWriter;
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::keys;
+use ottla_config::topic::log_config;
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::seed::{stored, vote_setting};
+use ottla_metadata::controller::{CreateTopic, RehearseSeed};
 use ottla_node::topics_at_start::{until_decided, wait_for_brokers};
+use ottla_system::sys::clock::within;
 use ottla_tools::folder::{Chunk, Folder};
 use tracing::info;
 
 use super::start::LOGGER;
 use super::turn::{Ballot, Own, ballot};
 use super::{fill, memory, metadata, on_thread};
-use crate::broker::BrokerParts;
-use crate::broker::seed::SeedWriter;
-use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::ClusterImage;
-use crate::config::keys;
-use crate::config::topic::log_config;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::controller::seed::{stored, vote_setting};
-use crate::controller::{CreateTopic, RehearseSeed};
-use crate::sys::clock::within;
 
 /// The other brokers are asked again after this time, or when the ballot changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -4,25 +4,25 @@
 
 use std::sync::{Arc, Weak};
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
+use ottla_broker::faults::loaded::LoadedTopics;
+use ottla_broker::seed::SeedWriter;
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::keys;
+use ottla_config::seed::RESETTING;
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_metadata::cluster::ConfigResource;
+use ottla_metadata::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSettings};
+use ottla_protocol::ApiError;
+use ottla_system::sys::clock::sleep;
 use ottla_tools::folder::{Fingerprint, Folder};
+use ottla_types::{SortedMap, SortedSet};
 use tracing::{info, warn};
 
 use super::fill::{self, Plan};
 use super::{NodeSeed, fingerprint, memory, metadata, on_thread};
-use crate::broker::BrokerParts;
-use crate::broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
-use crate::broker::faults::loaded::LoadedTopics;
-use crate::broker::seed::SeedWriter;
-use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::ConfigResource;
-use crate::config::keys;
-use crate::config::seed::RESETTING;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSettings};
 use crate::faults::FaultError;
-use crate::protocol::ApiError;
-use crate::sys::clock::sleep;
-use crate::types::{SortedMap, SortedSet};
 
 /// Also in the log, since the caller may have stopped waiting.
 fn failed(reason: String) -> FaultError {

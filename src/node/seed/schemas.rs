@@ -1,11 +1,11 @@
 //! Writes the registry's topic, where no registry has done so.
 
+use ottla_broker::BrokerParts;
+use ottla_broker::seed::SeedWriter;
+use ottla_broker::steps::{StepError, StepResult};
 use ottla_tools::folder::Folder;
 
 use super::metadata;
-use crate::broker::BrokerParts;
-use crate::broker::seed::SeedWriter;
-use crate::broker::steps::{StepError, StepResult};
 
 /// It follows the records, whose ids it reserves. That can need the topic also on a broker without a
 /// registry, since one may be turned on later, or run as a process of its own.

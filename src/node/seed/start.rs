@@ -3,7 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::seed::{SeedWriter, has_mark, is_internal, is_loading};
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::keys;
+use ottla_config::seed::{LOADING, RESETTING, listed};
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_metadata::cluster::ClusterImage;
 use ottla_node::topics_at_start::wait_for_brokers;
+use ottla_system::sys::clock::{sleep, within};
 use ottla_tools::folder::{Fingerprint, Folder};
 use tracing::{error, info};
 
@@ -11,14 +19,6 @@ use super::fill::{self, Filled};
 use super::reload::{self, Decision};
 use super::turn::{Own, Turn, Verdict, endangered, turn, verdict};
 use super::{memory, metadata};
-use crate::broker::BrokerParts;
-use crate::broker::seed::{SeedWriter, has_mark, is_internal, is_loading};
-use crate::broker::steps::{StepError, StepResult};
-use crate::cluster::ClusterImage;
-use crate::config::keys;
-use crate::config::seed::{LOADING, RESETTING, listed};
-use crate::config::topics_at_start::TopicAtStart;
-use crate::sys::clock::{sleep, within};
 
 /// Its lines are also in the short log of a terminal.
 pub const LOGGER: &str = "ottla::server";

@@ -7,10 +7,10 @@
 //! A cluster that has topics loads a folder only if all its brokers vote for that same one. So a broker
 //! that serves clients prevents it, and brokers with different folders cannot take turns.
 
-use crate::cluster::ClusterImage;
-use crate::config::seed::{DIGEST, LOADING, RESETTING};
-use crate::controller::seed::{data_topics, stored, vote};
-use crate::types::BrokerId;
+use ottla_config::seed::{DIGEST, LOADING, RESETTING};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::seed::{data_topics, stored, vote};
+use ottla_types::BrokerId;
 
 /// What a broker brings to its start.
 #[derive(Clone, Copy, Debug)]
@@ -126,14 +126,14 @@ pub fn endangered<'i>(image: &'i ClusterImage, is_of_load: &dyn Fn(&str) -> bool
 mod tests {
     use std::sync::Arc;
 
+    use ottla_config::seed::SUSPENDED_RETENTION;
+    use ottla_metadata::cluster::ConfigResource;
+    use ottla_metadata::controller::seed::vote_setting;
+    use ottla_protocol::messages::register_broker_record::RegisterBrokerRecord;
+    use ottla_protocol::messages::topic_record::TopicRecord;
     use uuid::Uuid;
 
     use super::*;
-    use crate::cluster::ConfigResource;
-    use crate::config::seed::SUSPENDED_RETENTION;
-    use crate::controller::seed::vote_setting;
-    use crate::protocol::messages::register_broker_record::RegisterBrokerRecord;
-    use crate::protocol::messages::topic_record::TopicRecord;
 
     const NEW: &str = "00000000000000aa";
     const OWN: Own<'_> = Own { node: BrokerId(1), digest: NEW, is_empty: false, may_reload: true };

@@ -5,17 +5,17 @@ use std::sync::{Arc, mpsc};
 
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::Flags;
+use ottla_config::{Config, ConfigError, keys, seed};
+use ottla_system::sys::random::Random;
+use ottla_types::uuid_text;
 
 use super::port::fixed_address;
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
 use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
-use crate::config::{Config, ConfigError, keys, seed};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
-use crate::sys::random::Random;
-use crate::types::uuid_text;
 
 /// Nodes like [`TestBroker`](super::TestBroker) that form a cluster; each is broker and controller.
 ///

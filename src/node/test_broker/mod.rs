@@ -13,13 +13,13 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use ottla_config::flags::Flags;
+use ottla_config::{ConfigError, Sources, keys};
 
 pub use self::cluster::TestCluster;
 use self::thread::{NodeThread, Running};
 pub use self::wait::{Wait, WaitError};
 use super::sasl_ssl::SaslSsl;
 use super::{StartError, local};
-use crate::config::{ConfigError, Sources, keys};
 use crate::faults::{FaultError, Faults};
 
 const NO_REGISTRY: &str = "call schema_registry() on the builder";

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::network::is_port_taken;
-use crate::sys::predecessor::once_free;
+use ottla_network::is_port_taken;
+use ottla_system::sys::predecessor::once_free;
 
 /// The address to listen on, or none for the port 0. Fails if another program has the port on
 /// either loopback address: a listener could do without `::1`, but some clients would then reach

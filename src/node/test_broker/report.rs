@@ -2,6 +2,12 @@
 
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_diagnostics::Diagnostics;
+use ottla_diagnostics::recorder::Recorder;
+use ottla_diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
+use ottla_logging::RecentWarnings;
+use ottla_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::dispatcher::{self, Dispatch};
@@ -10,12 +16,6 @@ use tracing::subscriber::NoSubscriber;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::{Wait, WaitError};
-use crate::broker::{Broadcast, BrokerParts};
-use crate::diagnostics::Diagnostics;
-use crate::diagnostics::recorder::Recorder;
-use crate::diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
-use crate::logging::RecentWarnings;
-use crate::types::Timestamp;
 
 const NOT_RUNNING: &str = "The broker does not run.";
 

@@ -5,17 +5,17 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::thread::{Priority, set_subscriber, spawn};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
 use super::TestBrokerError;
 use super::report::Report;
-use crate::config::Config;
 use crate::faults::Faults;
 use crate::node::Broker;
 use crate::node::sasl_ssl::SaslSsl;
-use crate::sys::clock::within;
-use crate::sys::thread::{Priority, set_subscriber, spawn};
 
 /// Maximum time that a node which serves clients waits to learn of the others.
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::diagnostics::report::records::{Mark, Records};
-use crate::diagnostics::report::{Condition, DEFAULT_TIMEOUT};
+use ottla_diagnostics::report::records::{Mark, Records};
+use ottla_diagnostics::report::{Condition, DEFAULT_TIMEOUT};
 
 /// A condition for [`TestBroker::wait`](super::TestBroker::wait), with a timeout of 30 s.
 #[derive(Clone, Debug)]

@@ -11,29 +11,27 @@ mod unsupported;
 
 use std::path::Path;
 
-use self::moves::{produce, two_dirs};
-use super::*;
-use crate::cluster::ClusterImage;
-use crate::cluster::ConfigResource;
-use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
-use crate::protocol::messages::describe_quorum_request::{
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_metadata::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
+use ottla_network::test_client::Client;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,
 };
-use crate::protocol::messages::describe_quorum_response::DescribeQuorumResponse;
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::sys::clock::within;
-use crate::testing::client::Client;
-use crate::types::BrokerId;
-use crate::types::Offset;
-use crate::types::TopicPartition;
+use ottla_protocol::messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_system::sys::clock::within;
+use ottla_types::{BrokerId, Offset, TopicPartition};
+
+use self::moves::{produce, two_dirs};
+use super::*;
 
 fn config(dir: &Path) -> Config {
     let dir = dir.to_str().unwrap();
@@ -70,7 +68,7 @@ pub(super) fn create(client: &mut Client, name: &str) -> i16 {
 fn topics(client: &mut Client) -> Vec<(String, usize)> {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let response: MetadataResponse = client.call(12, &request);
-    let topic = |topic: &crate::protocol::messages::metadata_response::MetadataResponseTopic| {
+    let topic = |topic: &ottla_protocol::messages::metadata_response::MetadataResponseTopic| {
         (topic.name.as_ref().unwrap().to_string(), topic.partitions.len())
     };
     response.topics.iter().map(topic).collect()
@@ -191,7 +189,7 @@ async fn a_partition_waits_for_its_directory_after_a_start_without_it() {
     std::fs::create_dir(&lock).unwrap();
     let broker = Broker::start(two_dirs(dir.path())).await.unwrap();
     until(&broker, |image| leader(image, 1 - lost).is_some()).await;
-    crate::sys::clock::sleep(Duration::from_millis(500)).await;
+    ottla_system::sys::clock::sleep(Duration::from_millis(500)).await;
     let image = broker.core.parts.controller.image();
     assert_eq!((leader(&image, lost), lies(&image)), (None, Some(id)));
     broker.stop().await;

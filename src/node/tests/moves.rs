@@ -3,25 +3,24 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::super::*;
-use super::{client, create, until};
-use crate::cluster::ClusterImage;
-use crate::log::ProducerContext;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Acks, Limits, Partition, Position, Reader};
-use crate::protocol::messages::alter_replica_log_dirs_request::{
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::test_client::Client;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Acks, Limits, Partition, Position, Reader};
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use crate::protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::validate::ProducedBatch;
-use crate::sys::clock::sleep;
-use crate::sys::thread::{Priority, spawn};
-use crate::testing::client::Client;
-use crate::types::BrokerId;
-use crate::types::TopicPartition;
-use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::validate::ProducedBatch;
+use ottla_storage::log::ProducerContext;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::thread::{Priority, spawn};
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, TopicPartition};
+
+use super::super::*;
+use super::{client, create, until};
 
 const NODE: BrokerId = BrokerId(1);
 

@@ -3,19 +3,18 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use ottla_metadata::cluster::features::KRAFT_VERSION;
+use ottla_metadata::controller::bootstrap::{Levels, format_metadata, levels};
+use ottla_metadata::controller::{CreateTopic, CreateTopics, FeatureUpdate, UpgradeType};
+use ottla_metadata::raft::ReplicaKey;
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::{BrokerId, DirectoryId, Timestamp};
 
 use super::super::*;
 use super::until;
-use crate::cluster::features::KRAFT_VERSION;
-use crate::controller::bootstrap::{Levels, format_metadata, levels};
-use crate::controller::{CreateTopic, CreateTopics, FeatureUpdate, UpgradeType};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::raft::ReplicaKey;
-use crate::sys::clock::{sleep, within};
-use crate::types::BrokerId;
-use crate::types::{DirectoryId, Timestamp};
 
 const LISTENERS: &str = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
 const FIRST_DIRECTORY: DirectoryId = DirectoryId::from_u128(0xd1_0000);
@@ -171,7 +170,7 @@ async fn a_node_is_told_the_leaders_address_on_the_listener_that_it_uses() {
     let second = Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap();
     let leaders_port = |node: &Broker| {
         let raft = node.core.parts.controller.raft().unwrap();
-        crate::testing::attempts().find_map(|()| raft.leader_address()).unwrap().1
+        ottla_system::testing::attempts().find_map(|()| raft.leader_address()).unwrap().1
     };
     assert_ne!(leaders_port(&first), address.port());
     assert_eq!(leaders_port(&second), address.port());

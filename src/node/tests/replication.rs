@@ -2,35 +2,31 @@
 
 use std::path::Path;
 
+use ottla_metadata::cluster::{
+    ClusterDelta, ClusterImage, ConfigResource, Endpoint as Registered, ResourceType,
+    SecurityProtocol, features,
+};
+use ottla_metadata::controller::{
+    AlterSettings, BrokerHeartbeat, CreateTopic, CreateTopics, IncrementalAlterConfigs,
+    RegisterBroker, SettingChange,
+};
+use ottla_network::client::Tcp;
+use ottla_network::test_client::Client;
+use ottla_node::replication;
+use ottla_partition::replication::ReplicaFetchers;
+use ottla_partition::table::{PartitionTable, Surroundings};
+use ottla_partition::{Acks, CommitError, PartitionError};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log::ProducerContext;
+use ottla_system::sys::clock::{SystemClock, sleep, within};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, LeaderEpoch, Timestamp};
+
 use super::super::*;
 use super::until;
-use crate::cluster::ClusterDelta;
-use crate::cluster::ClusterImage;
-use crate::cluster::{
-    ConfigResource, Endpoint as Registered, ResourceType, SecurityProtocol, features,
-};
-use crate::controller::RegisterBroker;
-use crate::controller::{
-    AlterSettings, BrokerHeartbeat, CreateTopic, CreateTopics, IncrementalAlterConfigs,
-    SettingChange,
-};
-use crate::log::ProducerContext;
-use crate::network::client::Tcp;
-use crate::partition::replication::ReplicaFetchers;
-use crate::partition::table::PartitionTable;
-use crate::partition::table::Surroundings;
-use crate::partition::{Acks, CommitError, PartitionError};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::SystemClock;
-use crate::sys::clock::{sleep, within};
-use crate::sys::random::Random;
-use crate::testing::client::Client;
-use crate::types::BrokerId;
-use crate::types::{LeaderEpoch, Timestamp};
-use ottla_node::replication;
 
 const SECOND: BrokerId = BrokerId(2);
 const TOPIC: &str = "copied";

@@ -5,29 +5,31 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::super::Broker;
-use crate::config::{Config, Sources};
-use crate::network::TokenRefresher;
-use crate::network::client::{SecureTransport, Security};
-use crate::protocol::messages::alter_configs_response::AlterConfigsResponse;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_config::{Config, Sources};
+use ottla_network::TokenRefresher;
+use ottla_network::client::{SecureTransport, Security};
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::alter_configs_response::AlterConfigsResponse;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::protocol::messages::requests;
-use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
-use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
-use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
-use crate::security::sasl::ClientLogin;
-use crate::sys::clock::{SystemClock, wall_now, within};
-use crate::sys::thread::{self, Priority};
-use crate::testing::attempts;
-use crate::testing::client::Client;
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::messages::requests;
+use ottla_protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_security::sasl::ClientLogin;
+use ottla_system::sys::clock::{SystemClock, wall_now, within};
+use ottla_system::sys::thread;
+use ottla_system::sys::thread::Priority;
+use ottla_system::testing::attempts;
+
+use super::super::Broker;
 use crate::testing::node::Node;
 
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -93,8 +95,8 @@ fn a_short_message_without_a_header_follows_handshake_v0() {
     let node = start(&[(SETTINGS[4].0, entry)]);
     let mut socket = std::net::TcpStream::connect(node.address()).unwrap();
     let request = SaslHandshakeRequest { mechanism: "PLAIN".into() };
-    let handshake = crate::testing::client::encode(1, "", 0, &request, 0);
-    let metadata = crate::testing::client::encode(2, "", 1, &MetadataRequest::default(), 0);
+    let handshake = ottla_network::test_client::encode(1, "", 0, &request, 0);
+    let metadata = ottla_network::test_client::encode(2, "", 1, &MetadataRequest::default(), 0);
     socket.write_all(&[&handshake, &b"\0\0\0\x04\0a\0b"[..], &metadata].concat()).unwrap();
     // The response to the handshake, an empty message, and the start of the next response.
     let mut received = [0; 21 + 4 + 8];

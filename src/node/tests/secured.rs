@@ -1,8 +1,9 @@
 //! Nodes and tools as clients of secured listeners.
 
+use ottla_system::testing::attempts;
+use ottla_system::testing::certificates::Authority;
+
 use super::super::StartError;
-use crate::testing::attempts;
-use crate::testing::certificates::Authority;
 use crate::testing::secured::{SecuredCluster, jaas};
 
 fn setting(key: &str, value: &str) -> Vec<(String, String)> {

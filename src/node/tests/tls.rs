@@ -5,21 +5,21 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_broker::tls::Tls;
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Config, RuntimeConfig, Sources};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_security::tls::{ClientTls, server_name};
+use ottla_system::testing::attempts;
+use ottla_system::testing::certificates::{Authority, lookup};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConnection, StreamOwned};
 
 use super::super::transports::{own_security, security_for_brokers};
-use crate::broker::tls::Tls;
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, RuntimeConfig, Sources};
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::security::tls::{ClientTls, server_name};
-use crate::testing::attempts;
-use crate::testing::certificates::{Authority, lookup};
 use crate::testing::node::Node;
 
 const LOCATION: &str = "listener.name.ssl.ssl.keystore.location";

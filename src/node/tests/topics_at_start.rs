@@ -1,13 +1,14 @@
 //! Whole nodes that create topics at their start.
 
-use crate::config::{Config, Sources};
-use crate::node::Broker;
-use crate::protocol::messages::describe_configs_request::{
+use ottla_config::{Config, Sources};
+use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResponse;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+
+use crate::node::Broker;
 use crate::testing::node::Node;
 
 /// The leader of each partition.

@@ -1,21 +1,22 @@
 //! Whole nodes on directories and in clusters with features that they do not have.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster::records::MetadataRecord;
-use crate::cluster::{ConfigResource, ResourceType};
-use crate::config::{Config, Sources};
-use crate::log::file_names::{LOG_START_CHECKPOINT, METADATA_LOG, REMOTE_LOG_INDEX_CACHE};
+use ottla_config::{Config, Sources};
+use ottla_metadata::cluster::records::MetadataRecord;
+use ottla_metadata::cluster::{ConfigResource, ResourceType};
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::feature_level_record::FeatureLevelRecord;
+use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_storage::log::file_names::{LOG_START_CHECKPOINT, METADATA_LOG, REMOTE_LOG_INDEX_CACHE};
+use ottla_system::sys::clock::within;
+use ottla_types::{SortedMap, Timestamp, TopicId};
+
 use crate::node::Broker;
 use crate::node::tests::{client, create};
-use crate::protocol::messages::{
-    config_record::ConfigRecord, feature_level_record::FeatureLevelRecord,
-    remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
-};
-use crate::sys::clock::within;
-use crate::types::{SortedMap, Timestamp, TopicId};
-use std::path::{Path, PathBuf};
 
 /// The metadata log of one node of Kafka 4.4.0, whose topic `tiered` has remote segments.
 const TIERED: &[u8] = include_bytes!("kafka-4.4.0-metadata.log");
@@ -91,12 +92,12 @@ async fn stored(records: &[MetadataRecord]) -> tempfile::TempDir {
     let raft = broker.parts().controller.raft().unwrap();
     broker.stop().await;
     let (end, epoch) = (raft.log_end(), raft.status().epoch);
-    let options = crate::records::batch_builder::BatchOptions {
+    let options = ottla_records::batch_builder::BatchOptions {
         base_offset: end,
         leader_epoch: epoch,
         ..Default::default()
     };
-    let mut batch = crate::records::batch_builder::BatchBuilder::new(options);
+    let mut batch = ottla_records::batch_builder::BatchBuilder::new(options);
     for record in records {
         batch.append(Timestamp(0), None, Some(&record.encode(33).unwrap()));
     }
@@ -176,7 +177,7 @@ async fn a_topic_that_becomes_tiered_stops_running_nodes_and_keeps_new_ones_out(
     assert!(running.parts().image.borrow().settings(&ConfigResource::topic("a")).is_none());
     let error = refusal(broker(third.path(), "3")).await;
     assert!(error.contains("for topic a."), "{error}");
-    assert!(running.parts().controller.image().broker(crate::types::BrokerId(3)).is_none());
+    assert!(running.parts().controller.image().broker(ottla_types::BrokerId(3)).is_none());
     running.stop().await;
     controller.stop().await;
 }

@@ -69,7 +69,7 @@ fn rules_are_added_counted_and_removed_and_requests_listed() {
         assert_eq!(ask(&format!("DELETE /faults/{name}"), ""), (200, json!({})));
         assert_eq!(ask(&format!("GET /faults/{name}"), "").1, json!({ name: [] }));
     }
-    let large = " ".repeat(crate::http::faults::MAX_BODY_BYTES + 1);
+    let large = " ".repeat(ottla_http::faults::MAX_BODY_BYTES + 1);
     for (request, body, status, text) in [
         ("GET /faults/rules/1", "", 404, "no rule 1"),
         ("GET /faults/rules?api=Fetch", "", 400, "no query"),

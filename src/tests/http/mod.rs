@@ -9,32 +9,32 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::client::ClientError;
-use crate::client::share_consumer::{Acknowledgement, ShareConsumer, ShareSettings};
-use crate::client::share_groups::alter_offsets;
-use crate::protocol::messages::fetch_request::{
+use ottla_client::ClientError;
+use ottla_client::share_consumer::{Acknowledgement, ShareConsumer, ShareSettings};
+use ottla_client::share_groups::alter_offsets;
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic,
 };
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::protocol::messages::offset_commit_request::{
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::offset_commit_response::OffsetCommitResponse;
-use crate::protocol::messages::produce_request::{
+use ottla_protocol::messages::offset_commit_response::OffsetCommitResponse;
+use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::attempts;
-use crate::testing::client::Client;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::testing::attempts;
+use ottla_types::{SortedSet, Timestamp, TopicPartition};
+
 use crate::testing::node::Node;
-use crate::types::{SortedSet, Timestamp, TopicPartition};
 
 const RECORDS: usize = 3;
 
@@ -180,7 +180,7 @@ pub fn with_share_group() -> (Node, ShareConsumer) {
         ("share.coordinator.state.topic.num.partitions", "1"),
     ]);
     use_topic(&mut node.client(), "jobs", "readers");
-    let (mut client, group) = (crate::client::Client::of(node.address()), "<b>workers");
+    let (mut client, group) = (ottla_client::Client::of(node.address()), "<b>workers");
     alter_offsets(&mut client, group, &[(TopicPartition::new("jobs", 0), 0)].into()).unwrap();
     let mut consumer = ShareConsumer::new(client, "jobs", ShareSettings::new(group)).unwrap();
     let mut delivery =

@@ -1,6 +1,7 @@
 //! Readiness in a secured cluster.
 
-use crate::testing::attempts;
+use ottla_system::testing::attempts;
+
 use crate::testing::secured::{SecuredCluster, jaas};
 
 #[test]

@@ -22,11 +22,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ottla_metadata::cluster::Endpoint;
+use ottla_network::client::{Channel, Transport};
+use ottla_system::sys::clock::{sleep, within};
 use tokio::task::JoinSet;
-
-use crate::cluster::Endpoint;
-use crate::network::client::{Channel, Transport};
-use crate::sys::clock::{sleep, within};
 
 /// Pause between the two connections that must be refused. A listener that is restarted is back
 /// after it.

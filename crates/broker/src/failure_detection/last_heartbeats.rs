@@ -4,11 +4,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_metadata::controller::Controller;
+use ottla_network::{CloseHook, ConnectionInfo};
+use ottla_types::{BrokerId, SortedMap};
 use parking_lot::Mutex;
-
-use crate::controller::Controller;
-use crate::network::{CloseHook, ConnectionInfo};
-use crate::types::{BrokerId, SortedMap};
 
 /// What this node has last received of each other one, for the detection of failures.
 #[derive(Debug, Default)]

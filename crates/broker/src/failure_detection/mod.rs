@@ -26,6 +26,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::NodeConfig;
+use ottla_metadata::cluster::{ClusterImage, Endpoint};
+use ottla_metadata::controller::{Controller, FenceBroker, FenceReplacedBroker};
+use ottla_network::client::Transport;
+use ottla_system::sys::clock::{Clock, sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, SortedMap, Timestamp};
 use tokio::task::AbortHandle;
 use tracing::info;
 
@@ -33,13 +40,6 @@ use self::detector::{Contact, Detector, Evidence, any_accepts, lead_to, refuse};
 pub use self::last_heartbeats::LastHeartbeats;
 pub use self::successors::Successors;
 use super::BrokerParts;
-use crate::cluster::{ClusterImage, Endpoint};
-use crate::config::NodeConfig;
-use crate::controller::{Controller, FenceBroker, FenceReplacedBroker};
-use crate::network::client::Transport;
-use crate::sys::clock::{Clock, sleep, within};
-use crate::sys::watch;
-use crate::types::{BrokerId, SortedMap, Timestamp};
 
 /// How long a process is not watched after an alarm. It doubles with each one, and starts over when
 /// there has been none for the longest of these times.

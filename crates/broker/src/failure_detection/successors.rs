@@ -4,12 +4,11 @@
 use std::future::pending;
 use std::net::IpAddr;
 
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::RegisterBroker;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, SortedMap};
 use parking_lot::Mutex;
-
-use crate::cluster::ClusterImage;
-use crate::controller::RegisterBroker;
-use crate::sys::watch;
-use crate::types::{BrokerId, SortedMap};
 
 /// A process whose registration was refused.
 #[derive(Clone, Copy, Debug)]

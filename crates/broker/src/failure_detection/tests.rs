@@ -2,15 +2,15 @@
 
 use std::io::ErrorKind;
 
+use Port::{Closes, Hangs, Listens, Refuses, Unresolved};
 use bytes::Bytes;
+use ottla_metadata::cluster::SecurityProtocol;
+use ottla_network::client::{Channel, Pending};
+use ottla_system::sys::clock::TimerClock;
 
 use super::detector::Contact::{Connected, Ended, Isolated};
 use super::detector::Evidence::{self, Refused, Silent};
 use super::*;
-use crate::cluster::SecurityProtocol;
-use crate::network::client::{Channel, Pending};
-use crate::sys::clock::TimerClock;
-use Port::{Closes, Hangs, Listens, Refuses, Unresolved};
 
 const NEVER: u64 = 60_000;
 
@@ -209,11 +209,11 @@ async fn a_successor_counts_only_if_all_listeners_refuse_twice() {
 
 #[test]
 fn a_mere_controller_watches_all_listeners_that_are_not_its_own() {
-    let own = crate::config::listeners::Endpoint {
+    let own = ottla_config::listeners::Endpoint {
         listener: "CONTROLLER".into(),
         host: None,
         port: 9093,
-        protocol: crate::config::listeners::SecurityProtocol::Plaintext,
+        protocol: ottla_config::listeners::SecurityProtocol::Plaintext,
     };
     let (controller_listeners, inter_broker_listener) = (vec![own], "B".to_owned());
     let node = NodeConfig { controller_listeners, inter_broker_listener, ..Default::default() };

@@ -1,6 +1,6 @@
 //! Which requests rules can apply to, and what they can select in them. `[P]`
 
-use crate::protocol::apis::Api;
+use ottla_protocol::apis::Api;
 
 pub const TOPIC: &str = "topic";
 pub const PARTITION: &str = "partition";

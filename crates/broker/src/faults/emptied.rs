@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_partition::Partition;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, TopicId};
 
 use crate::BrokerParts;
-use crate::partition::Partition;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, TopicId};
 
 /// The first version of Fetch that gets a [`gap_batch`]. kafka-python 2.0.2 sends version 4, and crashes on one.
 pub const GAP_BATCH_FROM: i16 = 5;

@@ -195,9 +195,10 @@ pub fn request(request: &RecentRequest) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
     use crate::faults::rule_set::RuleSet;
-    use crate::testing::fuzz::fuzz;
 
     fn add(body: &[u8]) -> Result<Rule, FaultError> {
         let rule = parse_rule(body)?;

@@ -12,13 +12,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_config::seed::is_loader_key;
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType, Settings, Topic};
+use ottla_types::{BrokerId, Sort as _, SortedMap};
 use serde::{Deserialize, Serialize};
 
 use super::actions::ResetKind;
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType, Settings, Topic};
-use crate::config::seed::is_loader_key;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::types::{BrokerId, Sort as _, SortedMap};
 
 /// By name.
 pub type LoadedTopics = SortedMap<String, Arc<LoadedTopic>>;

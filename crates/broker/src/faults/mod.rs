@@ -18,6 +18,10 @@ pub mod rule_set;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_config::{Config, keys};
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::watch;
+use ottla_types::{Offset, TopicId};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -28,10 +32,6 @@ use self::recent::RequestList;
 pub use self::rule::{Effect, Rule};
 use self::rule_set::RuleSet;
 pub use self::rule_set::RuleStatus;
-use crate::config::{Config, keys};
-use crate::sys::hash::HashMap;
-use crate::sys::watch;
-use crate::types::{Offset, TopicId};
 
 /// What a node keeps while failures on demand are on.
 #[derive(Debug)]

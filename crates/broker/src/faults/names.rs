@@ -1,7 +1,7 @@
 //! APIs and errors as users name them: in Kafka's or librdkafka's spelling, or by number. `[P]`
 
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
 
 /// The API of a rule that applies to each.
 pub const ALL_APIS: &str = "all";

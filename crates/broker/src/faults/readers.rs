@@ -5,17 +5,17 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::command::{FetchOffsets, List};
 use ottla_groups::Kind;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::Partition;
+use ottla_protocol::apis::Api;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{SortedMap, SortedSet, TopicId};
 
 use super::loaded::{Readers, Replica, TopicReport};
 use crate::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{FetchOffsets, List};
-use crate::partition::Partition;
-use crate::protocol::apis::Api;
 use crate::steps::StepResult;
-use crate::sys::hash::HashMap;
-use crate::types::{SortedMap, SortedSet, TopicId};
 
 /// It has no more entries than the cluster has had topics and replicas at a time.
 #[derive(Debug, Default)]

@@ -5,10 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_types::Timestamp;
+
 use super::rule::Part;
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::types::Timestamp;
 
 /// Maximum number of topics of one request.
 const MAX_TOPICS: usize = 10;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_types::Sort as _;
+
 use super::apis::{self, GROUP, PARTITION, TOPIC, TRANSACTIONAL_ID};
 use super::names::{self, ALL_APIS};
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::types::Sort as _;
 
 /// Maximum delay of a response: Kafka's default of `connections.max.idle.ms`.
 const MAX_DELAY: Duration = Duration::from_secs(600);

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+
 use super::FaultError;
 use super::rule::{Effect, Rule};
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
 
 /// Maximum number of rules, including those that are used up.
 const MAX_RULES: usize = 1000;

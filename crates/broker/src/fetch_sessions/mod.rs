@@ -9,19 +9,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ottla_partition::waiters::{FetchWaiter, Isolation};
+use ottla_partition::{LogOffsetSnapshot, Partition};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::random::Random;
+use ottla_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
 use self::session::{
     FINAL_EPOCH, FetchPosition, INITIAL_EPOCH, MOST_PARTITIONS, NO_SESSION, PartitionKey, Session,
     SessionCache, SessionError, TopicKey,
 };
-use crate::partition::waiters::{FetchWaiter, Isolation};
-use crate::partition::{LogOffsetSnapshot, Partition};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::sys::clock::Clock;
-use crate::sys::random::Random;
-use crate::types::{LeaderEpoch, Offset};
 
 /// Maximum length of a topic name.
 const LONGEST_NAME: usize = 249;

@@ -18,8 +18,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::hash::HashMap;
-use crate::types::{LeaderEpoch, Offset, SortedSet, TopicId};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{LeaderEpoch, Offset, SortedSet, TopicId};
 
 /// "No session" on the wire.
 pub const NO_SESSION: i32 = 0;

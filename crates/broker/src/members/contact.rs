@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::Timestamp;
+use ottla_types::Timestamp;
 
 /// What a request of a member was about.
 #[derive(Clone, Copy, Debug)]

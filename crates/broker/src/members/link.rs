@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ottla_network::ConnectionInfo;
+use ottla_system::sys::clock::Clock;
+use ottla_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::{Contact, Membership};
-use crate::network::ConnectionInfo;
-use crate::sys::clock::Clock;
-use crate::types::Timestamp;
 
 /// The last fetch of a consumer that ends, and the ends of its connections, are at most so far apart.
 const ENDING_MS: i64 = 1_000;

@@ -20,7 +20,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_config::{Config, keys};
+use ottla_coordinator::group::command::ListAllMembers;
 use ottla_groups::{Quoted, SilentMember};
+use ottla_network::ConnectionInfo;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::{Clock, sleep};
+use ottla_types::{SortedMap, SortedSet, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
@@ -30,13 +36,7 @@ use self::link::{Fetchers, Link, OpenLink};
 pub use self::removal::{prepare_join, remove_dead_members};
 pub use self::verdict::OVERLAP_MS;
 use crate::BrokerParts;
-use crate::config::{Config, keys};
-use crate::coordinator::group::command::ListAllMembers;
 use crate::faults::recent::cut;
-use crate::network::ConnectionInfo;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::{Clock, sleep};
-use crate::types::{SortedMap, SortedSet, Timestamp};
 
 /// A sweep begins at twice the entries that the last one found in use, and so many more.
 const SPARE_ENTRIES: usize = 512;

@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::group::command::{ExpireMembers, ListMembers};
 use ottla_groups::Expiry;
+use ottla_network::ConnectionInfo;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::Timestamp;
 
 use super::link::OpenLink;
 use super::verdict::{Facts, Verdict, gives_way, judge};
 use super::{Entry, Members};
 use crate::BrokerParts;
-use crate::coordinator::group::command::{ExpireMembers, ListMembers};
-use crate::network::ConnectionInfo;
-use crate::sys::clock::{sleep, within};
-use crate::types::Timestamp;
 
 /// Time between two looks at a group.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -1,9 +1,11 @@
 //! The table, with connections that open and close.
 
+use ottla_network::ListenerInfo;
+use ottla_protocol::apis::ListenerKind;
+use ottla_security::Principal;
+use ottla_system::sys::clock::ManualClock;
+
 use super::*;
-use crate::network::{ListenerInfo, Principal};
-use crate::protocol::apis::ListenerKind;
-use crate::sys::clock::ManualClock;
 
 const SESSION: Duration = Duration::from_secs(40);
 

@@ -25,11 +25,11 @@
 
 use std::time::Duration;
 
+use ottla_config::defaults::MAX_BREAKPOINT_MS;
 use ottla_groups::SilentMember;
+use ottla_types::Timestamp;
 
 use super::{Contact, Membership};
-use crate::config::defaults::MAX_BREAKPOINT_MS;
-use crate::types::Timestamp;
 
 /// A new process can join so long before the old one ends.
 pub const OVERLAP_MS: i64 = 10_000;

@@ -7,15 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_groups::share::partition::{DeadLetterCause, DeadLetters};
-
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
-use crate::records::batch::{BatchView, HEADER_LEN, MAGIC_V2, batches};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::compression::{Codec, decompress};
-use crate::records::record::Records;
-use crate::types::{LeaderEpoch, Offset, SortedMap, Timestamp};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, PartitionError, Position, Reader};
+use ottla_records::batch::{BatchView, HEADER_LEN, MAGIC_V2, batches};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::compression::{Codec, decompress};
+use ottla_records::record::Records;
 use ottla_tiering::read::RemoteError;
+use ottla_types::{LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// Number of bytes that are read for one batch, and after which it takes no further letter.
 const ROUND_BYTES: usize = 1 << 20;

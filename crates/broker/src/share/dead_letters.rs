@@ -8,20 +8,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::keys;
 use ottla_groups::Quoted;
 use ottla_groups::share::partition::{DeadLetters, SharePartition};
+use ottla_metadata::cluster::ConfigResource;
+use ottla_metadata::controller::CreateTopic;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::page_cache::run_blocking;
 use tracing::error;
 
 use super::LedPartition;
 use super::dead_letter_batch::{Source, build};
 use crate::BrokerParts;
-use crate::cluster::ConfigResource;
-use crate::config::keys;
-use crate::controller::CreateTopic;
 use crate::own_produce::{Target, produce};
-use crate::protocol::ErrorCode;
-use crate::sys::clock::sleep;
-use crate::sys::page_cache::run_blocking;
 
 /// The setting by which a topic accepts dead letters.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";

@@ -7,16 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::share::partition::{AcquiredRecords, Demand, LogBatch, SharePartition};
+use ottla_partition::fetch_queue::{QueuedFetch, Ticket};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{BatchList, Limits, PartitionError};
+use ottla_protocol::ErrorCode;
+use ottla_storage::log::FileSlice;
+use ottla_system::sys::clock::{Clock, within};
+use ottla_system::sys::page_cache::CacheMisses;
+use ottla_tiering::read::{Download, RemoteError, or_downloaded};
 
 use super::LedPartition;
 use crate::error_code::partition_error;
-use crate::log::FileSlice;
-use crate::partition::fetch_queue::{QueuedFetch, Ticket};
-use crate::partition::waiters::Isolation;
-use crate::partition::{BatchList, CacheMisses, Limits, PartitionError};
-use crate::protocol::ErrorCode;
-use crate::sys::clock::{Clock, within};
-use ottla_tiering::read::{Download, RemoteError, or_downloaded};
 
 /// Number of reads that find only aborted or removed records before other tasks have their turn.
 const READS_PER_TURN: usize = 8;

@@ -33,23 +33,23 @@ mod task;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_config::{Config, keys};
+use ottla_coordinator::group::delivery_settings;
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::RecordCounts;
 use ottla_groups::share::sessions::{ConnectionId, PartitionId, Session, SessionKey, Sessions};
 use ottla_groups::share::state::SharePartitionKey;
+use ottla_metadata::cluster::features::SHARE_VERSION;
+use ottla_network::{CloseHook, ConnectionInfo};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, SortedMap};
 use parking_lot::Mutex;
 
 pub use self::fetch::{Delivery, FetchParams, fetch};
 pub use self::partition::{Commit, LedPartition};
 use super::BrokerParts;
 use super::error_code::missing_error;
-use crate::cluster::features::SHARE_VERSION;
-use crate::config::{Config, keys};
-use crate::coordinator::group::delivery_settings;
-use crate::network::{CloseHook, ConnectionInfo};
-use crate::protocol::ErrorCode;
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, SortedMap};
 
 /// Maximum number of share partitions in memory.
 const MAX_PARTITIONS: usize = 100_000;

@@ -8,16 +8,16 @@ use ottla_groups::share::partition::{
     Acknowledged, Acknowledgement, DeliveryRules, RecordCounts, SharePartition,
 };
 use ottla_groups::share::state::{SharePartitionKey, StateError, StateWrite};
+use ottla_partition::Partition;
+use ottla_partition::fetch_queue::FetchQueue;
+use ottla_partition::waiters::Isolation;
+use ottla_protocol::ErrorCode;
+use ottla_types::LeaderEpoch;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::ShareFigures;
 use crate::error_code::partition_error;
-use crate::partition::Partition;
-use crate::partition::fetch_queue::FetchQueue;
-use crate::partition::waiters::Isolation;
-use crate::protocol::ErrorCode;
-use crate::types::LeaderEpoch;
 
 /// After so long without a fetch, the group may have been empty, and then reset or deleted.
 const MAX_PAUSE: Duration = Duration::from_secs(1);

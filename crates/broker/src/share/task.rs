@@ -6,17 +6,17 @@ use std::sync::Arc;
 use ottla_groups::share::partition::SharePartition;
 use ottla_groups::share::state::{PartitionState, StateError, StateWrite};
 use ottla_groups::{OffsetReset, Quoted};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{LookupError, OffsetQuestion};
+use ottla_protocol::ErrorCode;
+use ottla_storage::log::OffsetSpec;
+use ottla_system::sys::clock::within;
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 use tracing::{debug, info, warn};
 
 use super::{LedPartition, dead_letters};
 use crate::BrokerParts;
 use crate::error_code::partition_error;
-use crate::log::OffsetSpec;
-use crate::partition::waiters::Isolation;
-use crate::partition::{LookupError, OffsetQuestion};
-use crate::protocol::ErrorCode;
-use crate::sys::clock::within;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 pub(super) async fn run(parts: Arc<BrokerParts>, partition: Arc<LedPartition>) {
     let loaded = tokio::select! {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{SortedMap, SortedSet};
 use uuid::Uuid;
 
 use super::series::{Push, Series};
 use super::subscriptions::{Assignment, Subscription};
-use crate::protocol::ErrorCode;
-use crate::types::{SortedMap, SortedSet};
 
 /// Maximum number of clients, as in Kafka. The least recently used one makes room.
 pub const MAX_INSTANCES: usize = 16_384;

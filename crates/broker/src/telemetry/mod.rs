@@ -14,14 +14,14 @@ mod tests;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ResourceType};
+use ottla_protocol::apis::Api;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
 pub use self::instances::{ClientSeries, Instances, PushHeader, Sender};
 pub use self::series::{OWN_LABELS, Push};
 use self::subscriptions::Subscription;
-use crate::cluster::{ClusterDelta, ClusterImage, ResourceType};
-use crate::protocol::apis::Api;
 
 /// The subscriptions in force, and what clients have pushed.
 #[derive(Debug, Default)]

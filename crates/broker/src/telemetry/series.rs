@@ -2,9 +2,10 @@
 //!
 //! The name of a client's metric becomes a label, so that it cannot pose as one of the broker.
 
+use ottla_types::SortedMap;
+
 use super::otlp::{self, Attribute, Malformed, Point};
 use super::subscriptions::Assignment;
-use crate::types::SortedMap;
 
 /// Maximum number of series of one client.
 pub const MAX_SERIES_PER_CLIENT: usize = 1000;

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use flate2::Crc;
+use ottla_metadata::cluster::Settings;
+use ottla_types::SortedSet;
 use regex_lite::Regex;
 use uuid::Uuid;
-
-use crate::cluster::Settings;
-use crate::types::SortedSet;
 
 /// `interval.ms` where no subscription has a shorter one.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode::{InvalidRequest, ThrottlingQuotaExceeded, UnknownSubscriptionId};
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz;
 use uuid::Uuid;
 
 use super::instances::{MAX_INSTANCES, MAX_SERIES};
@@ -10,9 +13,6 @@ use super::series::MAX_SERIES_PER_CLIENT;
 use super::subscriptions::{Assignment, Subscription};
 use super::testing::metric;
 use super::{Instances, Push, PushHeader, Sender};
-use crate::protocol::ErrorCode::{InvalidRequest, ThrottlingQuotaExceeded, UnknownSubscriptionId};
-use crate::sys::random::Random;
-use crate::testing::fuzz;
 
 const SECOND: Duration = Duration::from_secs(1);
 

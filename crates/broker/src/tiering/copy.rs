@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tracing::info;
-
-use super::TierError;
-use super::worker::{Next, Replica, Worker};
-use crate::config::keys;
-use crate::log::file_names::FileKind;
-use crate::log::tiered::SegmentUpload;
-use crate::sys::clock::within;
-use crate::sys::page_cache::run_blocking;
+use ottla_config::keys;
+use ottla_storage::log::file_names::FileKind;
+use ottla_storage::log::tiered::SegmentUpload;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::page_cache::run_blocking;
 use ottla_tiering::limiter::Limits;
 use ottla_tiering::objects::{Index, IndexChecksums, Object, manifest};
 use ottla_tiering::plan::{self, LocalSegment};
 use ottla_tiering::record::{Change, RemoteSegment, SegmentState};
 use ottla_tiering::table::SegmentTable;
+use tracing::info;
+
+use super::TierError;
+use super::worker::{Next, Replica, Worker};
 
 /// Interval between checks whether an upload is still wanted.
 const CANCEL_INTERVAL: Duration = Duration::from_secs(1);

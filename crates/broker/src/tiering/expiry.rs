@@ -4,22 +4,22 @@ use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::keys;
+use ottla_metadata::controller::AllocateProducerIds;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_system::sys::removal::Order;
+use ottla_tiering::limiter::Limits;
+use ottla_tiering::objects::Object;
+use ottla_tiering::plan;
+use ottla_tiering::record::{Change, RemoteSegment, SegmentState};
+use ottla_tiering::table::SegmentTable;
 use tracing::info;
 
 use super::leftovers::Standing;
 use super::worker::{Next, Replica, Worker};
 use super::{TierError, Tiering};
 use crate::BrokerParts;
-use crate::config::keys;
-use crate::controller::AllocateProducerIds;
-use crate::sys::clock::within;
-use crate::sys::page_cache::run_blocking;
-use crate::sys::removal::Order;
-use ottla_tiering::limiter::Limits;
-use ottla_tiering::objects::Object;
-use ottla_tiering::plan;
-use ottla_tiering::record::{Change, RemoteSegment, SegmentState};
-use ottla_tiering::table::SegmentTable;
 
 /// An upload can still arrive after its broker has died. So the objects of an incomplete or repeated
 /// copy are deleted once more after this time, before the segment is forgotten.

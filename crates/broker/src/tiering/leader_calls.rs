@@ -2,25 +2,26 @@
 
 use std::sync::Arc;
 
+use ottla_partition::follower::Fetched;
+use ottla_partition::replication::fetched;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, Position, Reader};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::{ErrorCode, Request};
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_tiering::record::PartitionId;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+
 use super::TierError;
 use crate::BrokerParts;
 use crate::error_code::partition_error;
 use crate::other_brokers::while_leading;
-use crate::partition::follower::Fetched;
-use crate::partition::replication::fetched;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, Position, Reader};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use crate::protocol::{ErrorCode, Request};
-use crate::sys::page_cache::run_blocking;
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use ottla_tiering::record::PartitionId;
 
 /// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;

@@ -11,21 +11,21 @@ use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::keys;
+use ottla_metadata::cluster::TIERED;
+use ottla_storage::log_manager::LogStore;
+use ottla_storage::log_manager::set_aside::RemoteNote;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_tiering::record::{Change, PartitionId, RemoteSegment};
+use ottla_tiering::table::SegmentTable;
+use ottla_types::{Offset, SortedMap, TopicPartition};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::{SegmentTotals, TierError, Tiering};
 use crate::BrokerParts;
-use crate::cluster::TIERED;
-use crate::config::keys;
-use crate::log_manager::LogStore;
-use crate::log_manager::set_aside::RemoteNote;
-use crate::sys::clock::sleep;
-use crate::sys::page_cache::run_blocking;
-use crate::sys::removal::{Finding, Order};
-use crate::types::{Offset, SortedMap, TopicPartition};
-use ottla_tiering::record::{Change, PartitionId, RemoteSegment};
-use ottla_tiering::table::SegmentTable;
 
 /// Minimum time between two reads of all metadata partitions.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);

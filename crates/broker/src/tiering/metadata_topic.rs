@@ -6,6 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::partitioner::partition_of;
+use ottla_config::{Config, tiering};
+use ottla_metadata::controller::CreateTopic;
+use ottla_protocol::ErrorCode;
+use ottla_records::batch::{BatchView, batches};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::compression::stored_records;
+use ottla_records::record::Records;
+use ottla_system::sys::clock::within;
+use ottla_tiering::record::{Change, Event, METADATA_TOPIC, PartitionId, RemoteSegment};
+use ottla_tiering::table::SegmentTable;
+use ottla_types::{LeaderEpoch, Offset, SortedMap, TopicId};
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -13,19 +25,7 @@ use super::TierError;
 use super::leader_calls::Leader;
 use super::shared_call::SharedCall;
 use crate::BrokerParts;
-use crate::client::partitioner::partition_of;
-use crate::config::{Config, tiering};
-use crate::controller::CreateTopic;
 use crate::own_produce::{Target, produce};
-use crate::protocol::ErrorCode;
-use crate::records::batch::{BatchView, batches};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::compression::stored_records;
-use crate::records::record::Records;
-use crate::sys::clock::within;
-use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
-use ottla_tiering::record::{Change, Event, METADATA_TOPIC, PartitionId, RemoteSegment};
-use ottla_tiering::table::SegmentTable;
 
 /// Kafka's defaults for the topic.
 const PARTITIONS: i64 = 50;

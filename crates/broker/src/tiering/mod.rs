@@ -26,6 +26,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::rules::SettingRules;
+use ottla_config::{RuntimeConfig, keys};
+use ottla_metadata::cluster::ConfigResource;
+use ottla_metadata::controller::ConfigRules as _;
+use ottla_partition::PartitionError;
+use ottla_system::sys::clock::{Clock, sleep, within};
+use ottla_system::sys::object_store::ObjectStore;
+use ottla_tiering::limiter::{Limiter, Limits};
+use ottla_tiering::read::{DownloadSettings, Downloader, RemoteError};
+use ottla_tiering::record::PartitionId;
+use ottla_tiering::stats::TopicStats;
+use ottla_types::{SortedMap, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
@@ -35,17 +47,6 @@ use self::metadata_topic::MetadataTopic;
 use self::shared_call::SharedCall;
 use self::worker::Worker;
 use super::BrokerParts;
-use crate::cluster::ConfigResource;
-use crate::config::{RuntimeConfig, keys};
-use crate::controller::{ConfigRules as _, SettingRules};
-use crate::partition::PartitionError;
-use crate::sys::clock::{Clock, sleep, within};
-use crate::sys::object_store::ObjectStore;
-use crate::types::{SortedMap, TopicPartition};
-use ottla_tiering::limiter::{Limiter, Limits};
-use ottla_tiering::read::{DownloadSettings, Downloader, RemoteError};
-use ottla_tiering::record::PartitionId;
-use ottla_tiering::stats::TopicStats;
 
 /// Minimum time between two searches for new tiered replicas.
 const SCAN_PAUSE: Duration = Duration::from_millis(20);

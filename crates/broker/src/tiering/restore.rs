@@ -3,21 +3,21 @@
 
 use std::sync::Arc;
 
-use tracing::info;
-
-use super::TierError;
-use super::leader_calls::{EARLIEST_LOCAL, Leader};
-use super::worker::{Next, Replica, Worker};
-use crate::config::keys;
-use crate::log::epochs::Epochs;
-use crate::log::snapshot;
-use crate::log::tiered::RemoteState;
-use crate::types::{Offset, Sort as _, SortedMap};
+use ottla_config::keys;
+use ottla_storage::log::epochs::Epochs;
+use ottla_storage::log::snapshot;
+use ottla_storage::log::tiered::RemoteState;
 use ottla_tiering::history::shared_end;
 use ottla_tiering::objects::Index;
 use ottla_tiering::read::RemoteError;
 use ottla_tiering::record::RemoteSegment;
 use ottla_tiering::table::SegmentTable;
+use ottla_types::{Offset, Sort as _, SortedMap};
+use tracing::info;
+
+use super::TierError;
+use super::leader_calls::{EARLIEST_LOCAL, Leader};
+use super::worker::{Next, Replica, Worker};
 
 /// Number of segments that one round tries, if their objects cannot be read.
 const MAX_TRIES: usize = 3;

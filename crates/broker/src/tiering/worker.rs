@@ -4,6 +4,18 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::keys;
+use ottla_partition::{Partition, PartitionError, TieredView};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_system::sys::removal::Order;
+use ottla_tiering::history::{History, recover_epochs};
+use ottla_tiering::objects::Object;
+use ottla_tiering::plan::{self, LocalSegment};
+use ottla_tiering::read::RemoteLog;
+use ottla_tiering::record::{Change, METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
+use ottla_tiering::table::SegmentTable;
+use ottla_types::SortedMap;
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
@@ -11,18 +23,6 @@ use super::copy::Attempt;
 use super::leftovers::Standing;
 use super::{TierError, TierFigures, TieredPartition, Tiering};
 use crate::BrokerParts;
-use crate::config::keys;
-use crate::partition::{Partition, PartitionError, TieredView};
-use crate::sys::clock::{sleep, within};
-use crate::sys::page_cache::run_blocking;
-use crate::sys::removal::Order;
-use crate::types::SortedMap;
-use ottla_tiering::history::{History, recover_epochs};
-use ottla_tiering::objects::Object;
-use ottla_tiering::plan::{self, LocalSegment};
-use ottla_tiering::read::RemoteLog;
-use ottla_tiering::record::{Change, METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
-use ottla_tiering::table::SegmentTable;
 
 /// The first and the longest pause while other nodes are not ready. Remote reads can wait for this.
 const MIN_PAUSE: Duration = Duration::from_millis(10);

@@ -1,17 +1,17 @@
 //! How the leader of a group with the classic protocol divides partitions among the members. `[P]`
 
 use bytes::Bytes;
+use ottla_protocol::messages::consumer_protocol_assignment::{
+    ConsumerProtocolAssignment, TopicPartition as Assigned,
+};
+use ottla_protocol::messages::consumer_protocol_subscription::{
+    ConsumerProtocolSubscription, TopicPartition as Owned,
+};
+use ottla_protocol::{Message, Reader, Writer};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 use crate::ClientError;
 use crate::leaders::by_topic;
-use crate::protocol::messages::consumer_protocol_assignment::{
-    ConsumerProtocolAssignment, TopicPartition as Assigned,
-};
-use crate::protocol::messages::consumer_protocol_subscription::{
-    ConsumerProtocolSubscription, TopicPartition as Owned,
-};
-use crate::protocol::{Message, Reader, Writer};
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// The first version of subscriptions with a generation. Later ones only add fields at the end.
 const VERSION: i16 = 2;
@@ -210,9 +210,10 @@ fn decode<M: Message>(bytes: Bytes) -> Result<M, ClientError> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::random::Random;
+    use ottla_system::testing::fuzz::{each_seed, fuzz};
+
     use super::*;
-    use crate::sys::random::Random;
-    use crate::testing::fuzz::{each_seed, fuzz};
 
     fn member(owned: &[i32]) -> Subscription {
         let topics = SortedSet::from(["t".to_owned()]);

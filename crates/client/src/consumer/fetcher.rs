@@ -6,18 +6,19 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_types::{Sort as _, SortedMap, SortedSet, Timestamp, TopicId, TopicPartition};
+
 use super::{FetchSettings, Reset};
 use crate::fetch::{Fetched, Position};
 use crate::metadata::{Leader, Metadata};
 use crate::offsets::{EARLIEST, LATEST};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::{Sort as _, SortedMap, SortedSet, Timestamp, TopicId, TopicPartition};
 use crate::{BACKOFF, ClientError, check};
 
 /// Timeout of the broker for ListOffsets.

@@ -14,6 +14,12 @@ mod tests;
 
 use std::time::Duration;
 
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_protocol::{ErrorCode, Message, Str};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+
 pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
 pub use self::member::Event;
@@ -26,11 +32,6 @@ use super::lanes::{Call, Lane};
 use super::link::{Reply, decode};
 use super::session::Session;
 use super::{Client, ClientError, GROUP, coordinator_request, found_coordinator, new_member_id};
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use crate::protocol::{ErrorCode, Message, Str};
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// The newest version that identifies topics by name, and the first with the last fetched epoch.
 const FETCH: i16 = 12;

@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{SortedMap, TopicPartition};
+
 use super::{Consumer, FetchSettings, Source};
 use crate::fetch::Fetched;
-use crate::protocol::ErrorCode;
-use crate::types::{SortedMap, TopicPartition};
 use crate::{Client, ClientError};
 
 /// Partitions that are read at a time. Each is part of every request and response until it ends.

@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use ottla_types::{SortedMap, TopicPartition};
+
 use super::RangeReader;
 use crate::ClientError;
 use crate::leaders::Results;
-use crate::types::{SortedMap, TopicPartition};
 
 /// A round takes no further partition once it may have to keep so many offsets in memory.
 const MAX_KEPT_OFFSETS: i64 = 1_000_000;

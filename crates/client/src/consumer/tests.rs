@@ -1,12 +1,13 @@
 //! The fetcher against changing leaders.
 
+use ottla_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
+};
+use ottla_types::{SortedMap, Timestamp};
+
 use super::*;
 use crate::metadata::Metadata;
 use crate::metadata::tests::response;
-use crate::protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
-};
-use crate::types::{SortedMap, Timestamp};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

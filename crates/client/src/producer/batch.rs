@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::NewRecord;
-use crate::records::batch::{
+use ottla_records::batch::{
     Attributes, BatchHeader, HEADER_LEN, MAGIC_V2, TimestampType, advance_sequence,
 };
-use crate::records::compression::{Codec, Compression, CompressionError, compress};
-use crate::records::record::{Records, write_record};
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_records::compression::{Codec, Compression, CompressionError, compress};
+use ottla_records::record::{Records, write_record};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+use super::NewRecord;
 
 /// Most bytes that the lengths, offset and time of a record take, and the lengths of a header.
 const RECORD_OVERHEAD: usize = 36;

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use crate::protocol::messages::describe_configs_request::{
+use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 
 /// Two such batches fill a request.
 const MAX_BATCH_BYTES: usize = 512 << 10;

@@ -13,6 +13,14 @@ mod tests;
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_records::compression::Compression;
+use ottla_system::sys::random::Random;
+use ottla_types::{ProducerEpoch, ProducerId, SortedSet, Timestamp};
+
 pub use self::batch::{Batch, Sequence};
 use self::growth::Growth;
 pub use self::sender::too_large;
@@ -22,13 +30,6 @@ use super::link::{Reply, decode};
 use super::session::Session;
 use super::transactions::Transaction;
 use super::{BACKOFF, Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::records::compression::Compression;
-use crate::sys::random::Random;
-use crate::types::{ProducerEpoch, ProducerId, SortedSet, Timestamp};
 
 /// The newest version that identifies topics by name and does not begin transactions by itself.
 const PRODUCE: i16 = 11;

@@ -16,13 +16,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::produce_response::PartitionProduceResponse;
+use ottla_records::batch::HEADER_LEN;
+use ottla_types::{ProducerEpoch, SortedMap, Timestamp};
+
 use super::batch::{Batch, Sequence, max_size};
 use super::growth::size_for_link;
 use super::{NewRecord, Outcome, ProducerSettings};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::produce_response::PartitionProduceResponse;
-use crate::records::batch::HEADER_LEN;
-use crate::types::{ProducerEpoch, SortedMap, Timestamp};
 use crate::{ClientError, check};
 
 /// What the queues of a producer share.

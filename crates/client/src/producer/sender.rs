@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
+use ottla_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use ottla_protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_records::batch::HEADER_LEN;
+use ottla_types::{ProducerEpoch, ProducerId, SortedMap, Timestamp};
+
 use super::batch::{Sequence, max_size};
 use super::queue::{Queue, Shared};
 use super::{NewRecord, Outcome, Partitioner, ProducerSettings};
 use crate::ClientError;
 use crate::metadata::Metadata;
 use crate::partitioner::partition_of;
-use crate::protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
-use crate::protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};
-use crate::protocol::{ErrorCode, Records, Str};
-use crate::records::batch::HEADER_LEN;
-use crate::types::{ProducerEpoch, ProducerId, SortedMap, Timestamp};
 
 /// A request without a response.
 #[derive(Debug)]

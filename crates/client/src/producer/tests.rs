@@ -2,16 +2,17 @@
 
 use std::collections::VecDeque;
 
+use ottla_protocol::messages::produce_request::ProduceRequest;
+use ottla_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
+};
+use ottla_records::batch::{BatchHeader, BatchView};
+use ottla_system::testing::fuzz::each_seed;
+use ottla_types::SortedMap;
+
 use super::*;
 use crate::metadata::Metadata;
 use crate::metadata::tests::response;
-use crate::protocol::messages::produce_request::ProduceRequest;
-use crate::protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
-};
-use crate::records::batch::{BatchHeader, BatchView};
-use crate::testing::fuzz::each_seed;
-use crate::types::SortedMap;
 
 const MAX_MESSAGE_BYTES: usize = 300;
 const RECORDS: usize = 300;

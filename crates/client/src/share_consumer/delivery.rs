@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
+use ottla_protocol::messages::fetch_response;
+use ottla_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
+use ottla_records::batch::BatchView;
+use ottla_records::record::Record;
+use ottla_types::{Sort as _, TopicId, TopicPartition};
+
 use crate::ClientError;
 use crate::fetch::{Fetched, Position};
-use crate::protocol::messages::fetch_response;
-use crate::protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
-use crate::records::batch::BatchView;
-use crate::records::record::Record;
-use crate::types::{Sort as _, TopicId, TopicPartition};
 
 /// What is to become of a record. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,10 +123,11 @@ impl Offsets {
 
 #[cfg(test)]
 pub mod tests {
+    use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+    use ottla_types::Timestamp;
+
     use super::Acknowledgement::{Accept, Gap, Reject};
     use super::*;
-    use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-    use crate::types::Timestamp;
 
     /// A batch with the offsets from 0 to 5, of which these are acquired.
     pub fn acquired(ranges: &[(i64, i64)]) -> PartitionData {

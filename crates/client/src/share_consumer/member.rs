@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use crate::protocol::{ErrorCode, Str};
+use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_protocol::{ErrorCode, Str};
+
 use crate::target::{JOIN_EPOCH, LEAVE_EPOCH, Target};
 use crate::{BACKOFF, ClientError, check};
 

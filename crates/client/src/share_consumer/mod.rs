@@ -10,6 +10,9 @@ mod sessions;
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::share_fetch_response::ShareFetchResponse;
+
 pub use self::delivery::{Acknowledgement, Delivery};
 use self::member::Member;
 use self::sessions::{Purpose, Sessions};
@@ -17,8 +20,6 @@ use super::lanes::{Call, Lane};
 use super::link::decode;
 use super::session::Session;
 use super::{Client, ClientError, GROUP, coordinator_request, found_coordinator, new_member_id};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::share_fetch_response::ShareFetchResponse;
 
 /// How long the last acknowledgements may take, normally and after a request to stop.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);

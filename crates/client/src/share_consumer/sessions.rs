@@ -5,19 +5,21 @@
 
 use std::time::Duration;
 
+use ottla_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
+};
+use ottla_protocol::messages::share_acknowledge_response::ShareAcknowledgeResponse;
+use ottla_protocol::messages::share_fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
+};
+use ottla_protocol::messages::share_fetch_response::ShareFetchResponse;
+use ottla_protocol::messages::{share_acknowledge_request, share_fetch_request};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedMap, SortedSet, TopicId, TopicPartition};
+
 use super::ShareSettings;
 use super::delivery::{Delivery, Run};
 use crate::metadata::Metadata;
-use crate::protocol::messages::share_acknowledge_request::{
-    self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
-};
-use crate::protocol::messages::share_acknowledge_response::ShareAcknowledgeResponse;
-use crate::protocol::messages::share_fetch_request::{
-    self, FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
-};
-use crate::protocol::messages::share_fetch_response::ShareFetchResponse;
-use crate::protocol::{ErrorCode, Str};
-use crate::types::{SortedMap, SortedSet, TopicId, TopicPartition};
 use crate::{BACKOFF, ClientError, check};
 
 /// The epochs of the requests that open and close a session.
@@ -335,11 +337,12 @@ fn by_topic_id<P>(
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::share_fetch_response::ShareFetchableTopicResponse;
+
     use super::super::Acknowledgement;
     use super::super::delivery::tests::acquired;
     use super::*;
     use crate::metadata::tests::response;
-    use crate::protocol::messages::share_fetch_response::ShareFetchableTopicResponse;
 
     const NOW: Duration = Duration::ZERO;
 

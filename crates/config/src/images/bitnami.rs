@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_security::sasl::jaas::quote;
+use ottla_security::sasl::{Mechanism, ScramHash};
+
 use super::security::{InitialUser, NO_TLS, Translation};
 use crate::ConfigError;
 use crate::java_options::JAAS_FILE;
 use crate::listeners::SecurityProtocol;
-use crate::security::sasl::jaas::quote;
-use crate::security::sasl::{Mechanism, ScramHash};
 
 const ORIGIN: &str = "as in Bitnami's image";
 

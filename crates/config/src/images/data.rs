@@ -6,11 +6,12 @@
 
 use std::path::Path;
 
+use ottla_system::properties;
+
 use super::ORIGIN;
 use super::mounts::Mounts;
 use super::variables::Variables;
 use crate::keys;
-use crate::properties;
 use crate::sources::{Given, GivenSettings, OVERRIDE};
 use crate::without_file::{self, entries};
 use crate::zookeeper::has_import;

@@ -63,8 +63,9 @@ fn is_anonymous(source: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     fn example() -> String {
         let id = "5e".repeat(32);

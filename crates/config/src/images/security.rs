@@ -3,14 +3,15 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_security::credentials;
+use ottla_security::sasl::ScramHash;
+use ottla_types::JavaTrim as _;
+
 use super::bitnami;
 use super::variables::Variables;
 use crate::listeners::SecurityProtocol;
-use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-use crate::security::credentials;
-use crate::security::sasl::ScramHash;
 use crate::sources::{Given, read_text};
-use crate::types::JavaTrim as _;
 use crate::{Config, ConfigError, keys};
 
 /// The directory of the files that Apache's and Confluent's variables name.

@@ -3,12 +3,12 @@
 //! Most follow one rule, in `key_of_variable`. The others are in `ALIASES`. Those whose value is a
 //! command need a shell, so the image's start script runs them.
 
+use ottla_system::properties;
+use ottla_types::{JavaTrim as _, Sort as _};
+
 use super::DEFAULT_CLUSTER_ID;
-use crate::holds_credentials;
-use crate::keys;
-use crate::properties;
 use crate::sources::{Given, GivenSettings};
-use crate::types::{JavaTrim as _, Sort as _};
+use crate::{holds_credentials, keys};
 
 /// Set by Ottla's image.
 pub const IMAGE: &str = "OTTLA_IMAGE";

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use ottla_groups::{Expiry, Job, JobResult, Kind, MemberChange, MemberIdentity};
+use ottla_metadata::replicated::commands;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{Offset, SortedMap, TopicPartition};
 
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
 use super::{GroupMachine, consumer, share, streams};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::replicated::commands;
-use crate::types::{Offset, SortedMap, TopicPartition};
 
 commands! {
     for GroupMachine;
@@ -92,10 +92,10 @@ macro_rules! kind_commands {
                 }
             }
 
-            impl $crate::replicated::TypedCommand<$crate::group::GroupMachine>
+            impl ottla_metadata::replicated::TypedCommand<$crate::group::GroupMachine>
                 for $command
             {
-                type Answer = Result<$response, $crate::protocol::ApiError>;
+                type Answer = Result<$response, ottla_protocol::ApiError>;
 
                 fn answer(answer: $crate::group::command::Answer) -> Option<Self::Answer> {
                     use $crate::group::command::Answer as Any;

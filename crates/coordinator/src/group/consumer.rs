@@ -8,14 +8,14 @@ use ottla_groups::consumer::{
     ClassicIdentity, ClassicJoin, ClassicJoined, ConsumerGroup, Heartbeat, HeartbeatAnswer,
 };
 use ottla_groups::{Client, Context, Outcome};
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::uuid_text;
 
 use super::classic::{refuse_join, refuse_sync};
 use super::command::{self, Identity, Join, Joined, Leaver, Sync, Synced, kind_commands};
 use super::{Access, GroupMachine, Out};
-use crate::protocol::messages::consumer_group_describe_response::DescribedGroup;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::replicated::{Now, Ticket};
-use crate::types::uuid_text;
 
 /// A larger description is not built. Common clients reject responses above 100 MB.
 const MAX_DESCRIPTION_BYTES: usize = 96 << 20;

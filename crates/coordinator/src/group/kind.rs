@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::{Committer, Kind, ModernGroup};
+use ottla_metadata::replicated::Now;
+use ottla_protocol::ErrorCode;
+use ottla_types::{Offset, SortedSet, Timestamp};
 
 use super::classic::ClassicGroup;
 use super::command::{Commit, Listing};
 use super::modern::Modern;
 use super::records::GroupRecord;
-use crate::protocol::ErrorCode;
-use crate::replicated::Now;
-use crate::types::{Offset, SortedSet, Timestamp};
 
 /// A group of any kind. All kinds share one namespace of ids.
 #[derive(Debug)]

@@ -6,13 +6,14 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_config::{Config, keys};
 use ottla_groups::{Context, Kind, Settings, SilentMember, Topic, Topics};
+use ottla_metadata::cluster;
+use ottla_metadata::cluster::{Change, ClusterImage, ResourceType};
+use ottla_metadata::replicated::Now;
+use ottla_system::sys::hash::HashMap;
 
 use super::settings::group_settings;
-use crate::cluster::{self, Change, ClusterImage, ResourceType};
-use crate::config::{Config, keys};
-use crate::replicated::Now;
-use crate::sys::hash::HashMap;
 
 /// What the shards of a broker share.
 pub trait Environment: fmt::Debug + Send + Sync {
@@ -130,9 +131,10 @@ fn hashed(image: &ClusterImage, topic: &cluster::Topic) -> Topic {
 mod tests {
     use std::time::Duration;
 
+    use ottla_metadata::cluster::ConfigResource;
+    use ottla_types::{Offset, Timestamp, TopicId};
+
     use super::*;
-    use crate::cluster::ConfigResource;
-    use crate::types::{Offset, Timestamp, TopicId};
 
     #[test]
     fn groups_see_changes_of_topics_and_of_their_own_settings() {

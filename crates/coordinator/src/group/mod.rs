@@ -19,13 +19,17 @@ pub mod streams;
 #[cfg(test)]
 mod tests;
 
-use crate::sys::hash::HashMap;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{Config, keys};
 use ottla_groups::{Keeps, Kind};
+use ottla_metadata::replicated::{Decision, Machine, Now, Refusal, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, Sort as _, SortedSet};
 
 pub use self::classic::ClassicConfig;
 use self::classic::{LoadingGroups, refuse_join, refuse_sync};
@@ -40,10 +44,6 @@ use self::modern::{Access, Histories};
 use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
 pub use self::settings::delivery_settings;
-use crate::config::{Config, keys};
-use crate::protocol::ErrorCode;
-use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
-use crate::types::{Offset, Sort as _, SortedSet};
 use crate::undo_log::UndoLog;
 use crate::{GROUP_TOPIC, ShardMachine};
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use ottla_groups::{Context, MemberIdentity, ModernGroup, Outcome};
+use ottla_metadata::replicated::{Decision, Now, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::hash::HashSet;
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::classic::{ClassicConfig, ClassicGroup};
 use super::command::{Answer, ExpireMembers, GroupMember, RaiseOffsets};
 use super::kind::Group;
 use super::records::{CommittedOffset, GroupRecord};
 use super::{Access, GroupMachine, Out};
-use crate::protocol::ErrorCode;
-use crate::replicated::{Decision, Now, Ticket};
-use crate::sys::hash::HashSet;
-use crate::types::{LeaderEpoch, Offset};
 
 type ChangeClassic<'a> = &'a dyn Fn(&mut ClassicGroup, &ClassicConfig, &mut Out);
 type ChangeModern<'a> = &'a dyn Fn(&mut dyn ModernGroup, &Context<'_>, &mut Outcome);

@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_groups::Entry;
+use ottla_protocol::messages::group_metadata_key::GroupMetadataKey;
+use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
+use ottla_protocol::messages::legacy_offset_commit_value::LegacyOffsetCommitValue;
+use ottla_protocol::messages::offset_commit_key::OffsetCommitKey;
+use ottla_protocol::messages::offset_commit_value::OffsetCommitValue;
+use ottla_protocol::{DecodeError, EncodeError, Message, Reader, Str, Writer};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::BatchOptions;
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::{ProducerContext, VerificationGuard};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
 use super::command::Transaction;
-use crate::log::{ProducerContext, VerificationGuard};
-use crate::protocol::messages::group_metadata_key::GroupMetadataKey;
-use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
-use crate::protocol::messages::legacy_offset_commit_value::LegacyOffsetCommitValue;
-use crate::protocol::messages::offset_commit_key::OffsetCommitKey;
-use crate::protocol::messages::offset_commit_value::OffsetCommitValue;
-use crate::protocol::{DecodeError, EncodeError, Message, Reader, Str, Writer};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::BatchOptions;
-use crate::records::control::EndTransactionMarker;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 use crate::{KeyValue, Producer, ShardRecord};
 
 /// Record types, which are the first two bytes of a key.

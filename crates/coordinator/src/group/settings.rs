@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_config::group::{GroupValues, parse_duration};
+use ottla_config::{Config, keys};
 use ottla_groups::assignor::Assignor;
 use ottla_groups::{
     ConsumerSettings, DeliverySettings, MembershipSettings, OffsetReset, Settings, ShareSettings,
     StreamsSettings,
 };
-
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
-use crate::config::group::{GroupValues, parse_duration};
-use crate::config::{Config, keys};
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
 
 /// The keys of session timeout, heartbeat interval and assignment interval, and of offloading.
 type MembershipKeys = ([&'static str; 3], Option<&'static str>);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use ottla_groups::share::{Heartbeat, ShareGroup, StateChange, StateChanged};
 use ottla_groups::{Client, Context, Outcome};
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_types::{Offset, TopicId};
 
 use super::command::kind_commands;
 use super::{Access, GroupMachine, Out};
-use crate::protocol::messages::share_group_describe_response::DescribedGroup;
-use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use crate::replicated::{Now, Ticket};
-use crate::types::{Offset, TopicId};
 
 /// ShareGroupHeartbeat.
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ottla_groups::streams::{CreationError, Heartbeat, StreamsGroup};
 use ottla_groups::{Client, Context, Outcome};
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::messages::streams_group_describe_response::DescribedGroup;
+use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use super::command::kind_commands;
 use super::{Access, GroupMachine, Out};
-use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
-use crate::protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
-use crate::replicated::{Now, Ticket};
 
 /// A StreamsGroupHeartbeat that has passed [`ottla_groups::streams::validate`].
 #[derive(Clone, Debug)]

@@ -3,13 +3,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ottla_config::{Config, keys};
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey, StateRecord, StateStore};
+use ottla_metadata::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket, commands};
+use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
+use ottla_types::{Offset, SortedSet, TopicId};
 
 use super::SHARE_STATE_TOPIC;
-use crate::config::{Config, keys};
-use crate::protocol::{DecodeError, EncodeError, ErrorCode};
-use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket, commands};
-use crate::types::{Offset, SortedSet, TopicId};
 use crate::{KeyValue, Producer, ShardMachine, ShardRecord};
 
 /// The settings `share.coordinator.*` that a shard needs.
@@ -191,8 +191,9 @@ impl ShardRecord for StateRecord {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::Timestamp;
+
     use super::*;
-    use crate::types::Timestamp;
 
     #[test]
     fn maintenance_follows_a_write_and_then_stops() {

@@ -8,18 +8,18 @@ mod machine;
 use std::sync::Arc;
 
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::PartitionError;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedSet, TopicId};
 use tracing::warn;
 
 use self::machine::{Execute, Prune, TopicsDeleted};
 pub use self::machine::{ShareMachine, ShareStateConfig};
 use super::shards::CarryOut;
 use super::{Coordinator, ShardHandle, shard_of};
-use crate::cluster::ClusterImage;
-use crate::partition::PartitionError;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::Clock;
-use crate::sys::watch;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedSet, TopicId};
 
 /// The topic with the state of share partitions.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";

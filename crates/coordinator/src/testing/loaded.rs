@@ -4,14 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::replicated::{Machine as _, Now, Ticket, TypedCommand};
+use ottla_partition::table::PartitionTable;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::{Clock, sleep};
+
 use super::super::group::command::{Describe, FetchStableOffsets, List};
 use super::super::group::{GroupConfig, GroupMachine};
 use super::super::{GROUP_TOPIC, GroupCoordinator, ShardMachine as _, load};
-use crate::cluster::ClusterImage;
-use crate::partition::table::PartitionTable;
-use crate::protocol::ErrorCode;
-use crate::replicated::{Machine as _, Now, Ticket, TypedCommand};
-use crate::sys::clock::{Clock, sleep};
 
 /// In what a machine that is loaded now differs from the live one, if it must not: offsets,
 /// and the members of groups that are stable. None, too, while one of them cannot be asked.

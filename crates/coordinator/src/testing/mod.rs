@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use ottla_config::{Config, RuntimeConfig};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::table::{PartitionTable, Surroundings};
+use ottla_storage::log::LogConfig;
 use ottla_storage::log_manager::meta_properties::MetaProperties;
 use ottla_storage::log_manager::{LogStore, StoreOptions};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::disk::Disk as _;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId};
 use uuid::Uuid;
 
-use crate::cluster::ClusterImage;
-use crate::config::{Config, RuntimeConfig};
 use crate::group::GroupConfig;
-use crate::log::LogConfig;
-use crate::partition::table::{PartitionTable, Surroundings};
-use crate::sys::clock::ManualClock;
-use crate::sys::disk::Disk as _;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId};
 use crate::{GroupCoordinator, GroupEnvironment};
 
 /// This broker.

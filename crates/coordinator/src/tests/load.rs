@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use ottla_metadata::replicated::{Machine as _, Now, Ticket};
+use ottla_protocol::messages::group_metadata_key::GroupMetadataKey;
+use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
+use ottla_protocol::messages::legacy_offset_commit_value::LegacyOffsetCommitValue;
+use ottla_protocol::messages::offset_commit_key::OffsetCommitKey;
+use ottla_protocol::messages::offset_commit_value::OffsetCommitValue;
+use ottla_protocol::{Message, Writer};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_types::{ProducerEpoch, ProducerId, Timestamp};
 use uuid::Uuid;
 
 use super::*;
 use crate::group::command::{Answer, Command, Describe, FetchOffsets, List, WantedOffset};
 use crate::group::{ClassicConfig, GroupConfig, GroupMachine};
-use crate::protocol::messages::group_metadata_key::GroupMetadataKey;
-use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
-use crate::protocol::messages::legacy_offset_commit_value::LegacyOffsetCommitValue;
-use crate::protocol::messages::offset_commit_key::OffsetCommitKey;
-use crate::protocol::messages::offset_commit_value::OffsetCommitValue;
-use crate::protocol::{Message, Writer};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::replicated::{Machine as _, Now, Ticket};
 use crate::tests::environment;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
 
 /// The contents of a partition of Apache Kafka 4.4.0 with: a classic group, one with a static
 /// member, a group of the consumer protocol, transactions with offsets (committed, aborted and
@@ -160,7 +160,7 @@ fn commits_of_all_versions_are_loaded() {
 fn commits_in_old_message_formats_are_loaded() {
     let new = batch(BatchOptions::default(), &[(offset_key(1, "g"), Some(offset_value(1, 7)))]);
     for magic in [0, 1] {
-        let mut old = crate::records::down_conversion::DownConverter::new(magic, 1000, true);
+        let mut old = ottla_records::down_conversion::DownConverter::new(magic, 1000, true);
         old.convert(&new, Offset::ZERO, 1000).unwrap();
         let (mut machine, ..) = load(&[old.into_bytes().into()]);
         assert_eq!(committed(&mut machine, "g").0, 7);

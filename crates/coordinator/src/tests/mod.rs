@@ -8,6 +8,16 @@ mod uncommitted;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage, PartitionRegistration, Topic};
+use ottla_metadata::replicated::{Journal as _, TypedCommand};
+use ottla_partition::table::PartitionTable;
+use ottla_partition::{FetchingReplica, LeaderOffset, Position};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_storage::log::LogConfig;
+use ottla_system::sys::clock::{ManualClock, sleep, within};
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 use uuid::Uuid;
 
 use super::group::GroupMachine;
@@ -21,16 +31,6 @@ use super::journal::ShardJournal;
 use super::shards::{ShardState, handle_of};
 pub use super::testing::*;
 use super::*;
-use crate::cluster::{ClusterDelta, ClusterImage, PartitionRegistration, Topic};
-use crate::log::LogConfig;
-use crate::partition::table::PartitionTable;
-use crate::partition::{FetchingReplica, LeaderOffset, Position};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use crate::replicated::{Journal as _, TypedCommand};
-use crate::sys::clock::{ManualClock, sleep, within};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 
 const SESSION: Duration = Duration::from_secs(10);
 #[test]

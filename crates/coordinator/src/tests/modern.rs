@@ -1,8 +1,9 @@
 //! Consumer groups in a running shard: batches and jobs.
 
+use ottla_metadata::replicated::{Machine as _, Now, Ticket};
+
 use super::*;
 use crate::group::command::AwaitJobs;
-use crate::replicated::{Machine as _, Now, Ticket};
 
 #[tokio::test(start_paused = true)]
 async fn a_decision_is_split_into_batches_unless_one_of_its_records_fits_none() {

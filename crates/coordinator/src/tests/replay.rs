@@ -2,6 +2,11 @@
 //! from `__consumer_offsets` equals the live one in all that is durable, and groups with
 //! members have their committed offsets.
 
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::{Message as _, Writer};
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::each_seed;
+use ottla_types::SortedMap;
 use tokio::task::JoinHandle;
 
 use super::loaded::{Loaded, difference};
@@ -9,11 +14,6 @@ use super::*;
 use crate::group::command::{
     Answer, Command, Delete, Describe, FetchedOffset, Leave, Leaver, Synced,
 };
-use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::protocol::{Message as _, Writer};
-use crate::sys::random::Random;
-use crate::types::SortedMap;
-use ottla_system::testing::fuzz::each_seed;
 
 /// A member waits for one answer, whichever command it has sent.
 impl TypedCommand<GroupMachine> for Command {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::replicated::commands;
+use ottla_protocol::ErrorCode;
+use ottla_types::{ProducerId, SortedSet, TopicPartition};
+
 use super::TransactionMachine;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
-use crate::protocol::ErrorCode;
-use crate::replicated::commands;
-use crate::types::{ProducerId, SortedSet, TopicPartition};
 
 commands! {
     for TransactionMachine;

@@ -17,7 +17,12 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{Config, keys};
 use ottla_groups::Quoted;
+use ottla_metadata::replicated::{Decision, DecisionOf, Machine, Notice, Now, Refusal, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, ProducerId, SortedSet, Timestamp, TopicPartition};
 
 use self::command::{
     AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Listing, Markers,
@@ -28,11 +33,6 @@ use self::state::{
     EPOCH_BUMP_FROM, Ending, NO_TIMEOUT, ProducerIdAndEpoch, Transaction, TransactionState,
 };
 use crate::ShardMachine;
-use crate::config::{Config, keys};
-use crate::protocol::ErrorCode;
-use crate::replicated::{Decision, DecisionOf, Machine, Notice, Now, Refusal, Ticket};
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, ProducerId, SortedSet, Timestamp, TopicPartition};
 use crate::undo_log::UndoLog;
 
 /// The topic that stores transactional ids and their transactions.

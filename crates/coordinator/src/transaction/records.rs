@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::messages::transaction_log_key::TransactionLogKey;
+use ottla_protocol::messages::transaction_log_value::{PartitionsSchema, TransactionLogValue};
+use ottla_protocol::{DecodeError, EncodeError, Message as _, Reader, Str};
+use ottla_types::{ProducerEpoch, ProducerId, SortedMap, SortedSet, Timestamp, TopicPartition};
 
 use super::state::{Transaction, TransactionState};
 use crate::group::records::prefixed;
-use crate::protocol::messages::transaction_log_key::TransactionLogKey;
-use crate::protocol::messages::transaction_log_value::{PartitionsSchema, TransactionLogValue};
-use crate::protocol::{DecodeError, EncodeError, Message as _, Reader, Str};
-use crate::types::{ProducerEpoch, ProducerId, SortedMap, SortedSet, Timestamp, TopicPartition};
 use crate::{KeyValue, Producer, ShardRecord};
 
 /// The record type, the first two bytes of a key.

@@ -19,8 +19,8 @@
 
 use std::sync::Arc;
 
-use crate::protocol::ErrorCode;
-use crate::types::{ProducerEpoch, ProducerId, SortedSet, Timestamp, TopicPartition};
+use ottla_protocol::ErrorCode;
+use ottla_types::{ProducerEpoch, ProducerId, SortedSet, Timestamp, TopicPartition};
 
 /// Since this `transaction.version`, the epoch is incremented with each transaction.
 pub const EPOCH_BUMP_FROM: i16 = 2;

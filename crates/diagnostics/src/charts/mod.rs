@@ -15,18 +15,18 @@ mod uncommitted;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::recent::cut;
+use ottla_security::acl::ResourceType;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Sort as _, SortedMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use self::sampler::run;
 use crate::Diagnostics;
-use crate::broker::BrokerParts;
-use crate::broker::authorizer::ResourceType;
-use crate::broker::faults::recent::cut;
 use crate::recorder::Finding;
 use crate::recorder::samples::{Key, STEPS, Sample};
 pub use crate::recorder::samples::{Measure, STEP};
-use crate::sys::hash::HashMap;
-use crate::types::{Sort as _, SortedMap, Timestamp};
 
 /// The tagged field of DescribeCluster with a [`Query`] or a [`Report`] as JSON. Kafka ignores it.
 pub const TAG: u32 = 10_000;

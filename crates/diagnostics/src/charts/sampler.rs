@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{SortedMap, SortedSet};
+
 use super::uncommitted;
 use crate::Diagnostics;
-use crate::broker::{Broadcast, BrokerParts};
 use crate::lag::{Groups, Listed};
 use crate::recorder::samples::{Key, Measure, STEP, Sample};
-use crate::sys::clock::sleep;
-use crate::sys::hash::HashMap;
-use crate::types::{SortedMap, SortedSet};
 
 /// The pause after a sample is at least so many times as long as it took. That matters only with
 /// many thousands of groups, or a leader that does not respond.

@@ -5,15 +5,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::ends::ends;
-use crate::broker::{Broadcast, BrokerParts};
-use crate::client::offsets::{EARLIEST, LATEST};
-use crate::cluster::ClusterImage;
+use ottla_broker::ends::ends;
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_client::offsets::{EARLIEST, LATEST};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_system::sys::clock::within;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
 use crate::lag::Groups;
 use crate::recorder::samples::{Key, Measure};
 use crate::report::groups::describe;
-use crate::sys::clock::within;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Time to find the topics of all members. After it, and in a group that is larger than the next two
 /// limits, only topics with a commit are known.

@@ -2,8 +2,9 @@
 
 use core::net::IpAddr;
 
-use crate::config::NodeConfig;
-use crate::config::listeners::Endpoint;
+use ottla_config::NodeConfig;
+use ottla_config::listeners::Endpoint;
+
 use crate::recorder::observations::{Alternative, Route};
 
 /// The address that this broker has registered for a listener.
@@ -68,8 +69,9 @@ fn address(host: &str, port: u16) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::Config;
+
     use super::*;
-    use crate::config::Config;
 
     fn advice(listeners: &str, advertised: &str, used: &str) -> Option<(String, bool)> {
         let config = Config::from_overrides(&[

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_broker::faults::recent::cut;
+use ottla_broker::members::Contact;
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
+use ottla_security::acl::ResourceType;
+use ottla_types::Timestamp;
 
 use super::Finding;
-use crate::broker::authorizer::ResourceType;
-use crate::broker::faults::recent::cut;
-use crate::broker::members::Contact;
-use crate::types::Timestamp;
 
 /// A lost network looks the same, as does a handler that blocks its client's heartbeats. So the text
 /// does not claim a debugger.

@@ -9,12 +9,12 @@
 
 use std::sync::Arc;
 
+use ottla_broker::faults::recent::cut;
+use ottla_broker::members::OVERLAP_MS;
 use ottla_groups::Quoted;
+use ottla_security::acl::ResourceType;
 
 use super::{DEV_ADVICE, Finding};
-use crate::broker::authorizer::ResourceType;
-use crate::broker::faults::recent::cut;
-use crate::broker::members::OVERLAP_MS;
 use crate::report::state::{Group, HEARTBEAT_MS, Member};
 
 /// A client that has lost its connection is usually back after this time.

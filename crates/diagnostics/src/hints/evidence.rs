@@ -4,26 +4,27 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::events::{Event, Origin};
+use ottla_broker::faults::recent::cut;
+use ottla_broker::fetch_sessions::FetchContext;
+use ottla_config::keys;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_network::{ConnectionInfo, Mismatch};
+use ottla_partition::{LogOffsetSnapshot, PartitionError, Readable};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_records::append_plan::ValidateError;
+use ottla_storage::log::{AppendError, OffsetSpec};
+use ottla_types::{BrokerId, Offset, TopicPartition};
+
 use super::names::similar_topic;
 use super::rules::MIN_WAIT;
 use super::{Hints, addresses, kafka3};
-use crate::broker::events::{Event, Origin};
-use crate::broker::faults::recent::cut;
-use crate::broker::fetch_sessions::FetchContext;
-use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::keys;
-use crate::log::{AppendError, OffsetSpec};
-use crate::network::{ConnectionInfo, Mismatch};
-use crate::partition::{LogOffsetSnapshot, PartitionError, Readable};
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::recorder::observations::{
     Client, EXPLAINED_PARTITIONS, Ends, Kafka3, Limit, Observation,
 };
 use crate::recorder::{Blocked, Session};
-use crate::records::append_plan::ValidateError;
-use crate::types::{BrokerId, Offset, TopicPartition};
 
 /// Time between two reports of the same wait.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

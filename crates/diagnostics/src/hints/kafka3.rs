@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::events::{Origin, RefusedSettings};
+use ottla_broker::faults::recent::cut;
+use ottla_config::{Scope, keys, topic};
+use ottla_metadata::cluster::{ConfigResource, ResourceType, features};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_records::append_plan::{RecordProblemKind, RefusedRecords};
+use ottla_types::SortedSet;
+
 use super::Hints;
-use crate::broker::BrokerParts;
-use crate::broker::events::{Origin, RefusedSettings};
-use crate::broker::faults::recent::cut;
-use crate::cluster::{ConfigResource, ResourceType, features};
-use crate::config::{Scope, keys, topic};
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::recorder::observations::{Kafka3, Observation};
-use crate::records::append_plan::{RecordProblemKind, RefusedRecords};
-use crate::types::SortedSet;
 
 /// The newest version of Metadata that KafkaJS has.
 const KAFKAJS_METADATA: i16 = 6;

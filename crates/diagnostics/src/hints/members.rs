@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::broker::faults::recent::cut;
+use ottla_broker::faults::recent::cut;
+use ottla_types::{SortedMap, SortedSet};
+
 use crate::recorder::observations::Observation;
-use crate::types::{SortedMap, SortedSet};
 
 pub struct Member {
     pub client_id: Arc<str>,

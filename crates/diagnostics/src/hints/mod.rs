@@ -24,16 +24,16 @@ mod watch;
 
 use std::sync::Arc;
 
+use ottla_broker::faults::recent::cut;
+use ottla_broker::log_limit::LogLimit;
+use ottla_broker::members::Contact;
+use ottla_config::RuntimeConfig;
 use ottla_groups::MemberChange;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
 
 pub use self::watch::run;
-use crate::broker::faults::recent::cut;
-use crate::broker::log_limit::LogLimit;
-use crate::broker::members::Contact;
-use crate::config::RuntimeConfig;
 use crate::recorder::observations::Observation;
 use crate::recorder::{Finding, Recorder};
 

@@ -41,8 +41,9 @@ fn has_typo(a: &[u8], b: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     fn is_similar(a: &str, b: &str) -> bool {
         similar_topic(a, [b].iter()).is_some()

@@ -5,17 +5,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::kafka3::ADVICE;
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
+use ottla_security::acl::ResourceType::{Group, Topic, TransactionalId};
+use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::DEV_ADVICE;
-use crate::broker::authorizer::ResourceType::{Group, Topic, TransactionalId};
-use crate::config::kafka3::ADVICE;
 use crate::recorder::Finding;
 use crate::recorder::observations::{
     Client, Ends, Kafka3, Limit, Observation, Observations, REBALANCE_WINDOW, Route, START_WINDOW,
     Subject,
 };
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 /// A client is stuck if it has asked for an address so often within [`START_WINDOW`], and has begun
 /// at least [`MIN_WAIT`] ago.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use ottla_groups::{ChangeCause, MemberChange};
+use ottla_system::sys::clock::ManualClock;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 use super::members::{self, Member};
 use super::*;
 use crate::recorder::BUDGET;
 use crate::recorder::observations::{Client, Route};
-use crate::sys::clock::ManualClock;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 fn client(id: &str) -> Client {
     Client::new(id, [10, 0, 0, 1].into())

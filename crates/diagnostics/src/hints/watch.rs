@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_config::keys;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::SortedSet;
+
 use super::members::{self, Member};
 use super::{Hints, Observation, dead_member, kafka3};
 use crate::Diagnostics;
-use crate::broker::BrokerParts;
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
-use crate::config::keys;
 use crate::report::groups::describe;
 use crate::report::state::Group;
-use crate::sys::clock::{sleep, within};
-use crate::types::SortedSet;
 
 /// Time between two looks, and for the response of a coordinator.
 const INTERVAL: Duration = Duration::from_millis(500);

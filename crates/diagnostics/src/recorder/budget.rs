@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicIsize, AtomicU32};
 use std::time::Duration;
 
-use crate::types::TopicPartition;
+use ottla_types::TopicPartition;
 
 /// What an allocation costs besides its contents, with the counts of an `Arc`.
 pub const OVERHEAD: usize = 32;

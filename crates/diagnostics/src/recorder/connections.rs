@@ -4,6 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use indexmap::{Equivalent, IndexMap};
+use ottla_broker::faults::recent::cut;
+use ottla_broker::fetch_sessions::FetchContext;
+use ottla_types::{Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
 use super::Recorder;
@@ -11,9 +14,6 @@ use super::budget::{IN_USE, Keep, OVERHEAD, Weigh};
 use super::samples::{Key, Measure};
 use super::table::Table;
 use super::writes::Writes;
-use crate::broker::faults::recent::cut;
-use crate::broker::fetch_sessions::FetchContext;
-use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// So often a fetch session counts as a use of its quiet partitions.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_security::acl::ResourceType;
+use ottla_types::Timestamp;
+
 use super::Recorder;
 use super::budget::{IN_USE, Keep, Weigh};
-use crate::broker::authorizer::ResourceType;
-use crate::types::Timestamp;
 
 /// Readers get so many hints, and as many refusals.
 const LISTED: usize = 200;

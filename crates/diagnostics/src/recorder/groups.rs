@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::faults::recent::cut;
+use ottla_broker::members::Contact;
 use ottla_groups::{ChangeCause, MemberChange};
+use ottla_types::{Sort as _, SortedSet, Timestamp};
 
 use super::budget::{Keep, OVERHEAD, Weigh};
 use super::samples::{STEP, WINDOW};
 use super::table::Table;
 use super::{Recorder, Session};
-use crate::broker::faults::recent::cut;
-use crate::broker::members::Contact;
-use crate::types::{Sort as _, SortedSet, Timestamp};
 
 /// Readers get so many notices of a group.
 const NOTICES: usize = 100;

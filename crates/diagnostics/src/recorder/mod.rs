@@ -24,6 +24,8 @@ mod writes;
 
 use std::sync::Arc;
 
+use ottla_system::sys::clock::Clock;
+use ottla_types::Timestamp;
 use parking_lot::Mutex;
 
 use self::budget::{Budget, Eviction, IN_USE, Keep};
@@ -36,8 +38,6 @@ use self::observations::Observations;
 use self::requests::Requests;
 use self::samples::Samples;
 use self::table::Table;
-use crate::sys::clock::Clock;
-use crate::types::Timestamp;
 
 /// In bytes.
 pub const BUDGET: usize = 12 << 20;

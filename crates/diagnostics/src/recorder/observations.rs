@@ -4,15 +4,15 @@ use core::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::faults::recent::cut;
+use ottla_config::listeners::SecurityProtocol;
 use ottla_groups::MemberChange;
+use ottla_protocol::apis::Api;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::budget::{Keep, OVERHEAD, Weigh};
 use super::table::Table;
 use super::{Finding, Recorder};
-use crate::broker::faults::recent::cut;
-use crate::config::listeners::SecurityProtocol;
-use crate::protocol::apis::Api;
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 /// The time in which a consumer gets from its first question to its first fetch.
 pub const START_WINDOW: Duration = Duration::from_secs(30);

@@ -5,13 +5,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use ottla_broker::events::Origin;
+use ottla_broker::faults::recent::{EndedRequest, RecentRequest, RequestList, Summary};
+use ottla_types::{Sort as _, Timestamp};
 use parking_lot::Mutex;
 
 use super::budget::{Budget, IN_USE, Keep, Weigh as _};
 use super::{Recorder, Session};
-use crate::broker::events::Origin;
-use crate::broker::faults::recent::{EndedRequest, RecentRequest, RequestList, Summary};
-use crate::types::{Sort as _, Timestamp};
 
 /// Readers get so many.
 pub(super) const LISTED: u64 = 10_000;

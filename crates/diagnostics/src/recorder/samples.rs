@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::hash::HashSet;
+use ottla_types::SortedSet;
 use serde::{Deserialize, Serialize};
 
 use super::Recorder;
 use super::budget::{Keep, Weigh};
-use crate::sys::hash::HashSet;
-use crate::types::SortedSet;
 
 /// The time between two points of a series, and their number.
 pub const STEP: Duration = Duration::from_secs(5);

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_broker::faults::recent::{EndedRequest, RequestList as _, Summary};
+use ottla_protocol::apis::Api;
+use ottla_system::sys::clock::ManualClock;
+use ottla_types::{Offset, TopicPartition};
+
 use super::observations::{Client, Observation};
 use super::samples::{Measure, STEP, STEPS, Sample};
 use super::*;
-use crate::broker::faults::recent::{EndedRequest, RequestList as _, Summary};
-use crate::protocol::apis::Api;
-use crate::sys::clock::ManualClock;
-use crate::types::{Offset, TopicPartition};
 
 const SMALL: usize = 64 << 10;
 const TICK: Duration = Duration::from_millis(1);

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::cluster::is_internal_topic;
+use ottla_types::Timestamp;
+
 use super::Recorder;
 use super::budget::Weigh;
-use crate::cluster::is_internal_topic;
-use crate::types::Timestamp;
 
 impl Weigh for Timestamp {
     fn weigh(&self) -> usize {

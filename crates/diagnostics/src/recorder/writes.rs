@@ -3,8 +3,9 @@
 //! The broker does not know when a test begins. But tests pause between their writes, so it keeps the
 //! bursts that long and recent pauses separate, and merges the others.
 
+use ottla_types::Timestamp;
+
 use super::budget::Weigh;
-use crate::types::Timestamp;
 
 const MAX_BURSTS: usize = 16;
 

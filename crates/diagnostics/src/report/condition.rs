@@ -5,13 +5,13 @@
 use std::fmt;
 
 use ottla_groups::Quoted;
+use ottla_types::{Sort as _, SortedSet};
 
 use super::counts::Counts;
 use super::readers::{self, Readers};
 use super::records::Records;
 use super::state::{Commit, Group, Member, PartitionName, State};
 use super::text::{plural, unread};
-use crate::types::{Sort as _, SortedSet};
 
 /// Of a member with more partitions, a node may know only some reads.
 const MANY_PARTITIONS: usize = 1000;

@@ -5,16 +5,17 @@
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, Position, Reader};
+use ottla_records::batch::batches;
+use ottla_storage::log::{AbortSearch, AbortedSet};
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId};
+
 use super::Inspector;
 use super::state::{Count, PartitionName, Query};
-use crate::broker::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::log::{AbortSearch, AbortedSet};
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, Position, Reader};
-use crate::records::batch::batches;
-use crate::sys::page_cache::run_blocking;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// A leader stops reading for a query after so many bytes.
 const QUERY_BYTES: usize = 8 << 20;

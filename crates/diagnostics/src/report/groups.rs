@@ -3,26 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::faults::recent::cut;
+use ottla_broker::share::persister::offsets::{initialized_partitions, summaries_of};
+use ottla_broker::{BrokerParts, members};
+use ottla_client::consumer::{Subscription, decode_assignment};
+use ottla_coordinator::group::command::{Describe, Description, FetchOffsets, FetchedOffset};
+use ottla_coordinator::group::consumer::DescribeConsumerGroup;
+use ottla_coordinator::group::share::DescribeShareGroup;
+use ottla_coordinator::group::streams::DescribeStreamsGroup;
 use ottla_groups::ChangeCause;
-
-use super::state::{Commit, Contact, Departure, Exit, Group, Member, PartitionName};
-use crate::Diagnostics;
-use crate::broker::BrokerParts;
-use crate::broker::faults::recent::cut;
-use crate::broker::members;
-use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
-use crate::client::consumer::{Subscription, decode_assignment};
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{Describe, Description, FetchOffsets, FetchedOffset};
-use crate::coordinator::group::consumer::DescribeConsumerGroup;
-use crate::coordinator::group::share::DescribeShareGroup;
-use crate::coordinator::group::streams::DescribeStreamsGroup;
-use crate::protocol::messages::{
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::messages::{
     consumer_group_describe_response as consumer, share_group_describe_response as share,
     streams_group_describe_response as streams,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::types::{Offset, Sort as _};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{Offset, Sort as _};
+
+use super::state::{Commit, Contact, Departure, Exit, Group, Member, PartitionName};
+use crate::Diagnostics;
 
 /// The group without its commits; `None` if it does not exist. The members of a classic group have no
 /// topics and partitions if these take more than `max_bytes`.

@@ -4,22 +4,23 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::recent::cut;
+use ottla_coordinator::transaction::state::TransactionState;
+use ottla_coordinator::{group, transaction};
+use ottla_logging::RecentWarnings;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::within;
+use ottla_types::{Sort as _, SortedMap, SortedSet, Timestamp};
+
 use super::state::{
     Creation, Group, Message, MessageKind, OffsetFetch, PartitionName, Presence, Query, Read,
     State, Transaction, Write,
 };
 use super::{coordinator_of, counts, groups};
 use crate::Diagnostics;
-use crate::broker::BrokerParts;
-use crate::broker::faults::recent::cut;
-use crate::cluster::ClusterImage;
-use crate::coordinator::transaction::state::TransactionState;
-use crate::coordinator::{group, transaction};
-use crate::logging::RecentWarnings;
-use crate::protocol::ErrorCode;
 use crate::recorder::Recorder;
-use crate::sys::clock::within;
-use crate::types::{Sort as _, SortedMap, SortedSet, Timestamp};
 
 /// A coordinator responds only when its records are replicated, which a frozen follower prevents. This
 /// is less than the time that another node waits for the response.

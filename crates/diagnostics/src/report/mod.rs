@@ -25,18 +25,19 @@ mod wait;
 
 use std::sync::Arc;
 
+use ottla_broker::{Broadcast, BrokerParts};
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_security::acl::{CLUSTER_NAME, ResourceType};
+use ottla_types::{BrokerId, SortedSet};
+
 pub use self::condition::Condition;
 use self::counts::Counter;
 use self::state::{MessageKind, PartitionName, Query, State};
 pub use self::wait::{DEFAULT_TIMEOUT, MAX_TIMEOUT, WaitFailure};
-use crate::broker::authorizer::{CLUSTER_NAME, ResourceType};
-use crate::broker::{Broadcast, BrokerParts};
-use crate::cluster::ClusterImage;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::protocol::RawTaggedField;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
-use crate::types::{BrokerId, SortedSet};
 
 /// The tagged field of DescribeCluster with a [`Query`] or a [`State`] as JSON. Kafka ignores it.
 pub const TAG: u32 = 10_001;

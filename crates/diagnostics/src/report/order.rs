@@ -4,8 +4,9 @@
 
 use std::cmp::Reverse;
 
+use ottla_types::{Sort as _, SortedMap};
+
 use super::state::{Group, PartitionName, State};
-use crate::types::{Sort as _, SortedMap};
 
 /// Maximum number of topics with a line of their own.
 const MAX_TOPICS: usize = 10;

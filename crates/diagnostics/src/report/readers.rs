@@ -12,9 +12,10 @@
 //! | it has not asked, and a fetch has begun since its first assignment | 1 s | it seeks by itself, or its coordinator has restarted |
 //! | one of the last two, but the read can be another group's | 8 s | that has asked and does not read |
 
+use ottla_broker::faults::recent::cut;
+use ottla_types::{Sort as _, SortedMap, SortedSet};
+
 use super::state::{Group, Member, OffsetFetch, PartitionName, Read, State};
-use crate::broker::faults::recent::cut;
-use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Time for a consumer that polls to look up its offsets.
 const LOOKUP_MS: i64 = 1000;

@@ -5,9 +5,8 @@
 
 use std::fmt;
 
+use ottla_types::SortedSet;
 use serde::{Deserialize, Serialize};
-
-use crate::types::SortedSet;
 
 /// Longer than the default time between two heartbeats, with any protocol.
 pub const HEARTBEAT_MS: i64 = 6000;
@@ -195,7 +194,7 @@ pub struct Member {
     pub contact: Option<Contact>,
 }
 
-/// See [`Contact`](crate::broker::members::Contact).
+/// See [`Contact`](ottla_broker::members::Contact).
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Contact {

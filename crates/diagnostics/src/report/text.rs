@@ -7,13 +7,13 @@ use std::fmt::Display;
 
 use indexmap::{IndexMap, IndexSet};
 use ottla_groups::Quoted;
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 
 use super::counts::Counts;
 use super::order::{self, Topics};
 use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Count, Group, MessageKind, PartitionName, Presence, State, Transaction};
 use super::{Condition, causes};
-use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// Maximum number of hints, of refusals and of warnings.
 const MAX_MESSAGES: usize = 10;

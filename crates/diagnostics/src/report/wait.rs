@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::GROUP_TOPIC;
 use ottla_groups::Quoted;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_security::acl::ResourceType;
+use ottla_system::sys::clock::sleep;
+use ottla_types::SortedSet;
 
 use super::condition::{self, Condition};
 use super::counts::Counter;
 use super::state::{Group, PartitionName, Query, State};
 use super::{Inspector, causes, coordinator_of, partitions};
 use crate::Diagnostics;
-use crate::broker::authorizer::ResourceType;
-use crate::cluster::ClusterImage;
-use crate::coordinator::GROUP_TOPIC;
-use crate::sys::clock::sleep;
-use crate::types::SortedSet;
 
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait over HTTP.

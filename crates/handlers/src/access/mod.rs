@@ -14,16 +14,18 @@ mod tests;
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::authorizer::Purpose;
+use ottla_broker::error_code::missing_error;
+use ottla_broker::fetch_sessions::SessionPartition;
+use ottla_broker::fetch_sessions::session::{PartitionKey, TopicKey};
+use ottla_partition::Partition;
+use ottla_partition::table::Missing;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::{Action, CLUSTER_NAME, Operation, ResourceType};
+use ottla_types::TopicId;
+
 use super::RequestContext;
-use crate::broker::BrokerParts;
-use crate::broker::authorizer::{Action, CLUSTER_NAME, Operation, Purpose, ResourceType};
-use crate::broker::error_code::missing_error;
-use crate::broker::fetch_sessions::SessionPartition;
-use crate::broker::fetch_sessions::session::{PartitionKey, TopicKey};
-use crate::partition::Partition;
-use crate::partition::table::Missing;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::TopicId;
 
 impl<'a> RequestContext<'a> {
     /// False if everything is allowed.

@@ -3,11 +3,12 @@
 //! Each rule is a type, so that a row compiles only if its request names the rule's resource and
 //! has a response for being refused.
 
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::requests;
+use ottla_protocol::{ErrorCode, ErrorResponse, Request};
+use ottla_security::acl::{Operation, ResourceType};
+
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::requests;
-use crate::protocol::{ErrorCode, ErrorResponse, Request};
 
 /// What a client needs before the handler of `Q` runs.
 pub trait Rule<Q: Request> {

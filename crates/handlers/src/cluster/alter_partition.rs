@@ -1,17 +1,18 @@
 //! AlterPartition: the leader of a partition changes its in-sync replicas (KIP-497).
 
-use crate::RequestContext;
-use crate::controller::{AlterPartition, AlteredPartition};
-use crate::controller_call::check_active;
-use crate::protocol::ApiError;
-use crate::protocol::messages::alter_partition_request::{
+use ottla_metadata::cluster::{LeaderRecoveryState, elects_complete_log};
+use ottla_metadata::controller::{AlterPartition, AlteredPartition};
+use ottla_protocol::ApiError;
+use ottla_protocol::messages::alter_partition_request::{
     AlterPartitionRequest, PartitionData as Wanted,
 };
-use crate::protocol::messages::alter_partition_response::{
+use ottla_protocol::messages::alter_partition_response::{
     AlterPartitionResponse, PartitionData, TopicData,
 };
-use crate::types::{BrokerId, LeaderEpoch, TopicId};
-use ottla_metadata::cluster::{LeaderRecoveryState, elects_complete_log};
+use ottla_types::{BrokerId, LeaderEpoch, TopicId};
+
+use crate::RequestContext;
+use crate::controller_call::check_active;
 
 /// First version with the broker epochs of replicas (KIP-903).
 const HAS_EPOCHS: i16 = 3;

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::controller::{AlterReassignments, PartitionRef, Reassignment, check_count};
-use crate::controller_call::{code_and_text, within};
-use crate::protocol::ErrorResponse as _;
-use crate::protocol::messages::alter_partition_reassignments_request::{
+use ottla_metadata::controller::{AlterReassignments, PartitionRef, Reassignment, check_count};
+use ottla_protocol::ErrorResponse as _;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignableTopic,
 };
-use crate::protocol::messages::alter_partition_reassignments_response::{
+use ottla_protocol::messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use crate::types::BrokerId;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
+use crate::controller_call::{code_and_text, within};
 
 /// Starts and cancels reassignments, independently for each partition.
 pub async fn handle(

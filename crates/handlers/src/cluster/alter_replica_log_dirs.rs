@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::broker::error_code::alter_dir_error;
-use crate::partition::moves::{AlterDirError, DirectoryChange};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
-use crate::protocol::messages::alter_replica_log_dirs_response::{
+use ottla_broker::error_code::alter_dir_error;
+use ottla_partition::moves::{AlterDirError, DirectoryChange};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
+use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
-use crate::sys::page_cache::run_blocking;
-use crate::types::{SortedMap, TopicPartition};
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_types::{SortedMap, TopicPartition};
+
+use crate::RequestContext;
 
 /// Maximum number of log lines for one request.
 const WARNINGS: usize = 10;

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use crate::config::keys;
-use crate::network::ClientSoftware;
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::{
-    ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
-};
-use crate::types::SortedMap;
-use crate::{RequestContext, forwarding, is_served};
+use ottla_config::keys;
 use ottla_metadata::cluster::features::KRAFT_VERSION;
 use ottla_metadata::cluster::{ClusterImage, VersionRange, features};
+use ottla_network::ClientSoftware;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::{
+    ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use ottla_types::SortedMap;
+
+use crate::{RequestContext, forwarding, is_served};
 
 /// First version with the name of the client's software (KIP-511).
 const NAMES_SOFTWARE: i16 = 3;
@@ -141,8 +142,9 @@ fn is_software_name(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::Offset;
+
     use super::*;
-    use crate::types::Offset;
 
     fn image() -> ClusterImage {
         let features = [("metadata.version".into(), 33), ("transaction.version".into(), 2)];

@@ -1,13 +1,14 @@
 //! AssignReplicasToDirs: a broker reports which directory holds a replica (KIP-858).
 
-use crate::RequestContext;
-use crate::controller::{AssignReplicas, DirectoryAssignment};
-use crate::controller_call::check_active;
-use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use crate::protocol::messages::assign_replicas_to_dirs_response::{
+use ottla_metadata::controller::{AssignReplicas, DirectoryAssignment};
+use ottla_protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_protocol::messages::assign_replicas_to_dirs_response::{
     AssignReplicasToDirsResponse, DirectoryData, PartitionData, TopicData,
 };
-use crate::types::BrokerId;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
+use crate::controller_call::check_active;
 
 /// Passes the report to the controller.
 pub async fn handle(

@@ -1,11 +1,12 @@
 //! BrokerHeartbeat: a broker is alive, and may want to be fenced or to stop (KIP-631).
 
+use ottla_metadata::controller::BrokerHeartbeat;
+use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_types::{BrokerId, Offset};
+
 use crate::RequestContext;
-use crate::controller::BrokerHeartbeat;
 use crate::controller_call::check_active;
-use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
-use crate::protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
-use crate::types::{BrokerId, Offset};
 
 /// Passes the heartbeat to the controller.
 pub async fn handle(

@@ -1,13 +1,14 @@
 //! BrokerRegistration: a broker joins the cluster (KIP-631).
 
-use crate::RequestContext;
-use crate::controller::RegisterBroker;
-use crate::controller_call::check_active;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Listener};
-use crate::protocol::messages::broker_registration_response::BrokerRegistrationResponse;
-use crate::types::BrokerId;
 use ottla_metadata::cluster::{Endpoint, SecurityProtocol, VersionRange};
+use ottla_metadata::controller::RegisterBroker;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Listener};
+use ottla_protocol::messages::broker_registration_response::BrokerRegistrationResponse;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
+use crate::controller_call::check_active;
 
 /// Passes the registration to the controller.
 pub async fn handle(

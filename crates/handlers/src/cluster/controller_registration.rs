@@ -1,15 +1,16 @@
 //! ControllerRegistration: a controller reports its listeners and features (KIP-919).
 
-use crate::RequestContext;
-use crate::controller::RegisterController;
-use crate::controller_call::{check_active, code_and_text};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::controller_registration_request::{
+use ottla_metadata::cluster::{Endpoint, SecurityProtocol, VersionRange};
+use ottla_metadata::controller::RegisterController;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::controller_registration_request::{
     ControllerRegistrationRequest, Listener,
 };
-use crate::protocol::messages::controller_registration_response::ControllerRegistrationResponse;
-use crate::types::BrokerId;
-use ottla_metadata::cluster::{Endpoint, SecurityProtocol, VersionRange};
+use ottla_protocol::messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
+use crate::controller_call::{check_active, code_and_text};
 
 /// Passes the registration to the active controller.
 pub async fn handle(

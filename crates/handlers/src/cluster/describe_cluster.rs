@@ -1,17 +1,18 @@
 //! DescribeCluster: the id of the cluster and its brokers or controllers (KIP-700).
 
-use crate::RequestContext;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::faults::actions::{RESET_TAG, respond_to_reset};
-use crate::broker::seed;
-use crate::protocol::apis::ListenerKind;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::{
+use ottla_broker::faults::actions::{RESET_TAG, respond_to_reset};
+use ottla_broker::seed;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::apis::ListenerKind;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
 };
-use crate::protocol::{ApiError, ErrorCode, RawTaggedField};
+use ottla_protocol::{ApiError, ErrorCode, RawTaggedField};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+use crate::RequestContext;
 use crate::topics::view::{NO_LEADER, View};
-use ottla_metadata::cluster::ClusterImage;
 
 /// Endpoint type of brokers (KIP-919).
 const BROKERS: i8 = 1;

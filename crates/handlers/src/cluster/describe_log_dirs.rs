@@ -2,17 +2,18 @@
 
 use std::path::Path;
 
-use crate::RequestContext;
-use crate::config::keys;
-use crate::log_manager::DirectoryDescription;
-use crate::protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use crate::protocol::messages::describe_log_dirs_response::{
+use ottla_config::keys;
+use ottla_metadata::cluster::records::level;
+use ottla_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::sys::hash::{HashMap, HashSet};
-use crate::types::{Sort as _, SortedMap, TopicPartition};
-use ottla_metadata::cluster::records::level;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_storage::log_manager::DirectoryDescription;
+use ottla_system::sys::hash::{HashMap, HashSet};
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
+
+use crate::RequestContext;
 
 /// For a copy whose original is not available.
 const UNKNOWN_LAG: i64 = -1;
@@ -90,8 +91,9 @@ fn absolute(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_storage::log_manager::LogDescription;
+
     use super::*;
-    use crate::log_manager::LogDescription;
 
     fn log(topic: &str, partition: i32, size: u64, future: Option<Option<i64>>) -> LogDescription {
         LogDescription { name: TopicPartition::new(topic, partition), size, future }

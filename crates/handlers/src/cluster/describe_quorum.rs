@@ -1,13 +1,14 @@
 //! DescribeQuorum: the leader of the metadata log and the progress of its replicas (KIP-836).
 
-use crate::RequestContext;
-use crate::controller::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
-use crate::protocol::messages::describe_quorum_request::DescribeQuorumRequest;
-use crate::protocol::messages::describe_quorum_response::{
+use ottla_metadata::controller::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
+use ottla_protocol::messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_protocol::messages::describe_quorum_response::{
     DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::types::DirectoryId;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::DirectoryId;
+
+use crate::RequestContext;
 
 /// First version with error messages, directories and endpoints (KIP-853).
 const TELLS_NODES: i16 = 2;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::controller::{ElectLeaders, ElectionKind, PartitionRef, Results, check_count};
-use crate::controller_call::{code_and_text, within};
-use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
-use crate::protocol::messages::elect_leaders_response::{
+use ottla_metadata::controller::{ElectLeaders, ElectionKind, PartitionRef, Results, check_count};
+use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_protocol::messages::elect_leaders_response::{
     ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::{ApiError, ErrorCode};
+
+use crate::RequestContext;
+use crate::controller_call::{code_and_text, within};
 
 /// A topic, and partitions of it.
 type TopicPartitions = (Arc<str>, Vec<i32>);

@@ -1,13 +1,14 @@
 //! ListPartitionReassignments: the reassignments in progress (KIP-455).
 
-use crate::RequestContext;
-use crate::controller::is_moving;
-use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use crate::protocol::messages::list_partition_reassignments_response::{
+use ottla_metadata::cluster::Topic;
+use ottla_metadata::controller::is_moving;
+use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::types::BrokerId;
-use ottla_metadata::cluster::Topic;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
 
 /// Lists the reassignments of the given partitions, or all.
 pub async fn handle(
@@ -58,9 +59,10 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 mod tests {
     use std::sync::Arc;
 
-    use super::*;
-    use crate::types::TopicId;
     use ottla_metadata::cluster::PartitionRegistration;
+    use ottla_types::TopicId;
+
+    use super::*;
 
     #[test]
     fn only_partitions_in_reassignment_are_listed() {

@@ -1,10 +1,11 @@
 //! UnregisterBroker (64): removes a broker that will not return.
 
+use ottla_metadata::controller::UnregisterBroker;
+use ottla_protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_types::BrokerId;
+
 use crate::RequestContext;
-use crate::controller::UnregisterBroker;
-use crate::protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
-use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
-use crate::types::BrokerId;
 
 /// Answers an UnregisterBroker.
 pub async fn handle(

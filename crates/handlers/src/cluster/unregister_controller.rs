@@ -1,11 +1,12 @@
 //! UnregisterController (94): removes a controller that will not return (KIP-1312).
 
+use ottla_metadata::controller::UnregisterController;
+use ottla_protocol::messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_protocol::messages::unregister_controller_response::UnregisterControllerResponse;
+use ottla_types::BrokerId;
+
 use crate::RequestContext;
-use crate::controller::UnregisterController;
 use crate::controller_call::code_and_text;
-use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
-use crate::protocol::messages::unregister_controller_response::UnregisterControllerResponse;
-use crate::types::BrokerId;
 
 /// Answers an UnregisterController.
 pub async fn handle(

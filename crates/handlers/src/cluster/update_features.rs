@@ -1,15 +1,15 @@
 //! UpdateFeatures: changes the levels of features, all or none.
 
 use indexmap::IndexMap;
-
-use crate::RequestContext;
-use crate::controller::{FeatureUpdate, UpgradeType};
-use crate::controller_call::within;
-use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use crate::protocol::messages::update_features_response::{
+use ottla_metadata::controller::{FeatureUpdate, UpgradeType};
+use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_protocol::messages::update_features_response::{
     UpdatableFeatureResult, UpdateFeaturesResponse,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::{ApiError, ErrorCode};
+
+use crate::RequestContext;
+use crate::controller_call::within;
 
 /// First version without a result for each feature.
 const WITHOUT_RESULTS: i16 = 2;

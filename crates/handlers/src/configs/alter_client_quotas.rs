@@ -1,17 +1,17 @@
 //! AlterClientQuotas: sets and removes quotas (KIP-546).
 
 use indexmap::IndexMap;
-
-use crate::RequestContext;
-use crate::controller::{AlterQuota, AlterQuotas, IP, check_count};
-use crate::controller_call::{applied, code_and_text, for_each};
-use crate::protocol::ErrorResponse as _;
-use crate::protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
-use crate::protocol::messages::alter_client_quotas_response::{
+use ottla_metadata::cluster::QuotaEntity;
+use ottla_metadata::controller::{AlterQuota, AlterQuotas, IP, check_count};
+use ottla_protocol::ErrorResponse as _;
+use ottla_protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
+use ottla_protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData as AnsweredEntity, EntryData as Answered,
 };
-use crate::sys::resolver;
-use ottla_metadata::cluster::QuotaEntity;
+use ottla_system::sys::resolver;
+
+use crate::RequestContext;
+use crate::controller_call::{applied, code_and_text, for_each};
 
 /// Changes quotas, or only validates the request. An entity that occurs twice gets one result, that
 /// of its last change.

@@ -1,23 +1,24 @@
 //! AlterConfigs: replaces all settings of a resource. Older clients use it instead of
 //! IncrementalAlterConfigs.
 
+use ottla_broker::events::{Event, RefusedSettings};
+use ottla_metadata::cluster::{ConfigResource, ResourceType};
+use ottla_metadata::controller::{AlterConfigs, ReplaceSettings, Results};
+use ottla_protocol::ApiError;
+use ottla_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
+use ottla_protocol::messages::alter_configs_response::{
+    AlterConfigsResourceResponse, AlterConfigsResponse,
+};
+use ottla_security::acl::Operation;
+
 use super::alteration::{
     check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys, controller_resource,
 };
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use super::{dynamic_sasl, seed_keys};
-use crate::broker::authorizer::Operation;
-use crate::broker::events::{Event, RefusedSettings};
-use crate::controller::{AlterConfigs, ReplaceSettings, Results};
 use crate::controller_call::code_and_text;
-use crate::protocol::ApiError;
-use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
-use crate::protocol::messages::alter_configs_response::{
-    AlterConfigsResourceResponse, AlterConfigsResponse,
-};
 use crate::{RequestContext, forwarding};
-use ottla_metadata::cluster::{ConfigResource, ResourceType};
 
 /// Replaces settings, or only validates the request.
 pub async fn handle(

@@ -1,14 +1,13 @@
 //! IncrementalAlterConfigs for the loggers of this broker (KIP-412). Their levels are lost when the
 //! process ends.
 
-use tracing::warn;
-
-use crate::logging::loggers::{LogLevel, Loggers, ROOT};
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_logging::loggers::{LogLevel, Loggers, ROOT};
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::BrokerId;
+use tracing::warn;
 
 /// Sets and removes levels of loggers, all or none.
 ///

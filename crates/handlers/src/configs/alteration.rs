@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_config::advertised;
+use ottla_broker::BrokerParts;
+use ottla_config::rules::SettingRules;
+use ottla_config::{Config, ConfigError, Scope, Type, UpdateMode, Value, advertised, lists, table};
+use ottla_metadata::cluster::{ConfigResource, ResourceType, Settings};
+use ottla_metadata::controller::{ConfigRules as _, SettingChange};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::hash::HashSet;
+use ottla_types::BrokerId;
 
 use super::{dynamic_addresses, dynamic_sasl};
-use crate::broker::BrokerParts;
-use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
-use crate::controller::{ConfigRules as _, SettingChange, SettingRules};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::sys::hash::HashSet;
-use crate::types::BrokerId;
-use ottla_metadata::cluster::{ConfigResource, ResourceType, Settings};
 
 fn refuse<T>(text: impl Into<String>) -> Result<T, ApiError> {
     Err(ApiError::new(ErrorCode::InvalidRequest, text))

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::controller::{IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
-use crate::protocol::messages::describe_client_quotas_request::{
+use ottla_metadata::controller::{IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
+use ottla_protocol::messages::describe_client_quotas_request::{
     ComponentData, DescribeClientQuotasRequest,
 };
-use crate::protocol::messages::describe_client_quotas_response::{
+use ottla_protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
 };
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{Sort as _, SortedMap};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{Sort as _, SortedMap};
+
+use crate::RequestContext;
 
 /// Answers from the image.
 pub async fn handle(
@@ -113,11 +114,12 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, ApiError> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::Str;
+    use ottla_protocol::messages::alter_client_quotas_request as alter;
+    use ottla_protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
+    use ottla_system::testing::attempts;
+
     use super::*;
-    use crate::protocol::Str;
-    use crate::protocol::messages::alter_client_quotas_request as alter;
-    use crate::protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
-    use crate::testing::attempts;
     use crate::testing::node::Node;
 
     #[test]

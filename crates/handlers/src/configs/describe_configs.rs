@@ -2,6 +2,21 @@
 
 use indexmap::IndexMap;
 use indexmap::map::Entry;
+use ottla_broker::error_code::INVALID_REQUEST_TEXT;
+use ottla_config::Config;
+use ottla_logging::loggers::loggers;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::describe_configs_request::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
+use ottla_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
+    DescribeConfigsSynonym,
+};
+use ottla_protocol::{ApiError, ErrorCode, ErrorResponse as _, Str};
+use ottla_security::acl::Operation;
+use ottla_types::BrokerId;
 
 use super::rights::authorize;
 use super::view::{
@@ -10,21 +25,6 @@ use super::view::{
 };
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::Operation;
-use crate::broker::error_code::INVALID_REQUEST_TEXT;
-use crate::config::Config;
-use crate::controller::invalid_name;
-use crate::logging::loggers::loggers;
-use crate::protocol::messages::describe_configs_request::{
-    DescribeConfigsRequest, DescribeConfigsResource,
-};
-use crate::protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
-    DescribeConfigsSynonym,
-};
-use crate::protocol::{ApiError, ErrorCode, ErrorResponse as _, Str};
-use crate::types::BrokerId;
-use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
 
 /// Answers from the image and this broker's configuration.
 pub async fn handle(

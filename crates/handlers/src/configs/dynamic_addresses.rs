@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::{BrokerParts, advertised};
 use ottla_config::advertised::KEY;
-use tracing::info;
-
-use crate::broker::{BrokerParts, advertised};
-use crate::sys::clock::within;
 use ottla_metadata::cluster::ConfigResource;
+use ottla_system::sys::clock::within;
+use tracing::info;
 
 /// After this time the response is sent anyway: the setting is stored, and the broker keeps trying.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,15 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::alteration::{after_changes, refuse_names};
-use crate::broker::BrokerParts;
-use crate::config::listener_config::{ListenerKey, definition_of};
-use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, Definition, Type};
-use crate::controller::SettingChange;
-use crate::protocol::ApiError;
-use crate::types::BrokerId;
+use ottla_broker::BrokerParts;
+use ottla_config::listener_config::{ListenerKey, definition_of};
+use ottla_config::listeners::SecurityProtocol;
+use ottla_config::{Config, Definition, Type};
 use ottla_metadata::cluster::{self, ClusterImage, ConfigResource};
+use ottla_metadata::controller::SettingChange;
+use ottla_protocol::ApiError;
+use ottla_types::BrokerId;
+
+use super::alteration::{after_changes, refuse_names};
 
 /// As [`check`], for the changes of an IncrementalAlterConfigs.
 pub fn check_changes(

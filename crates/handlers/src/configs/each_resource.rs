@@ -2,13 +2,14 @@
 
 use std::future::Future;
 
+use ottla_metadata::controller::Results;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_system::sys::hash::HashMap;
+
 use super::alteration::named_twice;
 use super::dynamic_addresses;
 use crate::RequestContext;
-use crate::controller::Results;
 use crate::duplicates::Named;
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::sys::hash::HashMap;
 
 /// The controller's results for resources in their order. Its response can have another one.
 pub fn in_order(

@@ -1,6 +1,20 @@
 //! IncrementalAlterConfigs: sets and deletes single settings, appends to lists and subtracts from
 //! them (KIP-339).
 
+use ottla_broker::events::{Event, RefusedSettings};
+use ottla_config::Scope;
+use ottla_logging::loggers::loggers;
+use ottla_metadata::cluster::{ConfigResource, ResourceType};
+use ottla_metadata::controller::{AlterSettings, IncrementalAlterConfigs, Results, SettingChange};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_protocol::messages::incremental_alter_configs_response::{
+    AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
+};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::Operation;
+
 use super::alter_loggers::alter_loggers;
 use super::alteration::{
     after_changes, check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys,
@@ -9,21 +23,8 @@ use super::alteration::{
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use super::{dynamic_sasl, seed_keys};
-use crate::broker::authorizer::Operation;
-use crate::broker::events::{Event, RefusedSettings};
-use crate::config::Scope;
-use crate::controller::{AlterSettings, IncrementalAlterConfigs, Results, SettingChange};
 use crate::controller_call::code_and_text;
-use crate::logging::loggers::loggers;
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::protocol::messages::incremental_alter_configs_response::{
-    AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
-};
-use crate::protocol::{ApiError, ErrorCode};
 use crate::{RequestContext, forwarding};
-use ottla_metadata::cluster::{ConfigResource, ResourceType};
 
 /// The operation that deletes a setting and needs no value.
 const DELETE: i8 = 1;

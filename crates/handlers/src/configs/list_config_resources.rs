@@ -1,12 +1,13 @@
 //! ListConfigResources: the resources that have settings (KIP-1142).
 
-use crate::RequestContext;
-use crate::protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
-use crate::protocol::messages::list_config_resources_response::{
+use ottla_metadata::cluster::{ClusterImage, ResourceType};
+use ottla_protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
+use ottla_protocol::messages::list_config_resources_response::{
     ConfigResource, ListConfigResourcesResponse,
 };
-use crate::protocol::{ErrorCode, Str};
-use ottla_metadata::cluster::{ClusterImage, ResourceType};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::RequestContext;
 
 /// Types in version 0, which was made for client metrics alone.
 const FIRST: [ResourceType; 1] = [ResourceType::ClientMetrics];

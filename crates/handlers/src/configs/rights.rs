@@ -1,10 +1,11 @@
 //! The rights that settings need.
 
+use ottla_metadata::cluster::ResourceType;
+use ottla_protocol::ApiError;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType as Protected};
+
 use crate::RequestContext;
 use crate::access::denial;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType as Protected};
-use crate::protocol::ApiError;
-use ottla_metadata::cluster::ResourceType;
 
 /// Asks for the settings of a resource, whose type is a number. Topics and groups have rights of
 /// their own. Call it before any value is validated: the error could tell what is in a file.

@@ -4,10 +4,11 @@
 //! Whatever else a broker sends in its own name is checked where it begins: topics of the configuration
 //! when they are parsed, and those of a streams group before their creation.
 
+use ottla_config::seed;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::Operation;
+
 use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::config::seed;
-use crate::protocol::{ApiError, ErrorCode};
 
 /// For the keys in a request that may be the loader's.
 pub fn check<'k>(

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_config::seed::is_loader_key;
+use ottla_config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
+use ottla_logging::loggers::LogLevel;
+use ottla_types::{SortedMap, SortedSet};
+
 use super::alteration::base_name;
-use crate::config::seed::is_loader_key;
-use crate::config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
-use crate::logging::loggers::LogLevel;
-use crate::types::{SortedMap, SortedSet};
 
 /// Settings of one resource, as in the image.
 pub type Settings = BTreeMap<Arc<str>, Arc<str>>;
@@ -333,8 +334,9 @@ fn broker_synonyms(name: &str, config: &Config) -> Vec<Synonym> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::RuntimeConfig;
+
     use super::*;
-    use crate::config::RuntimeConfig;
 
     fn settings(pairs: &[(&str, &str)]) -> Settings {
         pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
@@ -406,7 +408,7 @@ mod tests {
             ("listener.name.b.ssl.keystore.location", "${env:A}"),
         ];
         let (env, overrides) = (vec![owned(("A", "hunter2"))], overrides.map(owned).into());
-        let config = Config::load(crate::config::Sources { file: None, env, overrides }).unwrap();
+        let config = Config::load(ottla_config::Sources { file: None, env, overrides }).unwrap();
         let entries = broker_entries(&config, &settings(&[]), &settings(&[]));
         assert!(find(&entries, "ssl.keystore.location").is_sensitive);
         assert!(!format!("{entries:?}").contains("hunter2"));

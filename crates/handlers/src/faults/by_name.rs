@@ -1,11 +1,12 @@
 //! Requests with a list of topics, groups or transactional ids, each of which can fail alone. `[P]`
 
-use super::target::{Keep, Target};
-use crate::broker::faults::rule::Part;
-use crate::protocol::Str;
-use crate::protocol::messages::requests;
-use crate::types::SortedSet;
+use ottla_broker::faults::rule::Part;
 use ottla_metadata::cluster::ResourceType;
+use ottla_protocol::Str;
+use ottla_protocol::messages::requests;
+use ottla_types::SortedSet;
+
+use super::target::{Keep, Target};
 
 /// First version of FindCoordinator with several keys (KIP-699).
 const KEYS_FROM: i16 = 4;

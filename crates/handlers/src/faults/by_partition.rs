@@ -1,10 +1,7 @@
 //! Requests with partitions of topics, each of which can fail alone.
 
-use uuid::Uuid;
-
-use super::target::{Keep, Target};
-use crate::broker::faults::rule::Part;
-use crate::protocol::messages::{
+use ottla_broker::faults::rule::Part;
+use ottla_protocol::messages::{
     add_partitions_to_txn_request as add_request, add_partitions_to_txn_response as add_response,
     delete_records_request, delete_records_response, describe_producers_request,
     describe_producers_response, list_offsets_request, list_offsets_response,
@@ -14,8 +11,11 @@ use crate::protocol::messages::{
     requests, share_acknowledge_request, share_acknowledge_response,
     txn_offset_commit_request as txn_request, txn_offset_commit_response as txn_response,
 };
-use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
-use crate::types::{SortedMap, SortedSet};
+use ottla_protocol::{ErrorCode, ErrorResponse as _, Str};
+use ottla_types::{SortedMap, SortedSet};
+use uuid::Uuid;
+
+use super::target::{Keep, Target};
 use crate::{RequestContext, produce};
 
 /// The name and id of a topic. A version has one of them, and the other is empty.

@@ -3,17 +3,18 @@
 //! The session must see the request unchanged. So its partitions are read, which changes nothing, and
 //! the failed ones are replaced in the response. One with records stays pending for the next fetch.
 
+use ottla_broker::faults::rule::Part;
+use ottla_broker::fetch_sessions::session;
+use ottla_broker::fetch_sessions::session::{FINAL_EPOCH, INITIAL_EPOCH};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_types::{SortedMap, SortedSet};
 use uuid::Uuid;
 
 use super::by_partition::{Topic, TopicKey, merge, results, retain, topics};
 use super::target::{Keep, Target};
 use crate::RequestContext;
-use crate::broker::faults::rule::Part;
-use crate::broker::fetch_sessions::session::{self, FINAL_EPOCH, INITIAL_EPOCH};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use crate::protocol::{ErrorCode, Records, Str};
-use crate::types::{SortedMap, SortedSet};
 
 /// First version with sessions (KIP-227).
 const SESSIONS_FROM: i16 = 7;

@@ -1,12 +1,13 @@
 //! Errors for topics in Metadata. The request is always served, because clients need the brokers.
 
+use ottla_broker::faults::rule::Part;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::{ErrorCode, ErrorResponse as _, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::SortedSet;
+
 use super::target::{Keep, Target};
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::faults::rule::Part;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
-use crate::types::SortedSet;
 
 /// First version in which an empty list means no topic instead of all.
 const EMPTY_IS_NONE: i16 = 1;

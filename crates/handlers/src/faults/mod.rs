@@ -22,26 +22,26 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::events::Event;
+use ottla_broker::faults::FaultState;
+use ottla_broker::faults::apis::is_client_id_of_nodes;
+use ottla_broker::faults::readers::note_request;
+use ottla_broker::faults::recent::Summary;
+use ottla_broker::faults::rule::{Effect, Part};
+use ottla_broker::faults::rule_set::{Candidate, Hit};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::{PendingReply, Reply};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::request::RequestError;
+use ottla_protocol::{Chunk, DecodeError, ErrorCode, Reader, response};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::page_cache::run_blocking;
 use tracing::{debug, error};
 
 use self::target::{Codec, Failure, Parsed};
 use super::emit::Emitter;
 use super::transactions::add_partitions_to_txn::FROM_BROKERS;
 use super::{Call, FREE_MEMORY, serve};
-use crate::broker::events::Event;
-use crate::broker::faults::FaultState;
-use crate::broker::faults::apis::is_client_id_of_nodes;
-use crate::broker::faults::readers::note_request;
-use crate::broker::faults::recent::Summary;
-use crate::broker::faults::rule::{Effect, Part};
-use crate::broker::faults::rule_set::{Candidate, Hit};
-use crate::network::{PendingReply, Reply};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::request::RequestError;
-use crate::protocol::{Chunk, DecodeError, ErrorCode, Reader, response};
-use crate::sys::clock::sleep;
-use crate::sys::page_cache::run_blocking;
-use ottla_metadata::cluster::ClusterImage;
 
 /// The client id with which a node asks for versions before it logs in.
 const HANDSHAKE_CLIENT_ID: &str = "ottla";

@@ -1,16 +1,17 @@
 //! Errors in an OffsetFetch, which concern either partitions or their group. `[P]`
 
-use super::by_partition::{Topic, TopicKey, merge, retain, topics};
-use super::target::{Keep, Target};
-use crate::broker::faults::rule::Part;
-use crate::protocol::messages::offset_fetch_request::{
+use ottla_broker::faults::rule::Part;
+use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::offset_fetch_response::{
+use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use crate::types::SortedMap;
+use ottla_types::SortedMap;
+
+use super::by_partition::{Topic, TopicKey, merge, retain, topics};
+use super::target::{Keep, Target};
 
 /// First version with a list of groups (KIP-709).
 const BATCHED_FROM: i16 = 8;

@@ -3,21 +3,21 @@
 //! Reading a partition would lock its records. So the failed ones leave the session while the rest is
 //! served, and then return to it.
 
-use crate::types::{SortedMap, SortedSet};
+use ottla_broker::faults::rule::Part;
 use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionKey};
+use ottla_protocol::messages::share_fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
+};
+use ottla_protocol::messages::share_fetch_response::{
+    LeaderIdAndEpoch, PartitionData, ShareFetchableTopicResponse,
+};
+use ottla_protocol::{ErrorCode, ErrorResponse as _, Records};
+use ottla_types::{SortedMap, SortedSet};
 use uuid::Uuid;
 
 use super::by_partition::{Topic, TopicKey, is_of_share_session, merge, retain, topics};
 use super::target::{Afterwards, Keep, Target};
 use crate::RequestContext;
-use crate::broker::faults::rule::Part;
-use crate::protocol::messages::share_fetch_request::{
-    FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
-};
-use crate::protocol::messages::share_fetch_response::{
-    LeaderIdAndEpoch, PartitionData, ShareFetchableTopicResponse,
-};
-use crate::protocol::{ErrorCode, ErrorResponse as _, Records};
 use crate::share::share_fetch::{forgotten, named};
 
 topics! {

@@ -3,18 +3,18 @@
 use std::io;
 
 use bytes::Bytes;
-
-use super::{Header, cannot_inject};
-use crate::broker::BrokerParts;
-use crate::broker::faults::rule::Part;
-use crate::config::keys;
-use crate::network::Reply;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::requests;
-use crate::protocol::request::RequestError;
-use crate::protocol::{
+use ottla_broker::BrokerParts;
+use ottla_broker::faults::rule::Part;
+use ottla_config::keys;
+use ottla_network::Reply;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::requests;
+use ottla_protocol::request::RequestError;
+use ottla_protocol::{
     Chunk, ErrorCode, ErrorResponse, Message, Reader, Response as _, Writer, response,
 };
+
+use super::{Header, cannot_inject};
 use crate::{Call, RequestContext};
 
 /// Is called for each part of a request, and returns whether it stays.

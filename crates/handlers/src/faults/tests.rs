@@ -5,26 +5,25 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::faults::{Effect, Faults, Rule, apis};
 use ottla_groups::share::state::{Operation, SharePartitionKey, StateRequest as _};
+use ottla_network::test_client::{Client, encode};
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::requests;
+use ottla_protocol::{Chunk, ErrorCode, Request, Str};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::testing::attempts;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use uuid::Uuid;
 
 use super::by_partition::Topic;
 use super::{Header, target};
-use crate::broker::faults::apis;
-use crate::broker::faults::{Effect, Faults, Rule};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::requests;
-use crate::protocol::{Chunk, ErrorCode, Request, Str};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::attempts;
-use crate::testing::client::{Client, encode};
 use crate::testing::node::Node;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const NOT_LEADER: &str = "NOT_LEADER_OR_FOLLOWER";
 

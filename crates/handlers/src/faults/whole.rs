@@ -1,8 +1,9 @@
 //! Requests that fail as a whole, with the responses that access denial has for them. `[P]`
 
+use ottla_broker::faults::rule::Part;
+use ottla_protocol::messages::requests;
+
 use super::target::{Keep, Target};
-use crate::broker::faults::rule::Part;
-use crate::protocol::messages::requests;
 
 macro_rules! whole {
     ($($api:ident)+ => |$request:pat_param| $part:expr) => {

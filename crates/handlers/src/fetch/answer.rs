@@ -3,21 +3,22 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::broker::faults::emptied::gap_batch;
-use crate::broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
-use crate::leader_hint::{leader_of, nodes};
-use crate::log::FileSlice;
-use crate::log::files::Lease;
-use crate::partition::waiters::Isolation;
-use crate::partition::{LogOffsetSnapshot, Readable};
-use crate::protocol::messages::fetch_response::{
+use ottla_broker::faults::emptied::gap_batch;
+use ottla_broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{LogOffsetSnapshot, Readable};
+use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use crate::protocol::{ErrorCode, Records, Region, RegionFile, Str};
-use crate::sys::page_cache;
-use crate::types::BrokerId;
+use ottla_protocol::{ErrorCode, Records, Region, RegionFile, Str};
+use ottla_storage::log::FileSlice;
+use ottla_storage::log::files::Lease;
+use ottla_system::sys::page_cache;
+use ottla_types::BrokerId;
+
+use crate::RequestContext;
+use crate::leader_hint::{leader_of, nodes};
 
 /// First version that knows KAFKA_STORAGE_ERROR.
 const KNOWS_STORAGE_ERROR: i16 = 6;

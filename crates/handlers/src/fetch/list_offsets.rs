@@ -2,27 +2,28 @@
 
 use std::time::Duration;
 
+use ottla_broker::error_code::partition_error;
+use ottla_broker::events::Event;
+use ottla_broker::other_replicas::{
+    DAMAGE_TAG, EPOCHS_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
+};
+use ottla_config::keys;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{LookupError, OffsetQuestion};
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
+use ottla_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
+};
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_security::acl::Operation;
+use ottla_storage::log::OffsetSpec;
+use ottla_system::sys::clock::within;
+use ottla_types::LeaderEpoch;
+
 use super::legacy::segment_offsets::offsets_before;
 use crate::RequestContext;
 use crate::access::AuthorizedTopic;
-use crate::broker::authorizer::Operation;
-use crate::broker::error_code::partition_error;
-use crate::broker::events::Event;
-use crate::broker::other_replicas::{
-    DAMAGE_TAG, EPOCHS_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
-};
-use crate::config::keys;
 use crate::duplicates::{Named, merge_topics};
-use crate::log::OffsetSpec;
-use crate::partition::waiters::Isolation;
-use crate::partition::{LookupError, OffsetQuestion};
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
-use crate::protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
-};
-use crate::protocol::{ErrorCode, RawTaggedField};
-use crate::sys::clock::within;
-use crate::types::LeaderEpoch;
 
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
@@ -189,8 +190,9 @@ fn spec(timestamp: i64, version: i16) -> Result<OffsetSpec, ErrorCode> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::Timestamp;
+
     use super::*;
-    use crate::types::Timestamp;
 
     #[test]
     fn special_timestamps_have_a_minimum_version() {

@@ -15,28 +15,29 @@ mod throttling;
 
 use std::time::Duration;
 
+use ottla_broker::events::Event;
+use ottla_broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
+use ottla_broker::fetch_sessions::{Kind, Shared};
+use ottla_broker::metrics::Fetcher;
+use ottla_config::ignored::RACK_AWARE;
+use ottla_config::keys;
+use ottla_partition::replicas::NO_BROKER_EPOCH;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{FetchingReplica, Reader, until_cached};
+use ottla_protocol::apis::ListenerKind;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_security::acl::Operation;
+use ottla_system::sys::clock::within;
+use ottla_tiering::read::or_downloaded;
+use ottla_types::BrokerId;
+
 pub use self::answer::region;
 use self::list_offsets::DEBUGGER;
 use super::RequestContext;
 use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
 use super::quotas::Meter;
-use crate::broker::authorizer::Operation;
-use crate::broker::events::Event;
-use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
-use crate::broker::fetch_sessions::{Kind, Shared};
-use crate::config::ignored::RACK_AWARE;
-use crate::config::keys;
-use crate::metrics::Fetcher;
-use crate::partition::replicas::NO_BROKER_EPOCH;
-use crate::partition::waiters::Isolation;
-use crate::partition::{FetchingReplica, Reader, until_cached};
-use crate::protocol::apis::ListenerKind;
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::sys::clock::within;
-use crate::tiering::read::or_downloaded;
-use crate::types::BrokerId;
 
 /// First version that followers can serve (KIP-392).
 const FROM_FOLLOWER: i16 = 11;

@@ -1,16 +1,17 @@
 //! OffsetForLeaderEpoch: the end offset of an epoch in the leader's log (KIP-101).
 
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::broker::error_code::partition_error;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::offset_for_leader_epoch_request::{
+use ottla_broker::error_code::partition_error;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition,
 };
-use crate::protocol::messages::offset_for_leader_epoch_response::{
+use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
-use crate::types::{LeaderEpoch, Offset};
+use ottla_security::acl::Operation;
+use ottla_types::{LeaderEpoch, Offset};
+
+use crate::RequestContext;
 
 /// Answers an OffsetForLeaderEpoch.
 pub async fn handle(

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
+use ottla_broker::error_code::{missing_error, partition_error};
+use ottla_broker::events::Event;
+use ottla_broker::faults::emptied::{GAP_BATCH_FROM, gap_end};
+use ottla_broker::fetch_sessions::session::{
+    FetchPosition, PartitionKey, PartitionStatus, TopicKey,
+};
+use ottla_broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, LogOffsetSnapshot, Partition, PartitionError, Position, Readable};
+use ottla_protocol::ErrorCode;
+use ottla_security::acl::Operation;
+use ottla_system::sys::page_cache::CacheMisses;
+use ottla_tiering::read::{Download, RemoteError};
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::answer::PartitionAnswer;
 use super::throttling::Throttling;
 use super::{Params, answer};
 use crate::RequestContext;
 use crate::access::AuthorizedFetch;
-use crate::broker::authorizer::Operation;
-use crate::broker::error_code::{missing_error, partition_error};
-use crate::broker::events::Event;
-use crate::broker::faults::emptied::{GAP_BATCH_FROM, gap_end};
-use crate::broker::fetch_sessions::session::{
-    FetchPosition, PartitionKey, PartitionStatus, TopicKey,
-};
-use crate::broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
-use crate::partition::waiters::Isolation;
-use crate::partition::{
-    CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position, Readable,
-};
-use crate::protocol::ErrorCode;
-use crate::tiering::read::{Download, RemoteError};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The result of reading the partitions once.
 #[derive(Debug, Default)]

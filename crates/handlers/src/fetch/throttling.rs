@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_partition::replication::throttle::{Throttle, ThrottledBytes};
+use ottla_partition::{Limits, Partition};
+
 use super::Params;
 use crate::RequestContext;
-use crate::partition::replication::throttle::{Throttle, ThrottledBytes};
-use crate::partition::{Limits, Partition};
 
 /// What the limit has allowed and held back in one read.
 #[derive(Debug, Default)]

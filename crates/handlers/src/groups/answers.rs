@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::broker::events::Event;
-use crate::broker::members::{self, MemberRequest};
-use crate::coordinator::group::GroupMachine;
-use crate::coordinator::group::command::Identity;
-use crate::protocol::{ErrorCode, Str};
-use crate::replicated::TypedCommand;
+use ottla_broker::events::Event;
+use ottla_broker::members;
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::GroupMachine;
+use ottla_coordinator::group::command::Identity;
 use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::replicated::TypedCommand;
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::RequestContext;
 
 /// The generation of a group that does not exist.
 pub const NO_GROUP: i32 = -1;

@@ -1,19 +1,19 @@
 //! ConsumerGroupDescribe (69): epochs, members and assignments of consumer groups.
 
+use ottla_coordinator::group::consumer::DescribeConsumerGroup;
 use ottla_groups::Kind;
+use ottla_protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_protocol::messages::consumer_group_describe_response::{
+    ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
+};
+use ottla_protocol::{ApiError, Str};
+use ottla_security::acl::ResourceType;
 
 use super::modern::{check_assigned_topics, describable_id};
 use super::require_protocol;
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::ResourceType;
-use crate::coordinator::group::consumer::DescribeConsumerGroup;
 use crate::duplicates::Named;
-use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use crate::protocol::messages::consumer_group_describe_response::{
-    ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
-};
-use crate::protocol::{ApiError, Str};
 
 /// Answers a ConsumerGroupDescribe.
 pub async fn handle(

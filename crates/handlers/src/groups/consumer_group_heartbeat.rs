@@ -5,22 +5,23 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::authorizer::{Authorizer, Purpose};
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::AwaitJobs;
+use ottla_coordinator::group::consumer::ConsumerHeartbeat;
 use ottla_groups::Kind;
 use ottla_groups::consumer::{Heartbeat, TopicFilter};
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::Principal;
+use ottla_security::acl::{Action, Operation, ResourceType};
+use ottla_types::uuid_text;
 
 use super::modern::{client, may_describe_topic};
 use super::require_protocol;
 use crate::RequestContext;
-use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::AwaitJobs;
-use crate::coordinator::group::consumer::ConsumerHeartbeat;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::types::uuid_text;
-use ottla_security::Principal;
 
 /// Answers a ConsumerGroupHeartbeat.
 pub async fn handle(

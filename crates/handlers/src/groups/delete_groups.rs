@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::coordinator::group::command::Delete;
-use crate::protocol::messages::delete_groups_request::DeleteGroupsRequest;
-use crate::protocol::messages::delete_groups_response::{
+use ottla_coordinator::group::command::Delete;
+use ottla_protocol::messages::delete_groups_request::DeleteGroupsRequest;
+use ottla_protocol::messages::delete_groups_response::{
     DeletableGroupResult, DeleteGroupsResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_system::sys::hash::HashSet;
+
+use crate::RequestContext;
 use crate::share::delete_group_state;
-use crate::sys::hash::HashSet;
 
 /// Answers a DeleteGroups.
 pub async fn handle(

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::command::{Describe, Description, KindOf};
 use ottla_groups::Kind;
+use ottla_protocol::messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_protocol::messages::describe_groups_response::{
+    DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
+};
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
 
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller_call::code_and_text;
-use crate::coordinator::group::command::{Describe, Description, KindOf};
 use crate::duplicates::Named;
-use crate::protocol::messages::describe_groups_request::DescribeGroupsRequest;
-use crate::protocol::messages::describe_groups_response::{
-    DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
-};
-use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// First version in which an unknown group is an error instead of a dead group (KIP-1043).
 const UNKNOWN_GROUP_FROM: i16 = 6;

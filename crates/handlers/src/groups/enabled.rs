@@ -2,14 +2,14 @@
 
 use std::sync::Once;
 
+use ottla_config::{Config, Value, keys};
 use ottla_groups::Kind;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::features::{self, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use ottla_protocol::{ApiError, ErrorCode};
 use tracing::warn;
 
 use crate::RequestContext;
-use crate::config::{Config, Value, keys};
-use crate::protocol::{ApiError, ErrorCode};
-use ottla_metadata::cluster::ClusterImage;
-use ottla_metadata::cluster::features::{self, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 
 /// Refuses requests of a kind that is disabled.
 ///

@@ -3,24 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::error_code::INVALID_REQUEST_TEXT;
+use ottla_broker::events::Event;
+use ottla_coordinator::share::SHARE_STATE_TOPIC;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_system::sys::clock;
+use ottla_types::{JavaTrim as _, parse_uuid};
 use tracing::warn;
 
 use crate::access::denial;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::broker::error_code::INVALID_REQUEST_TEXT;
-use crate::broker::events::Event;
-use crate::coordinator::share::SHARE_STATE_TOPIC;
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
-use crate::protocol::{ErrorCode, Str};
-use crate::sys::clock;
 use crate::topics::auto_creation;
-use crate::types::JavaTrim as _;
-use crate::types::parse_uuid;
 use crate::{RequestContext, failover};
-use ottla_metadata::cluster::ClusterImage;
 
 /// First version with several keys in one request (KIP-699).
 const BATCHED_FROM: i16 = 4;

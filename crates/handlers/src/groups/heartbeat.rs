@@ -1,12 +1,13 @@
 //! Heartbeat (12): keeps a member of a classic group alive, and tells it of rebalances.
 
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::Heartbeat;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
+use ottla_protocol::messages::heartbeat_response::HeartbeatResponse;
+
 use super::answers::identity;
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::Heartbeat;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::heartbeat_request::HeartbeatRequest;
-use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
 
 /// Answers a Heartbeat.
 pub async fn handle(context: &RequestContext<'_>, request: HeartbeatRequest) -> HeartbeatResponse {

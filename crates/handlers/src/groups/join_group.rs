@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::{Join, Joined};
+use ottla_protocol::messages::join_group_request::JoinGroupRequest;
+use ottla_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
+use ottla_protocol::{ErrorCode, Str};
 
 use super::answers::{NO_GROUP, client_host};
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::{Join, Joined};
-use crate::protocol::messages::join_group_request::JoinGroupRequest;
-use crate::protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
-use crate::protocol::{ErrorCode, Str};
 
 /// First version in which a new member gets its id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;

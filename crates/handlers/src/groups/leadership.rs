@@ -9,20 +9,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::AlterPartition;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::{BrokerId, LeaderEpoch, SortedMap, SortedSet, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::RequestContext;
-use crate::broker::BrokerParts;
-use crate::controller::AlterPartition;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::fetch::list_offsets::DEBUGGER;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, LeaderEpoch, SortedMap, SortedSet, Timestamp};
-use ottla_metadata::cluster::ClusterImage;
 
 /// After this time without enough answers, the leadership is [`Leadership::Unknown`].
 const TIMEOUT: Duration = Duration::from_secs(1);

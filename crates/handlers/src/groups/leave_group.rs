@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::{Leave, Leaver};
+use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
+use ottla_protocol::{ErrorCode, Str};
+
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::{Leave, Leaver};
-use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use crate::protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
-use crate::protocol::{ErrorCode, Str};
 
 /// First version with a list of members (KIP-345).
 const BATCHED_FROM: i16 = 3;

@@ -1,13 +1,14 @@
 //! ListGroups (16): the groups that this broker coordinates.
 
+use ottla_coordinator::group::command::{List, Listing};
+use ottla_coordinator::java_hash;
+use ottla_protocol::Str;
+use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
+use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_system::sys::hash::HashSet;
+
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::coordinator::group::command::{List, Listing};
-use crate::coordinator::java_hash;
-use crate::protocol::Str;
-use crate::protocol::messages::list_groups_request::ListGroupsRequest;
-use crate::protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
-use crate::sys::hash::HashSet;
 
 /// Answers a ListGroups.
 pub async fn handle(

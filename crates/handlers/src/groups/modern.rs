@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::types::SortedSet;
 use ottla_groups::Client;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::SortedSet;
 
 use super::answers::client_host;
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// The sender of a request.
 pub fn client(context: &RequestContext<'_>) -> Client {

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::answers::{identity, topic_name};
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::broker::events::Event;
-use crate::coordinator::group::command::{Commit, PartitionCommit};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::offset_commit_request::{
+use ottla_broker::events::Event;
+use ottla_coordinator::group::command::{Commit, PartitionCommit};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition,
 };
-use crate::protocol::messages::offset_commit_response::{
+use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use crate::types::{LeaderEpoch, Offset};
+use ottla_security::acl::Operation;
+use ottla_types::{LeaderEpoch, Offset};
+
+use super::answers::{identity, topic_name};
+use crate::RequestContext;
 
 /// Answers an OffsetCommit.
 pub async fn handle(

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::coordinator::group::command::{DeleteOffsets, OffsetErrors};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::offset_delete_request::OffsetDeleteRequest;
-use crate::protocol::messages::offset_delete_response::{
+use ottla_coordinator::group::command::{DeleteOffsets, OffsetErrors};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::offset_delete_request::OffsetDeleteRequest;
+use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use ottla_security::acl::Operation;
+
+use crate::RequestContext;
 
 /// Answers an OffsetDelete.
 pub async fn handle(

@@ -4,27 +4,27 @@ use std::sync::Arc;
 
 use indexmap::map::Entry;
 use indexmap::{IndexMap, IndexSet};
+use ottla_broker::events::Event;
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_coordinator::group::command::{
+    FetchOffsets, FetchStableOffsets, FetchedOffset, ValidateFetch, WantedOffset,
+};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use ottla_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
 use uuid::Uuid;
 
 use super::answers::topic_name;
 use super::leadership::{Confirmations, Leadership};
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::events::Event;
-use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{
-    FetchOffsets, FetchStableOffsets, FetchedOffset, ValidateFetch, WantedOffset,
-};
-use crate::protocol::messages::offset_fetch_request::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
-use crate::protocol::messages::offset_fetch_response::{
-    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
-};
-use crate::protocol::{ErrorCode, Str};
-use ottla_metadata::cluster::ClusterImage;
 
 /// First version with a list of groups (KIP-709).
 const BATCHED_FROM: i16 = 8;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::command::{Sync, Synced};
+use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
+use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::answers::identity;
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::command::{Sync, Synced};
-use crate::protocol::messages::sync_group_request::SyncGroupRequest;
-use crate::protocol::messages::sync_group_response::SyncGroupResponse;
-use crate::protocol::{ErrorCode, Str};
 
 /// First version in which type and protocol are named and checked (KIP-559).
 const PROTOCOL_NAMED_FROM: i16 = 5;

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use super::BY_TOPIC_ID;
-use crate::RequestContext;
-use crate::leader_hint::{leader_of, nodes};
-use crate::partition::{Acks, Appended, LeaderOffset, Partition, Syncing};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::{
+use ottla_partition::{Acks, Appended, LeaderOffset, Partition, Syncing};
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
 };
-use crate::protocol::{ApiError, EncodeError, ErrorCode, Field as _, Str, Writer};
-use crate::records::append_plan::{RecordProblem, RecordProblemKind, RefusedRecords};
-use crate::records::compression::Codec;
-use crate::records::record::RecordOutline;
-use crate::types::{BrokerId, Offset, Timestamp, TopicId, TopicPartition, uuid_text};
+use ottla_protocol::{ApiError, EncodeError, ErrorCode, Field as _, Str, Writer};
+use ottla_records::append_plan::{RecordProblem, RecordProblemKind, RefusedRecords};
+use ottla_records::compression::Codec;
+use ottla_records::record::RecordOutline;
+use ottla_types::{BrokerId, Offset, Timestamp, TopicId, TopicPartition, uuid_text};
+
+use super::BY_TOPIC_ID;
+use crate::RequestContext;
+use crate::leader_hint::{leader_of, nodes};
 
 /// First version with the log start offset.
 const TELLS_LOG_START: i16 = 5;

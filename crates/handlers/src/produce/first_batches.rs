@@ -8,12 +8,13 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
+use ottla_partition::Partition;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch::{BatchHeader, batches};
+
 use super::answer::PartOutcome;
 use crate::RequestContext;
-use crate::partition::Partition;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch::{BatchHeader, batches};
 
 /// Runs `append`, unless the batch would overtake a refused one. `hosted` returns the partition, if
 /// it is here and the client may write to it.

@@ -15,27 +15,28 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::error_code::{commit_error, missing_error, partition_error, validate_error};
+use ottla_broker::events::Event;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_partition::{Acks, Partition, PartitionError};
+use ottla_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::{ApiError, ErrorCode, ItemError, Records};
+use ottla_records::append_plan::ValidateError;
+use ottla_records::batch::{BatchError, BatchHeader};
+use ottla_records::validate::{FORMAT_2_FROM, ProducedBatch};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_storage::log::{AppendError, ProducerContext};
+use ottla_system::sys::clock::{Clock, within};
+
 pub use self::first_batches::remember_first_batches;
 use super::access::AuthorizedTopic;
 use super::duplicates::merge_topics;
 use super::produce::answer::{PartOutcome, TopicOutcomes};
 use super::produce::transactions::{Verified, verify_all};
 use super::{Outcome, RequestContext, refusals};
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::error_code::{commit_error, missing_error, partition_error, validate_error};
-use crate::broker::events::Event;
-use crate::log::{AppendError, ProducerContext};
-use crate::partition::{Acks, Partition, PartitionError};
-use crate::protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ApiError, ErrorCode, ItemError, Records};
-use crate::records::append_plan::ValidateError;
-use crate::records::batch::{BatchError, BatchHeader};
-use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
-use crate::sys::clock::{Clock, within};
-use ottla_metadata::cluster::ClusterImage;
 
 /// First version that names topics by id (KIP-516).
 const BY_TOPIC_ID: i16 = 13;

@@ -8,20 +8,23 @@ use std::future::ready;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_network::{PendingReply, Reply};
+use ottla_partition::{Acks, Partition};
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::{ErrorCode, Field, Reader, Records, response};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::validate::{FORMAT_2_FROM, ProducedBatch};
+use ottla_security::acl::Operation;
+use ottla_storage::log::ProducerContext;
+
 use super::answer::{self, PartOutcome, TopicOutcomes};
-use super::{BY_TOPIC_ID, append_batch, close_on_error, first_batches, is_internal};
-use super::{commit_deadline, topic_name, wait_for_commit, wait_for_sync};
+use super::{
+    BY_TOPIC_ID, append_batch, close_on_error, commit_deadline, first_batches, is_internal,
+    topic_name, wait_for_commit, wait_for_sync,
+};
 use crate::access::TopicRef;
-use crate::broker::authorizer::Operation;
-use crate::log::ProducerContext;
-use crate::network::{PendingReply, Reply};
-use crate::partition::{Acks, Partition};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ErrorCode, Field, Reader, Records, response};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
 use crate::{Call, IntoReply, Outcome, RequestContext};
 
 /// The versions whose fields `read` and `answer::put_success` know.
@@ -160,15 +163,15 @@ impl Attempt {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-
-    use super::*;
-    use crate::protocol::messages::produce_request::ProduceRequest;
-    use crate::protocol::messages::produce_response::{
+    use ottla_protocol::messages::produce_request::ProduceRequest;
+    use ottla_protocol::messages::produce_response::{
         PartitionProduceResponse, TopicProduceResponse,
     };
-    use crate::protocol::{Message, Writer};
-    use crate::testing::fuzz::fuzz;
-    use crate::types::{Offset, TopicId};
+    use ottla_protocol::{Message, Writer};
+    use ottla_system::testing::fuzz::fuzz;
+    use ottla_types::{Offset, TopicId};
+
+    use super::*;
 
     fn topic(version: i16) -> TopicProduceData {
         match version {

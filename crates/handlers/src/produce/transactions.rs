@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use ottla_config::keys;
+use ottla_coordinator::transaction::command::TransactionalProducer;
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
+use ottla_protocol::{ApiError, ErrorCode, Records, Str, Subject};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::BatchHeader;
+use ottla_security::acl::Operation;
+use ottla_storage::log::{ProducerContext, VerificationGuard};
+use ottla_system::sys::hash::HashMap;
+
 use super::answer::TopicOutcomes;
 use super::topic_name;
 use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::config::keys;
-use crate::coordinator::transaction::command::TransactionalProducer;
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::log::{ProducerContext, VerificationGuard};
-use crate::protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
-use crate::protocol::{ApiError, ErrorCode, Records, Str, Subject};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch::BatchHeader;
-use crate::sys::hash::HashMap;
 use crate::transactions::verification::{Client, Target, verify};
 
 /// Index of a topic in a request, and of a partition in the topic.

@@ -1,9 +1,10 @@
 //! AddRaftVoter: makes an observer of the metadata log a voter.
 
+use ottla_protocol::messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::add_raft_voter_request::AddRaftVoterRequest;
-use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
 
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(

@@ -1,9 +1,10 @@
 //! BeginQuorumEpoch: a new leader informs the voters.
 
+use ottla_protocol::messages::begin_quorum_epoch_request::BeginQuorumEpochRequest;
+use ottla_protocol::messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::begin_quorum_epoch_request::BeginQuorumEpochRequest;
-use crate::protocol::messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(

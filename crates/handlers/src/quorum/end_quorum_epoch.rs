@@ -1,9 +1,10 @@
 //! EndQuorumEpoch: a leader resigns.
 
+use ottla_protocol::messages::end_quorum_epoch_request::EndQuorumEpochRequest;
+use ottla_protocol::messages::end_quorum_epoch_response::EndQuorumEpochResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::end_quorum_epoch_request::EndQuorumEpochRequest;
-use crate::protocol::messages::end_quorum_epoch_response::EndQuorumEpochResponse;
 
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(

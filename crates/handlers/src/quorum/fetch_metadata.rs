@@ -1,11 +1,12 @@
 //! Fetch on a controller's listener: a follower or observer copies the metadata log.
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_types::BrokerId;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::types::BrokerId;
 
 /// First version with the leader and the epochs that a quorum needs.
 const HAS_LEADER: i16 = 12;

@@ -1,9 +1,10 @@
 //! FetchSnapshot: a follower copies a part of a snapshot.
 
+use ottla_protocol::messages::fetch_snapshot_request::FetchSnapshotRequest;
+use ottla_protocol::messages::fetch_snapshot_response::FetchSnapshotResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::fetch_snapshot_request::FetchSnapshotRequest;
-use crate::protocol::messages::fetch_snapshot_response::FetchSnapshotResponse;
 
 /// First version with the leader's address.
 const HAS_ENDPOINTS: i16 = 1;

@@ -10,7 +10,7 @@ pub mod remove_raft_voter;
 pub mod update_raft_voter;
 pub mod vote;
 
-use crate::protocol::ErrorCode;
+use ottla_protocol::ErrorCode;
 
 /// The error while this node stops.
 const STOPPING: ErrorCode = ErrorCode::BrokerNotAvailable;

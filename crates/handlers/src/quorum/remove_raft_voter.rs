@@ -1,9 +1,10 @@
 //! RemoveRaftVoter: makes a voter an observer.
 
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(

@@ -1,9 +1,10 @@
 //! UpdateRaftVoter: a voter has other listeners or supports other versions.
 
+use ottla_protocol::messages::update_raft_voter_request::UpdateRaftVoterRequest;
+use ottla_protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::update_raft_voter_request::UpdateRaftVoterRequest;
-use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
 
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(

@@ -1,9 +1,10 @@
 //! Vote: a candidate requests a vote.
 
+use ottla_protocol::messages::vote_request::VoteRequest;
+use ottla_protocol::messages::vote_response::VoteResponse;
+
 use super::STOPPING;
 use crate::RequestContext;
-use crate::protocol::messages::vote_request::VoteRequest;
-use crate::protocol::messages::vote_response::VoteResponse;
 
 /// First version with the leader's address.
 const HAS_ENDPOINTS: i16 = 1;

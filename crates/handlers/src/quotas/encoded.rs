@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::protocol::Chunk;
-use crate::protocol::apis::Api;
+use ottla_protocol::Chunk;
+use ottla_protocol::apis::Api;
 
 /// Length of the size field and the correlation id.
 const HEADER_BYTES: usize = 8;

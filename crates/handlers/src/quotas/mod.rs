@@ -15,17 +15,17 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_network::{ConnectionInfo, FollowUp, PendingReply, Reply};
+use ottla_protocol::Str;
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::request::RequestHeader;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_security::quota::{Client, QuotaKind};
 use parking_lot::Mutex;
 
 use super::RequestContext;
 use super::transactions::add_partitions_to_txn::FROM_BROKERS;
-use crate::broker::BrokerParts;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::network::{ConnectionInfo, FollowUp, PendingReply, Reply};
-use crate::protocol::Str;
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::request::RequestHeader;
-use ottla_security::quota::{Client, QuotaKind};
 
 /// First version of ApiVersions that names the software, by which a repeated one is recognized.
 const NAMES_SOFTWARE: i16 = 3;

@@ -7,16 +7,17 @@
 
 use std::future::Future;
 
-use super::Meter;
-use crate::RequestContext;
-use crate::controller::{
+use ottla_metadata::controller::{
     CreatePartitions, CreateTopic, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic,
     NewPartitions, Results, TopicRef,
 };
-use crate::controller_call::check_active;
-use crate::protocol::apis::Api;
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::apis::Api;
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_security::quota::QuotaKind;
+
+use super::Meter;
+use crate::RequestContext;
+use crate::controller_call::check_active;
 
 const KIND: QuotaKind = QuotaKind::ControllerMutation;
 

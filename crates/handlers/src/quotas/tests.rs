@@ -4,27 +4,27 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_network::test_client::{Client, decode, encode};
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::requests;
+use ottla_protocol::{Chunk, ErrorCode, Records, Request, Response, response};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_security::Principal;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_security::quota::QuotaKind;
+use ottla_system::testing::attempts;
+use ottla_types::Timestamp;
 
 use super::encoded::raise_throttle_time;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::forwarding::write_principal;
-use crate::network::Principal;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::requests;
-use crate::protocol::{Chunk, ErrorCode, Records, Request, Response, response};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::attempts;
-use crate::testing::client::{Client, decode, encode};
 use crate::testing::node::Node;
-use crate::types::Timestamp;
-use ottla_security::quota::QuotaKind;
 
 const LIMITED: &str = "limited";
 const THROTTLED: i16 = ErrorCode::ThrottlingQuotaExceeded as i16;

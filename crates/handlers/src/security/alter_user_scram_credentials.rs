@@ -1,14 +1,14 @@
 //! AlterUserScramCredentials: sets and deletes the SCRAM credentials of users (KIP-554).
 
 use indexmap::IndexMap;
-
-use crate::RequestContext;
-use crate::controller::{AlterCredential, AlterCredentials, SaltedPassword};
-use crate::controller_call::{applied, code_and_text, for_each};
-use crate::protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
-use crate::protocol::messages::alter_user_scram_credentials_response::{
+use ottla_metadata::controller::{AlterCredential, AlterCredentials, SaltedPassword};
+use ottla_protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
+use ottla_protocol::messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
+
+use crate::RequestContext;
+use crate::controller_call::{applied, code_and_text, for_each};
 
 /// Returns one result for each user.
 pub async fn handle(

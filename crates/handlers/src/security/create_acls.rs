@@ -1,13 +1,14 @@
 //! CreateAcls: adds access control entries.
 
-use super::describe_acls::UNKNOWN;
-use crate::controller::CreateAcls;
-use crate::controller_call::{applied, code_and_text, for_each};
-use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use crate::protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::{Outcome, RequestContext};
+use ottla_metadata::controller::CreateAcls;
+use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_security::acl::Acl;
+
+use super::describe_acls::UNKNOWN;
+use crate::controller_call::{applied, code_and_text, for_each};
+use crate::{Outcome, RequestContext};
 
 /// Responds when the ACLs are in force on the active controller.
 pub async fn handle(

@@ -1,13 +1,14 @@
 //! CreateDelegationToken: a token for the client, or for another user (KIP-373).
 
+use ottla_metadata::controller::{MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
+use ottla_protocol::messages::create_delegation_token_request::CreateDelegationTokenRequest;
+use ottla_protocol::messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::Principal;
+use ottla_security::acl::{Operation, ResourceType};
+
 use super::tokens::{NO_TIME, REQUESTER_FROM, forward, requester, submit};
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::controller::{MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
-use crate::network::Principal;
-use crate::protocol::messages::create_delegation_token_request::CreateDelegationTokenRequest;
-use crate::protocol::messages::create_delegation_token_response::CreateDelegationTokenResponse;
-use crate::protocol::{ErrorCode, Str};
 
 /// The owner is the requester unless the request names another one.
 pub async fn handle(

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use super::create_acls::no_authorizer;
-use super::describe_acls::UNKNOWN;
-use crate::controller::DeleteAcls;
-use crate::controller_call::{applied, code_and_text, for_each};
-use crate::protocol::ApiError;
-use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use crate::protocol::messages::delete_acls_response::{
+use ottla_metadata::controller::DeleteAcls;
+use ottla_protocol::ApiError;
+use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,
 };
-use crate::{Outcome, RequestContext};
 use ottla_security::acl::{Acl, AclFilter};
+
+use super::create_acls::no_authorizer;
+use super::describe_acls::UNKNOWN;
+use crate::controller_call::{applied, code_and_text, for_each};
+use crate::{Outcome, RequestContext};
 
 /// Responds with the ACLs that each filter has removed.
 pub async fn handle(

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
-use crate::protocol::messages::describe_acls_response::{
+use ottla_protocol::messages::describe_acls_request::DescribeAclsRequest;
+use ottla_protocol::messages::describe_acls_response::{
     AclDescription, DescribeAclsResource, DescribeAclsResponse,
 };
-use crate::protocol::{ApiError, ErrorCode};
-use crate::{Outcome, RequestContext};
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_security::acl::{Acl, AclFilter};
+
+use crate::{Outcome, RequestContext};
 
 /// The unknown value of each enumeration for access control. Kafka closes the connection of a
 /// client that sends it.

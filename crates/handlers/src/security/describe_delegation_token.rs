@@ -1,16 +1,17 @@
 //! DescribeDelegationToken: the tokens that the client may see, with their passwords.
 
-use super::tokens::{REQUESTER_FROM, requester};
-use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::controller::TokenSettings;
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
-use crate::protocol::messages::describe_delegation_token_request::DescribeDelegationTokenRequest;
-use crate::protocol::messages::describe_delegation_token_response::{
+use ottla_metadata::controller::TokenSettings;
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenRequest;
+use ottla_protocol::messages::describe_delegation_token_response::{
     DescribeDelegationTokenResponse, DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::types::SortedSet;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::SortedSet;
+
+use super::tokens::{REQUESTER_FROM, requester};
+use crate::RequestContext;
 
 /// Tokens whose passwords are derived before other requests get their turn.
 const TOKENS_PER_TURN: usize = 256;

@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::duplicates::Named;
-use crate::protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
-use crate::protocol::messages::describe_user_scram_credentials_response::{
+use ottla_metadata::cluster::Security;
+use ottla_protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
+use ottla_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::types::SortedSet;
-use ottla_metadata::cluster::Security;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::SortedSet;
+
+use crate::RequestContext;
+use crate::duplicates::Named;
 
 /// SCRAM-SHA-256 and SCRAM-SHA-512, by Kafka's numbers.
 const MECHANISMS: [i8; 2] = [1, 2];
@@ -65,9 +66,10 @@ fn refusal(user: &str, error: ErrorCode, text: &str) -> DescribeUserScramCredent
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+    use ottla_protocol::{Message as _, Writer};
+
     use super::*;
-    use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-    use crate::protocol::{Message as _, Writer};
 
     #[test]
     fn the_refusal_of_the_longest_name_can_be_sent() {

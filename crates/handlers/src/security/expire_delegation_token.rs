@@ -1,10 +1,11 @@
 //! ExpireDelegationToken: ends a token now or at another time, for its owner or one of its renewers.
 
+use ottla_metadata::controller::{Hmac, TokenChange};
+use ottla_protocol::messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_protocol::messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
+
 use super::tokens::{code_and_expiry, forward, requester, submit};
 use crate::RequestContext;
-use crate::controller::{Hmac, TokenChange};
-use crate::protocol::messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use crate::protocol::messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
 
 /// Returns the token's new expiry time.
 pub async fn handle(

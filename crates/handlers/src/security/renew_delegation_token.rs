@@ -1,10 +1,11 @@
 //! RenewDelegationToken: extends a token, for its owner or one of its renewers.
 
+use ottla_metadata::controller::{Hmac, TokenChange};
+use ottla_protocol::messages::renew_delegation_token_request::RenewDelegationTokenRequest;
+use ottla_protocol::messages::renew_delegation_token_response::RenewDelegationTokenResponse;
+
 use super::tokens::{code_and_expiry, forward, requester, submit};
 use crate::RequestContext;
-use crate::controller::{Hmac, TokenChange};
-use crate::protocol::messages::renew_delegation_token_request::RenewDelegationTokenRequest;
-use crate::protocol::messages::renew_delegation_token_response::RenewDelegationTokenResponse;
 
 /// Returns the token's new expiry time.
 pub async fn handle(

@@ -1,9 +1,10 @@
 //! SaslAuthenticate outside of a login. Those of a login are answered by their connection.
 
+use ottla_protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_protocol::{ApiError, ErrorCode};
+
 use crate::RequestContext;
-use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
-use crate::protocol::{ApiError, ErrorCode};
 
 /// Returns Kafka's error.
 pub async fn handle(

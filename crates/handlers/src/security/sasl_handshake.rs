@@ -1,10 +1,11 @@
 //! SaslHandshake outside of a login. Those of a login are answered by their connection.
 
+use ottla_broker::events::Event;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
+
 use crate::RequestContext;
-use crate::broker::events::Event;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
-use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 
 /// Returns Kafka's error.
 pub async fn handle(

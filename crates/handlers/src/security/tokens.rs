@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::controller::{ChangeToken, TokenChange};
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_security::Principal;
 use tracing::warn;
 
-use crate::controller::{ChangeToken, TokenChange};
 use crate::controller_call::applied;
-use crate::network::Principal;
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
-use crate::protocol::{ErrorCode, Request, Str};
 use crate::{RequestContext, forwarding};
 
 /// The time in a response without a token.

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::share::AlterShareOffsets;
 use ottla_groups::share::state::{self, Outcome, SharePartitionKey};
+use ottla_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
+use ottla_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as ResponsePartition,
+    AlterShareGroupOffsetsResponseTopic as ResponseTopic,
+};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::Operation;
+use ottla_types::{Offset, SortedMap};
 
 use super::require_share_groups;
 use super::state_change::{self, code_and_message};
 use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::coordinator::group::share::AlterShareOffsets;
 use crate::duplicates::merge_topics;
-use crate::protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
-use crate::protocol::messages::alter_share_group_offsets_response::{
-    AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as ResponsePartition,
-    AlterShareGroupOffsetsResponseTopic as ResponseTopic,
-};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{Offset, SortedMap};
 
 /// Answers an AlterShareGroupOffsets.
 pub async fn handle(

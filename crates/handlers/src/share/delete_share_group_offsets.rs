@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::share::DeleteShareOffsets;
+use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
+use ottla_protocol::messages::delete_share_group_offsets_response::{
+    DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as ResponseTopic,
+};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::Operation;
+use ottla_types::SortedMap;
+
 use super::require_share_groups;
 use super::state_change::{self, code_and_message};
 use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::coordinator::group::share::DeleteShareOffsets;
 use crate::duplicates::Named;
-use crate::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
-use crate::protocol::messages::delete_share_group_offsets_response::{
-    DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as ResponseTopic,
-};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::SortedMap;
 
 /// Answers a DeleteShareGroupOffsets.
 pub async fn handle(

@@ -2,24 +2,25 @@
 
 use std::sync::Arc;
 
-use super::require_share_groups;
-use super::state_change::code_and_message;
-use crate::RequestContext;
-use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::share::persister::offsets::{ends, initialized_partitions, summaries_of};
-use crate::duplicates::merge_topics;
-use crate::protocol::messages::describe_share_group_offsets_request::{
+use ottla_broker::share::persister::offsets::{ends, initialized_partitions, summaries_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestTopic as RequestTopic,
 };
-use crate::protocol::messages::describe_share_group_offsets_response::{
+use ottla_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
     DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::types::{Offset, TopicPartition};
-use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::{Offset, TopicPartition};
+
+use super::require_share_groups;
+use super::state_change::code_and_message;
+use crate::RequestContext;
+use crate::answer_limit::AnswerLimit;
+use crate::duplicates::merge_topics;
 
 /// Upper estimate for a partition of the response, in memory.
 const PARTITION_BYTES: usize = 200;

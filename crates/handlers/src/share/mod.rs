@@ -13,11 +13,11 @@ mod state_change;
 mod tests;
 
 use ottla_groups::Kind;
+use ottla_protocol::ApiError;
 
 pub use self::state_change::delete_group_state;
 use super::RequestContext;
 use super::groups::require_protocol;
-use crate::protocol::ApiError;
 
 fn require_share_groups(context: &RequestContext<'_>) -> Result<(), ApiError> {
     require_protocol(context, Kind::Share)

@@ -3,24 +3,24 @@
 
 use std::sync::Arc;
 
-use crate::types::SortedMap;
+use ottla_broker::share::Commit;
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::{Acknowledgement, AcknowledgementBatch};
 use ottla_groups::share::sessions::{FINAL_EPOCH, PartitionId, SessionKey};
-
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::broker::share::Commit;
-use crate::controller_call::code_and_text;
-use crate::leader_hint::{LeaderHint, leader_of, nodes};
-use crate::protocol::messages::share_acknowledge_request::ShareAcknowledgeRequest;
-use crate::protocol::messages::share_acknowledge_response::{
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::features::SHARE_VERSION;
+use ottla_protocol::messages::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse,
     ShareAcknowledgeTopicResponse,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
-use ottla_metadata::cluster::ClusterImage;
-use ottla_metadata::cluster::features::SHARE_VERSION;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::Operation;
+use ottla_types::SortedMap;
+
+use crate::RequestContext;
+use crate::controller_call::code_and_text;
+use crate::leader_hint::{LeaderHint, leader_of, nodes};
 
 /// Maximum length of a member id: that of a UUID with dashes.
 const MAX_MEMBER_ID_LEN: usize = 36;

@@ -7,30 +7,30 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::types::SortedMap;
+use ottla_broker::events::Event;
+use ottla_broker::share;
+use ottla_broker::share::{Delivery, FetchParams};
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::{Acknowledgement, AcknowledgementBatch, AcquireMode, Demand};
 use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId, SessionKey};
+use ottla_protocol::messages::share_fetch_request::ShareFetchRequest;
+use ottla_protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
+    ShareFetchableTopicResponse,
+};
+use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::SortedMap;
 
 use super::share_acknowledge::{
     self, Acknowledged, Acknowledgements, check_partition, leader_hint, lock_timeout_ms,
     session_key,
 };
 use crate::RequestContext;
-use crate::broker::events::Event;
-use crate::broker::share::{self, Delivery, FetchParams};
 use crate::controller_call::code_and_text;
-use crate::fetch::deadline;
-use crate::fetch::region;
+use crate::fetch::{deadline, region};
 use crate::leader_hint::{LeaderHint, nodes};
-use crate::protocol::messages::share_fetch_request::ShareFetchRequest;
-use crate::protocol::messages::share_fetch_response::{
-    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
-    ShareFetchableTopicResponse,
-};
-use crate::protocol::{ErrorCode, Records, Str};
 use crate::quotas::Meter;
-use crate::sys::clock::{sleep, within};
 
 /// Maximum time that a fetch waits for the verifications that it has begun, whatever its own limit.
 const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(1);

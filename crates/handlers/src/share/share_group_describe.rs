@@ -1,17 +1,18 @@
 //! ShareGroupDescribe (77): epochs, members and assignments of share groups.
 
+use ottla_coordinator::group::share::DescribeShareGroup;
+use ottla_protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_protocol::messages::share_group_describe_response::{
+    DescribedGroup, Member, ShareGroupDescribeResponse,
+};
+use ottla_protocol::{ApiError, Str};
+use ottla_security::acl::ResourceType;
+
 use super::require_share_groups;
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::ResourceType;
-use crate::coordinator::group::share::DescribeShareGroup;
 use crate::duplicates::Named;
 use crate::groups::modern::{check_assigned_topics, describable_id};
-use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
-use crate::protocol::messages::share_group_describe_response::{
-    DescribedGroup, Member, ShareGroupDescribeResponse,
-};
-use crate::protocol::{ApiError, Str};
 
 /// Answers a ShareGroupDescribe.
 pub async fn handle(

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::members::MemberRequest;
+use ottla_coordinator::group::share::ShareHeartbeat;
 use ottla_groups::share::Heartbeat;
+use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_system::sys::clock::within;
 use tokio::task::JoinHandle;
 
 use super::require_share_groups;
 use super::state_change::{self, Changed};
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::coordinator::group::share::ShareHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
-use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::sys::clock::within;
 
 /// Maximum time that a response waits for the state of new partitions.
 const INITIALIZATION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,11 +2,11 @@
 //! DeleteShareGroupState (86) and ReadShareGroupStateSummary (87): what other brokers ask of this
 //! one's share coordinator.
 
+use ottla_coordinator::share::shard_of_share_partition;
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey, StateRequest};
+use ottla_protocol::ErrorCode;
 
 use crate::RequestContext;
-use crate::coordinator::share::shard_of_share_partition;
-use crate::protocol::ErrorCode;
 use crate::transactions::gather::gather;
 
 /// Answers any of the five.

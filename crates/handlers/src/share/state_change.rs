@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
 use ottla_groups::share::StateChange;
 use ottla_groups::share::state::{Outcome, SharePartitionKey, StateError};
+use ottla_protocol::{ApiError, ErrorCode, Str};
 use tokio::task::JoinHandle;
 
 use crate::RequestContext;
-use crate::coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
-use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// The result for each partition, once the group has recorded them.
 pub type Changed = Result<Vec<(SharePartitionKey, Outcome)>, ApiError>;

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::streams::{BeginTopicCreation, EndTopicCreation};
 use ottla_groups::Quoted;
 use ottla_groups::streams::CreationError;
+use ottla_metadata::controller::CreateTopic;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::{Operation, ResourceType};
 use tracing::{info, warn};
 
 use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
 use crate::configs::seed_keys;
-use crate::controller::CreateTopic;
-use crate::coordinator::group::streams::{BeginTopicCreation, EndTopicCreation};
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::{ApiError, ErrorCode};
 use crate::quotas::mutations;
 use crate::topics::auto_creation;
 

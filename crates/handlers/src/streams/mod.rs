@@ -8,8 +8,7 @@ mod tests;
 pub mod topology_description_update;
 
 use ottla_groups::streams::bounded_text;
-
-use crate::protocol::{ApiError, Str};
+use ottla_protocol::{ApiError, Str};
 
 /// The fields of a response for an error.
 fn code_and_text(error: ApiError) -> (i16, Option<Str>) {

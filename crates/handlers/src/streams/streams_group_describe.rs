@@ -1,20 +1,20 @@
 //! StreamsGroupDescribe (89): topology, members and tasks of streams groups.
 
+use ottla_coordinator::group::streams::DescribeStreamsGroup;
 use ottla_groups::Kind;
+use ottla_protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_protocol::messages::streams_group_describe_response::{
+    DescribedGroup, Member, StreamsGroupDescribeResponse, Subtopology, TopicInfo,
+};
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::ResourceType;
 
 use super::code_and_text;
 use crate::RequestContext;
 use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::ResourceType;
-use crate::coordinator::group::streams::DescribeStreamsGroup;
 use crate::duplicates::Named;
 use crate::groups::modern::{describable_id, may_describe_topic};
 use crate::groups::require_protocol;
-use crate::protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
-use crate::protocol::messages::streams_group_describe_response::{
-    DescribedGroup, Member, StreamsGroupDescribeResponse, Subtopology, TopicInfo,
-};
-use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// The status of a topology description on a broker without Kafka's plugin for them (KIP-1331).
 const NOT_STORED: i8 = 1;

@@ -4,22 +4,22 @@
 use std::sync::Arc;
 
 use indexmap::IndexSet;
+use ottla_broker::members::MemberRequest;
+use ottla_config::keys;
+use ottla_coordinator::group::streams::StreamsHeartbeat;
 use ottla_groups::{Kind, streams};
+use ottla_metadata::cluster::is_internal_topic;
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::streams_group_heartbeat_request::{
+    StreamsGroupHeartbeatRequest, Topology,
+};
+use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_protocol::{ApiError, ErrorCode, Str};
 
 use super::{code_and_text, internal_topics};
 use crate::RequestContext;
-use crate::broker::members::MemberRequest;
-use crate::config::keys;
-use crate::controller::invalid_name;
-use crate::coordinator::group::streams::StreamsHeartbeat;
 use crate::groups::modern::{client, may_describe_topic};
 use crate::groups::require_protocol;
-use crate::protocol::messages::streams_group_heartbeat_request::{
-    StreamsGroupHeartbeatRequest, Topology,
-};
-use crate::protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::topics::view::is_internal;
 
 /// Answers a StreamsGroupHeartbeat.
 pub async fn handle(
@@ -90,7 +90,7 @@ fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(),
         let wrong: Vec<&str> = names.iter().copied().filter(|name| is_wrong(name)).collect();
         (!wrong.is_empty()).then(|| wrong.join(","))
     };
-    let text = if let Some(names) = list(is_internal) {
+    let text = if let Some(names) = list(is_internal_topic) {
         format!("Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited.")
     } else if let Some(names) = list(|name| invalid_name(name).is_some()) {
         format!("Topic names {names} are not valid topic names.")

@@ -1,15 +1,16 @@
 //! Streams groups on a whole node.
 
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::requests;
-use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
-use crate::protocol::messages::streams_group_heartbeat_request::{
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::requests;
+use ottla_protocol::messages::streams_group_describe_response::DescribedGroup;
+use ottla_protocol::messages::streams_group_heartbeat_request::{
     KeyValue, Subtopology, TopicInfo, Topology,
 };
-use crate::protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
-use crate::protocol::{ErrorCode, Request};
-use crate::testing::attempts;
+use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_protocol::{ErrorCode, Request};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_system::testing::attempts;
+
 use crate::testing::node::Node;
 use crate::tests::data::create;
 

@@ -5,13 +5,13 @@
 //! member to send it. So does this broker.
 
 use ottla_groups::Kind;
+use ottla_protocol::messages::streams_group_topology_description_update_request::StreamsGroupTopologyDescriptionUpdateRequest as Request;
+use ottla_protocol::messages::streams_group_topology_description_update_response::StreamsGroupTopologyDescriptionUpdateResponse as Response;
+use ottla_protocol::{ApiError, ErrorCode};
 
 use super::code_and_text;
 use crate::RequestContext;
 use crate::groups::require_protocol;
-use crate::protocol::messages::streams_group_topology_description_update_request::StreamsGroupTopologyDescriptionUpdateRequest as Request;
-use crate::protocol::messages::streams_group_topology_description_update_response::StreamsGroupTopologyDescriptionUpdateResponse as Response;
-use crate::protocol::{ApiError, ErrorCode};
 
 /// Answers a StreamsGroupTopologyDescriptionUpdate.
 pub async fn handle(context: &RequestContext<'_>, _: Request) -> Response {

@@ -1,11 +1,12 @@
 //! GetTelemetrySubscriptions: which metrics a client must push, and how often.
 
+use ottla_config::keys;
+use ottla_protocol::messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
+use ottla_protocol::messages::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
+use ottla_records::compression::Codec;
+
 use super::with_sender;
 use crate::RequestContext;
-use crate::config::keys;
-use crate::protocol::messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
-use crate::protocol::messages::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
-use crate::records::compression::Codec;
 
 /// In Kafka's order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];

@@ -3,11 +3,11 @@
 pub mod get_telemetry_subscriptions;
 pub mod push_telemetry;
 
+use ottla_broker::telemetry::{Instances, Sender};
+use ottla_types::uuid_text;
 use uuid::Uuid;
 
 use super::RequestContext;
-use crate::broker::telemetry::{Instances, Sender};
-use crate::types::uuid_text;
 
 /// Calls the broker's registry of clients for the sender of a request.
 fn with_sender<T>(

@@ -2,16 +2,16 @@
 
 use std::borrow::Cow;
 
+use ottla_broker::telemetry::{Push, PushHeader};
+use ottla_config::keys;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::push_telemetry_request::PushTelemetryRequest;
+use ottla_protocol::messages::push_telemetry_response::PushTelemetryResponse;
+use ottla_records::compression::{Codec, decompress};
 use tracing::debug;
 
 use super::with_sender;
 use crate::RequestContext;
-use crate::broker::telemetry::{Push, PushHeader};
-use crate::config::keys;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::push_telemetry_request::PushTelemetryRequest;
-use crate::protocol::messages::push_telemetry_response::PushTelemetryResponse;
-use crate::records::compression::{Codec, decompress};
 
 /// Takes the metrics that the client was asked for.
 pub async fn handle(

@@ -1,56 +1,56 @@
 //! Responses of a whole broker to unusual requests: codes, messages and missing fields are those of
 //! Apache Kafka 4.4.0.
 
-use uuid::Uuid;
-
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_partition_reassignments_request::{
+use ottla_network::test_client::Client;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignableTopic,
 };
-use crate::protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use crate::protocol::messages::create_topics_request::{
+use ottla_protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::delete_records_request::{
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
-use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
-use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
-use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::protocol::messages::describe_configs_request::{
+use ottla_protocol::messages::delete_records_response::DeleteRecordsResponse;
+use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
-use crate::protocol::messages::describe_configs_response::{
+use ottla_protocol::messages::describe_configs_response::{
     DescribeConfigsResponse, DescribeConfigsResult,
 };
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsRequest, ListOffsetsTopic};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use crate::protocol::messages::list_partition_reassignments_response::ListPartitionReassignmentsResponse;
-use crate::protocol::messages::offset_commit_request::{
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::list_partition_reassignments_response::ListPartitionReassignmentsResponse;
+use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::offset_commit_response::OffsetCommitResponse;
-use crate::protocol::messages::offset_delete_request::{
+use ottla_protocol::messages::offset_commit_response::OffsetCommitResponse;
+use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic,
 };
-use crate::protocol::messages::offset_delete_response::OffsetDeleteResponse;
-use crate::protocol::messages::offset_fetch_request::{
+use ottla_protocol::messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::messages::sync_group_request::SyncGroupRequest;
-use crate::protocol::messages::sync_group_response::SyncGroupResponse;
-use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use crate::protocol::messages::update_features_response::UpdateFeaturesResponse;
-use crate::testing::client::Client;
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
+use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
+use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_protocol::messages::update_features_response::UpdateFeaturesResponse;
+use ottla_types::TopicId;
+use uuid::Uuid;
+
 use crate::testing::node::Node;
-use crate::types::TopicId;
 
 fn create(client: &mut Client, name: &str, policy: &str, timeout_ms: i32) -> (i16, TopicId) {
     let policy = CreatableTopicConfig {
@@ -147,7 +147,7 @@ fn messages_are_null_or_empty_as_in_kafka() {
     assert_eq!(describe(&[4, 2]), [(0, Some(0)), (3, Some(0))]);
     let spoiled = (
         ErrorCode::InvalidRequest.code(),
-        Some(crate::broker::error_code::INVALID_REQUEST_TEXT.len()),
+        Some(ottla_broker::error_code::INVALID_REQUEST_TEXT.len()),
     );
     assert_eq!(describe(&[4, 99]), [spoiled, spoiled]);
 }

@@ -3,41 +3,41 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::protocol::messages::delete_records_request::{
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
-use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
-use crate::protocol::messages::describe_producers_request::{
+use ottla_protocol::messages::delete_records_response::DeleteRecordsResponse;
+use ottla_protocol::messages::describe_producers_request::{
     DescribeProducersRequest, TopicRequest,
 };
-use crate::protocol::messages::describe_producers_response::DescribeProducersResponse;
-use crate::protocol::messages::fetch_request::{
+use ottla_protocol::messages::describe_producers_response::DescribeProducersResponse;
+use ottla_protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic,
 };
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::list_offsets_request::{
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::protocol::messages::offset_for_leader_epoch_request::{
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use crate::protocol::messages::offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
-use crate::protocol::messages::produce_request::{
+use ottla_protocol::messages::offset_for_leader_epoch_response::OffsetForLeaderEpochResponse;
+use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use crate::protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::SystemClock;
-use crate::testing::client::Client;
+use ottla_protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::sys::clock::SystemClock;
+use ottla_types::{ProducerEpoch, ProducerId, Timestamp, TopicId};
+
 use crate::testing::node::Node;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicId};
 
 /// A broker with a topic `t` of two partitions, and a client.
 struct Bench {

@@ -1,29 +1,29 @@
 //! The memory that requests of one client can use, and that others need.
 
 use bytes::Bytes;
-
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use crate::protocol::messages::join_group_response::JoinGroupResponse;
-use crate::protocol::messages::produce_request::{
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_protocol::messages::join_group_response::JoinGroupResponse;
+use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::sync_group_request::SyncGroupRequest;
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::client::Client;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_types::Timestamp;
+
 use crate::testing::node::Node;
-use crate::types::Timestamp;
 
 /// Two such frames exceed the budget.
 const LARGE: usize = 90 << 20;

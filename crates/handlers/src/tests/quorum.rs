@@ -1,13 +1,14 @@
 //! Controllers of Kafka 3 use older versions of the quorum's requests, as during an upgrade.
 
-use crate::protocol::apis::Api;
-use crate::protocol::messages::{
+use ottla_metadata::raft::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use ottla_network::test_client::Client;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::{
     describe_quorum_request as describe, end_quorum_epoch_request as end, fetch_request as fetch,
     fetch_snapshot_request as snapshot, vote_request as vote,
 };
-use crate::protocol::{ErrorCode, Request};
-use crate::raft::{METADATA_TOPIC, METADATA_TOPIC_ID};
-use crate::testing::client::Client;
+use ottla_protocol::{ErrorCode, Request};
+
 use crate::testing::node::Node;
 
 /// The responses in all versions, oldest first.

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::events::Event;
+use ottla_broker::share::persister;
+use ottla_broker::tiering::metadata_topic;
+use ottla_config::{Config, Key, keys};
+use ottla_metadata::controller::{CreateTopic, CreateTopics, Results};
+use ottla_network::ConnectionInfo;
+use ottla_protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::hash::HashMap;
+use ottla_tiering::record::METADATA_TOPIC;
+use ottla_types::Sort as _;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::broker::BrokerParts;
-use crate::broker::events::Event;
-use crate::broker::share::persister;
-use crate::broker::tiering::metadata_topic;
-use crate::config::{Config, Key, keys};
-use crate::controller::{CreateTopic, CreateTopics, Results};
-use crate::network::ConnectionInfo;
-use crate::protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use crate::protocol::{ApiError, ErrorCode};
 use crate::quotas::mutations;
-use crate::sys::hash::HashMap;
-use crate::tiering::record::METADATA_TOPIC;
-use crate::types::Sort as _;
 use crate::{RequestContext, forwarding};
 
 /// The version of CreateTopics that is forwarded; every controller has it.

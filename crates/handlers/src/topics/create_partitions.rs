@@ -1,20 +1,21 @@
 //! CreatePartitions: adds partitions to topics.
 
-use super::timeout;
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::controller::NewPartitions;
-use crate::controller_call::{code_and_text, for_each, within};
-use crate::duplicates::Named;
-use crate::protocol::messages::create_partitions_request::{
+use ottla_metadata::controller::NewPartitions;
+use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use crate::protocol::messages::create_partitions_response::{
+use ottla_protocol::messages::create_partitions_response::{
     CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::Operation;
+use ottla_types::BrokerId;
+
+use super::timeout;
+use crate::RequestContext;
+use crate::controller_call::{code_and_text, for_each, within};
+use crate::duplicates::Named;
 use crate::quotas::mutations;
-use crate::types::BrokerId;
 
 /// Adds partitions, or only validates the request.
 pub async fn handle(

@@ -1,24 +1,25 @@
 //! CreateTopics: the controller decides; the response has the settings of the new topics.
 
-use super::timeout;
-use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::events::{Event, RefusedSettings};
-use crate::config::{Config, keys};
-use crate::configs::seed_keys;
-use crate::configs::view::topic_entries;
-use crate::controller::seed::{REHEARSAL_TAG, data_topics};
-use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC, RehearseSeed};
-use crate::controller_call::{check_active, for_each, within};
-use crate::duplicates::Named;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::{
+use ottla_broker::events::{Event, RefusedSettings};
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster;
+use ottla_metadata::controller::seed::{REHEARSAL_TAG, data_topics};
+use ottla_metadata::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC, RehearseSeed};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::BrokerId;
+
+use super::timeout;
+use crate::RequestContext;
+use crate::configs::seed_keys;
+use crate::configs::view::topic_entries;
+use crate::controller_call::{check_active, for_each, within};
+use crate::duplicates::Named;
 use crate::quotas::mutations;
-use crate::types::BrokerId;
-use ottla_metadata::cluster;
 
 /// Creates topics, or only validates the request.
 pub async fn handle(

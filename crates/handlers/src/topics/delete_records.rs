@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::RequestContext;
-use crate::access::AuthorizedTopic;
-use crate::broker::authorizer::Operation;
-use crate::broker::error_code::partition_error;
-use crate::duplicates::merge_topics;
-use crate::partition::Partition;
-use crate::produce::is_internal;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::delete_records_request::{
+use ottla_broker::error_code::partition_error;
+use ottla_partition::Partition;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest,
 };
-use crate::protocol::messages::delete_records_response::{
+use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
-use crate::sys::clock::within;
-use crate::types::Offset;
+use ottla_security::acl::Operation;
+use ottla_system::sys::clock::within;
+use ottla_types::Offset;
+
+use crate::RequestContext;
+use crate::access::AuthorizedTopic;
+use crate::duplicates::merge_topics;
+use crate::produce::is_internal;
 
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

@@ -1,23 +1,23 @@
 //! DeleteTopics: deletes topics by name or by id.
 
+use ottla_config::keys;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::TopicRef;
+use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_protocol::messages::delete_topics_response::{
+    DeletableTopicResult, DeleteTopicsResponse,
+};
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_system::sys::hash::HashSet;
 use uuid::Uuid;
 
 use super::timeout;
 use crate::RequestContext;
 use crate::access::denial;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::config::keys;
-use crate::controller::TopicRef;
 use crate::controller_call::{code_and_text, for_each, within};
 use crate::duplicates::Named;
-use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
-use crate::protocol::messages::delete_topics_response::{
-    DeletableTopicResult, DeleteTopicsResponse,
-};
-use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::quotas::mutations;
-use crate::sys::hash::HashSet;
-use ottla_metadata::cluster::ClusterImage;
 
 /// First version with an error code for disabled deletion.
 const TELLS_DISABLED: i16 = 3;
@@ -173,8 +173,9 @@ fn disabled(version: i16, request: &DeleteTopicsRequest) -> DeleteTopicsResponse
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
+
     use super::*;
-    use crate::protocol::messages::delete_topics_request::DeleteTopicState;
     use crate::topics::view::tests::{add_topic, image};
 
     #[test]

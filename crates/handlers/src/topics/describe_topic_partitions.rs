@@ -1,18 +1,19 @@
 //! DescribeTopicPartitions: describes partitions of topics in pages (KIP-966).
 
-use super::view::{NO_LEADER, View, ids, is_internal};
-use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::config::keys;
-use crate::controller::invalid_name;
-use crate::protocol::messages::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
-use crate::protocol::messages::describe_topic_partitions_response::{
+use ottla_config::keys;
+use ottla_metadata::cluster::{PartitionRegistration, Topic, is_internal_topic};
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
+use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
-use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
-use crate::types::SortedSet;
-use ottla_metadata::cluster::{PartitionRegistration, Topic};
+use ottla_protocol::{ErrorCode, ErrorResponse as _, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::SortedSet;
+
+use super::view::{NO_LEADER, View, ids};
+use crate::RequestContext;
 
 /// Returns one page: topics in the order of their names, beginning at the cursor.
 pub async fn handle(
@@ -109,7 +110,7 @@ fn describe(
     DescribeTopicPartitionsResponseTopic {
         name: Some((&topic.name).into()),
         topic_id: topic.id,
-        is_internal: is_internal(&topic.name),
+        is_internal: is_internal_topic(&topic.name),
         partitions: partitions
             .map(|(n, partition)| describe_partition(view, n, partition))
             .collect(),
@@ -147,7 +148,7 @@ fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
 fn named(name: Option<Str>, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
-        is_internal: name.as_deref().is_some_and(is_internal),
+        is_internal: name.as_deref().is_some_and(is_internal_topic),
         name,
         ..Default::default()
     }
@@ -155,8 +156,9 @@ fn named(name: Option<Str>, error: ErrorCode) -> DescribeTopicPartitionsResponse
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::describe_topic_partitions_request as wire;
+
     use super::*;
-    use crate::protocol::messages::describe_topic_partitions_request as wire;
     use crate::topics::view::tests::{add_topic, image};
 
     fn request(names: &[&str], limit: i32) -> DescribeTopicPartitionsRequest {

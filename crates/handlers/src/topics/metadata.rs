@@ -3,25 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::events::Event;
+use ottla_broker::metadata_answers::Question;
+use ottla_config::keys;
+use ottla_metadata::cluster::{ClusterImage, PartitionRegistration, Topic, is_internal_topic};
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::metadata_request::MetadataRequest;
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::{ErrorCode, ErrorResponse as _, Message as _, Str, Writer};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_system::sys::clock;
+use ottla_types::BrokerId;
 use uuid::Uuid;
 
 use super::auto_creation;
-use super::view::{NO_LEADER, View, ids, is_internal};
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::events::Event;
-use crate::broker::metadata_answers::Question;
-use crate::config::keys;
-use crate::controller::invalid_name;
+use super::view::{NO_LEADER, View, ids};
 use crate::duplicates::Named;
-use crate::protocol::messages::metadata_request::MetadataRequest;
-use crate::protocol::messages::metadata_response::{
-    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
-use crate::protocol::{ErrorCode, ErrorResponse as _, Message as _, Str, Writer};
-use crate::sys::clock;
-use crate::types::BrokerId;
 use crate::{Outcome, RequestContext, failover};
-use ottla_metadata::cluster::{ClusterImage, PartitionRegistration, Topic};
 
 /// First version in which an empty list means no topic instead of all.
 const EMPTY_IS_NONE: i16 = 1;
@@ -330,7 +330,7 @@ fn describe_topic(view: View<'_>, version: i16, topic: &Topic) -> MetadataRespon
     MetadataResponseTopic {
         name: Some((&topic.name).into()),
         topic_id: topic.id,
-        is_internal: is_internal(&topic.name),
+        is_internal: is_internal_topic(&topic.name),
         partitions: partitions.map(|(n, p)| describe_partition(view, version, n, p)).collect(),
         ..Default::default()
     }
@@ -378,7 +378,7 @@ fn unknown_topic(name: Str) -> MetadataResponseTopic {
     };
     MetadataResponseTopic {
         error_code: error.code(),
-        is_internal: is_internal(&name),
+        is_internal: is_internal_topic(&name),
         name: Some(name),
         ..Default::default()
     }
@@ -418,8 +418,9 @@ fn answer(
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+
     use super::*;
-    use crate::protocol::messages::metadata_request::MetadataRequestTopic;
     use crate::topics::view::tests::{add_topic, image};
 
     fn request(names: &[&str]) -> MetadataRequest {

@@ -1,7 +1,8 @@
 //! The time that a request has to create, extend or delete topics.
 
+use ottla_broker::events::Event;
+
 use crate::RequestContext;
-use crate::broker::events::Event;
 
 /// Below the request timeouts of clients. A change that has begun goes on after it.
 const IN_PLACE_OF_ZERO_MS: i32 = 5000;

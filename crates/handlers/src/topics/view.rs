@@ -1,9 +1,8 @@
 //! Topics, partitions and brokers as a client of one listener sees them. `[P]`
 
-use crate::sys::random::Random;
-use crate::types::BrokerId;
-pub use ottla_metadata::cluster::is_internal_topic as is_internal;
 use ottla_metadata::cluster::{BrokerRegistration, ClusterImage, PartitionRegistration};
+use ottla_system::sys::random::Random;
+use ottla_types::BrokerId;
 
 /// "No leader" on the wire.
 pub const NO_LEADER: i32 = -1;
@@ -76,10 +75,11 @@ pub fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 pub mod tests {
     use std::sync::Arc;
 
+    use ottla_metadata::cluster::{Endpoint, SecurityProtocol, Topic};
+    use ottla_types::directory;
     use uuid::Uuid;
 
     use super::*;
-    use ottla_metadata::cluster::{Endpoint, SecurityProtocol, Topic, directory};
 
     /// Brokers 1 and 2 with a listener `PLAINTEXT`, broker 3 with another, 2 fenced.
     pub fn image() -> ClusterImage {
@@ -97,7 +97,7 @@ pub mod tests {
                     port: 9092,
                     security_protocol: SecurityProtocol::Plaintext,
                 }],
-                features: crate::types::SortedMap::new(),
+                features: ottla_types::SortedMap::new(),
                 rack: None,
                 fenced,
                 in_controlled_shutdown: false,

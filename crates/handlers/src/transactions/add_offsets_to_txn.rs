@@ -1,15 +1,16 @@
 //! AddOffsetsToTxn (25): a transaction will commit offsets of a group. This adds the group's
 //! partition of `__consumer_offsets` to the transaction.
 
+use ottla_coordinator::transaction::command::AddPartitions;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use ottla_protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use ottla_types::TopicPartition;
+
 use super::producer;
 use crate::RequestContext;
-use crate::coordinator::transaction::command::AddPartitions;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::groups::find_coordinator::image_with;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
-use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
-use crate::types::TopicPartition;
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;

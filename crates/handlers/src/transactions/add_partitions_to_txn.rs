@@ -3,23 +3,24 @@
 //! Clients send it up to version 3. Later versions are sent by brokers: they contain several
 //! transactions, and can also check whether partitions were added (KIP-890).
 
-use super::gather::gather;
-use super::producer;
-use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::coordinator::transaction::command::{
+use ottla_coordinator::transaction::command::{
     AddPartitions, TransactionalProducer, VerifyPartitions,
 };
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ottla_metadata::cluster::is_internal_topic;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
-use crate::protocol::messages::add_partitions_to_txn_response::{
+use ottla_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTopicResult,
 };
-use crate::topics::view::is_internal;
-use crate::types::TopicPartition;
+use ottla_security::acl::Operation;
+use ottla_types::TopicPartition;
+
+use super::gather::gather;
+use super::producer;
+use crate::RequestContext;
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
@@ -103,7 +104,7 @@ fn known(
     let named = topics.iter().flat_map(|topic| {
         // No client may add an internal topic, with or without an authorizer.
         let is_allowed = context.api_version >= FROM_BROKERS
-            || (!is_internal(&topic.name)
+            || (!is_internal_topic(&topic.name)
                 && context.authorize_topic(Operation::Write, &topic.name).is_ok());
         let known = image.topic(&topic.name);
         topic.partitions.iter().map(move |partition| {

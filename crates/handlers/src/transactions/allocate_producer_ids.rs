@@ -1,11 +1,12 @@
 //! AllocateProducerIds: a broker needs more producer ids (KIP-730).
 
+use ottla_metadata::controller::AllocateProducerIds;
+use ottla_protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_protocol::messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
+use ottla_types::BrokerId;
+
 use crate::RequestContext;
-use crate::controller::AllocateProducerIds;
 use crate::controller_call::check_active;
-use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use crate::protocol::messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
-use crate::types::BrokerId;
 
 /// Has the controller allocate a block.
 pub async fn handle(

@@ -2,18 +2,18 @@
 //! numbers (KIP-664).
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::describe_producers_request::DescribeProducersRequest;
+use ottla_protocol::messages::describe_producers_response::{
+    DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
+};
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_storage::log::producers::ProducerEntry;
+use ottla_types::{Offset, ProducerId};
 
 use crate::RequestContext;
 use crate::access::{AuthorizedTopic, denial};
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::controller::invalid_name;
-use crate::log::producers::ProducerEntry;
-use crate::protocol::messages::describe_producers_request::DescribeProducersRequest;
-use crate::protocol::messages::describe_producers_response::{
-    DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
-};
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::types::{Offset, ProducerId};
 
 /// Longer than any message about a valid name.
 const LONG_TEXT: usize = 1024;

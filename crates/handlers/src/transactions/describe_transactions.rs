@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::RequestContext;
-use crate::answer_limit::AnswerLimit;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::coordinator::transaction::command::Describe;
-use crate::coordinator::transaction::state::Transaction;
-use crate::duplicates::Named;
-use crate::protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
-use crate::protocol::messages::describe_transactions_response::{
+use ottla_coordinator::transaction::command::Describe;
+use ottla_coordinator::transaction::state::Transaction;
+use ottla_protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_protocol::messages::describe_transactions_response::{
     DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use crate::protocol::{ErrorCode, Str};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+
+use crate::RequestContext;
+use crate::answer_limit::AnswerLimit;
+use crate::duplicates::Named;
 
 /// Handles DescribeTransactions.
 pub async fn handle(

@@ -1,13 +1,14 @@
 //! EndTxn (26): commits or aborts a transaction. The response is sent when the outcome is
 //! committed; the markers are written afterwards.
 
+use ottla_coordinator::transaction::command::End;
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::end_txn_request::EndTxnRequest;
+use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+
 use super::producer;
 use crate::RequestContext;
-use crate::coordinator::transaction::command::End;
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::end_txn_request::EndTxnRequest;
-use crate::protocol::messages::end_txn_response::EndTxnResponse;
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;

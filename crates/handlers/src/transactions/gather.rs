@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::sys::clock::within;
+use ottla_system::sys::clock::within;
 
 /// How long results wait when no other entry finishes.
 pub const MAX_STALL: Duration = Duration::from_secs(1);
@@ -58,8 +58,9 @@ pub async fn gather<T, F: Future>(
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::clock::sleep;
+
     use super::*;
-    use crate::sys::clock::sleep;
 
     async fn takes(millis: u64) -> u64 {
         sleep(Duration::from_millis(millis)).await;

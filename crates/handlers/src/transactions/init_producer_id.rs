@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
+use ottla_broker::events::Event;
+use ottla_coordinator::transaction::command::InitProducerId;
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_types::{ProducerEpoch, ProducerId};
+
 use crate::RequestContext;
-use crate::broker::events::Event;
-use crate::coordinator::transaction::command::InitProducerId;
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::types::{ProducerEpoch, ProducerId};
 
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;

@@ -1,18 +1,18 @@
 //! ListTransactions (66): the transactional ids that this broker coordinates (KIP-664), filtered by
 //! producer, state, duration (KIP-994) and name (KIP-1152).
 
+use ottla_coordinator::transaction::command::{Filter, List, Listing};
+use ottla_coordinator::transaction::state::TransactionState as State;
 use ottla_groups::pattern::{Pattern, PatternError};
-
-use crate::RequestContext;
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::coordinator::transaction::command::{Filter, List, Listing};
-use crate::coordinator::transaction::state::TransactionState as State;
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::protocol::messages::list_transactions_response::{
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_protocol::messages::list_transactions_response::{
     ListTransactionsResponse, TransactionState,
 };
-use crate::protocol::{ErrorCode, Str};
-use crate::types::ProducerId;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::ProducerId;
+
+use crate::RequestContext;
 
 /// States that Kafka defines, but never returns.
 const HIDDEN_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];

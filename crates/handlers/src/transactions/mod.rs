@@ -17,13 +17,14 @@ pub mod write_txn_markers;
 
 use std::sync::Arc;
 
+use ottla_coordinator::transaction::TransactionMachine;
+use ottla_coordinator::transaction::command::TransactionalProducer;
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_metadata::replicated::TypedCommand;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{ProducerEpoch, ProducerId};
+
 use crate::RequestContext;
-use crate::coordinator::transaction::TransactionMachine;
-use crate::coordinator::transaction::command::TransactionalProducer;
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::protocol::{ErrorCode, Str};
-use crate::replicated::TypedCommand;
-use crate::types::{ProducerEpoch, ProducerId};
 
 impl RequestContext<'_> {
     /// Sends a command to the coordinator of a transactional id, if this broker leads it.

@@ -2,25 +2,26 @@
 
 use std::sync::Arc;
 
+use ottla_broker::events::Event;
+use ottla_coordinator::group::command::{
+    Commit, CommitInTransaction, PartitionCommit, Transaction,
+};
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_partition::table::Missing;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition,
+};
+use ottla_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use ottla_security::acl::Operation;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::producer;
 use super::verification::{Client, Target, verify};
 use crate::RequestContext;
-use crate::broker::authorizer::Operation;
-use crate::broker::events::Event;
-use crate::coordinator::group::command::{
-    Commit, CommitInTransaction, PartitionCommit, Transaction,
-};
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::groups::answers::identity;
-use crate::partition::table::Missing;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition,
-};
-use crate::protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use crate::types::{LeaderEpoch, Offset};
 
 /// First version whose clients expect a coordinator that is loading.
 const LOADING_FROM: i16 = 2;

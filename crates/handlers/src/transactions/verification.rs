@@ -5,20 +5,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::RequestContext;
-use crate::broker::entries::VerificationEntry;
-use crate::broker::error_code::partition_error;
-use crate::config::keys;
-use crate::coordinator::shard_of;
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::transaction::command::{
+use ottla_broker::entries::VerificationEntry;
+use ottla_broker::error_code::partition_error;
+use ottla_config::keys;
+use ottla_coordinator::shard_of;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_coordinator::transaction::command::{
     AddPartitions, TransactionalProducer, VerifyPartitions,
 };
-use crate::log::VerificationGuard;
-use crate::partition::Partition;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::sleep;
-use crate::types::TopicPartition;
+use ottla_partition::Partition;
+use ottla_protocol::ErrorCode;
+use ottla_storage::log::VerificationGuard;
+use ottla_system::sys::clock::sleep;
+use ottla_types::TopicPartition;
+
+use crate::RequestContext;
 
 /// First pause before a transaction is verified again whose markers are being written. It doubles
 /// each time.

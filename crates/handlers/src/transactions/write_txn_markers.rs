@@ -1,21 +1,22 @@
 //! WriteTxnMarkers (27): ends transactions in partitions that this broker leads. Sent by
 //! transaction coordinators, and by administrators to end a transaction that hangs.
 
-use super::gather::gather;
-use crate::RequestContext;
-use crate::broker::entries::MarkerEntry;
-use crate::broker::markers::Marker;
-use crate::coordinator::transaction::state::ProducerIdAndEpoch;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::write_txn_markers_request::{
+use ottla_broker::entries::MarkerEntry;
+use ottla_broker::markers::Marker;
+use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WriteTxnMarkersRequest,
 };
-use crate::protocol::messages::write_txn_markers_response::{
+use ottla_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersResponse,
 };
-use crate::records::control::EndTransactionMarker;
-use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
+use ottla_records::control::EndTransactionMarker;
+use ottla_types::{ProducerEpoch, ProducerId, TopicPartition};
+
+use super::gather::gather;
+use crate::RequestContext;
 
 /// Handles WriteTxnMarkers.
 pub async fn handle(

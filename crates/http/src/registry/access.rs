@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use hyper::header::{ORIGIN, USER_AGENT};
 use hyper::http::request::Parts;
+use ottla_broker::BrokerParts;
+use ottla_config::added_listeners;
 use ottla_registry::{Response, Right, Rights};
+use ottla_security::Principal;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 use super::headers::text;
 use super::{Cors, PasswordFile};
 use crate::Started;
 use crate::access::{self, User};
-use crate::broker::BrokerParts;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::config::added_listeners;
 use crate::login::{Credentials, Logins, Peer};
-use crate::network::Principal;
 
 pub enum Access {
     Broker(Arc<Started>),

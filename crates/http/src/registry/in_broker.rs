@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use ottla_client::ClientSettings;
+use ottla_config::keys;
+use ottla_network::Listener;
 use ottla_registry::{Defaults, Registry, TopicSettings};
+use ottla_security::Principal;
 
 use super::{Access, BROKER_TIMEOUT, CLIENT_ID, Server};
 use crate::Started;
 use crate::access::{User, super_users};
-use crate::client::ClientSettings;
-use crate::config::keys;
 use crate::local::LocalConnections;
-use crate::network::{Listener, Principal};
 
 /// The running registry of a broker.
 pub struct BuiltIn {

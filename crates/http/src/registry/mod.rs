@@ -21,7 +21,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
+use ottla_network::{Acceptor, Listener};
 use ottla_registry::{Registry, Response};
+use ottla_security::tls::ServerTls;
+use ottla_system::sys::clock::{Clock, SystemClock, sleep, within};
+use ottla_system::sys::tasks;
+use ottla_system::sys::thread::Runtimes;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -33,11 +38,6 @@ use super::access::User;
 use super::login::{Logins, Peer};
 use super::slots::Slots;
 use super::{Answer, HEAD, MAX_DATA_REQUESTS, PAUSE, Started, TIMEOUT, open, probed};
-use crate::network::{Acceptor, Listener};
-use crate::security::tls::ServerTls;
-use crate::sys::clock::{Clock, SystemClock, sleep, within};
-use crate::sys::tasks;
-use crate::sys::thread::Runtimes;
 
 /// The client id of a registry at the brokers.
 pub const CLIENT_ID: &str = "ottla-schema-registry";
@@ -89,7 +89,7 @@ impl Server {
             large_bodies: Arc::new(Semaphore::new(MAX_DATA_REQUESTS)),
             unsent_bytes: Arc::new(Semaphore::new(MAX_UNSENT_BYTES)),
             connections: Slots::new(
-                crate::network::http_limits::of_registry(descriptors),
+                ottla_network::http_limits::of_registry(descriptors),
                 CONNECTION_GRACE,
                 clock.clone(),
             ),

@@ -1,10 +1,9 @@
 //! The users of a registry that runs alone, in Jetty's format: `user: password,role,…`. `[P]`
 
 use md5::{Digest as _, Md5};
+use ottla_security::sasl::secrets_equal;
 use ottla_system::properties;
-
-use crate::security::sasl::secrets_equal;
-use crate::types::SortedMap;
+use ottla_types::SortedMap;
 
 enum Password {
     Plain(Vec<u8>),
@@ -74,8 +73,9 @@ fn deobfuscate(mut rest: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     const FILE: &str = "# users\r\nann: password , admin\r\nbob=MD5:5F4DCC3B5AA765D61D8327DEB882CF99,a,admin\n\
         cy: OBF:1v2j1uum1xtv1zej1zer1xtn1uvk1v1v,admin\ndee: password,guest\ned: password\nflo: ,admin\n";

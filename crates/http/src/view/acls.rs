@@ -3,18 +3,18 @@
 use std::fmt::Display;
 
 use hyper::StatusCode;
+use ottla_client::{Client, check};
+use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_protocol::messages::create_acls_response::CreateAclsResponse;
+use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_protocol::messages::delete_acls_response::DeleteAclsResponse;
+use ottla_protocol::messages::describe_acls_request::DescribeAclsRequest;
+use ottla_protocol::messages::describe_acls_response::DescribeAclsResponse;
+use ottla_security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
 use super::list::{List, ListQuery};
-use crate::client::{Client, check};
-use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use crate::protocol::messages::create_acls_response::CreateAclsResponse;
-use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use crate::protocol::messages::delete_acls_response::DeleteAclsResponse;
-use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
-use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
-use crate::security::acl::{Operation, PatternType, Permission, ResourceType};
 
 /// In a filter, all values.
 const ANY: i8 = 1;

@@ -1,20 +1,20 @@
 //! Settings with their origin, and the log directories of brokers.
 
+use ottla_client::{Client, ClientError, check};
+use ottla_metadata::cluster::{ResourceType, Topic};
+use ottla_protocol::messages::describe_configs_request::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_protocol::messages::describe_log_dirs_request::{
+    DescribableLogDirTopic, DescribeLogDirsRequest,
+};
+use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_security::acl::{CLUSTER_NAME, Operation};
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::{Refusal, Source};
-use crate::broker::authorizer::{self, CLUSTER_NAME, Operation};
-use crate::client::{Client, ClientError, check};
-use crate::cluster::{ResourceType, Topic};
-use crate::protocol::messages::describe_configs_request::{
-    DescribeConfigsRequest, DescribeConfigsResource,
-};
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResponse;
-use crate::protocol::messages::describe_log_dirs_request::{
-    DescribableLogDirTopic, DescribeLogDirsRequest,
-};
-use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResponse;
-use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 #[derive(Deserialize)]
 pub struct Query {
@@ -52,7 +52,7 @@ pub struct Setting {
 
 /// The settings and log directories of a broker.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Broker, Refusal> {
-    let cluster = authorizer::ResourceType::Cluster;
+    let cluster = ottla_security::acl::ResourceType::Cluster;
     let mut settings = Vec::new();
     if source.allows(Operation::DescribeConfigs, cluster, CLUSTER_NAME) {
         settings = self::settings(&mut source.client, ResourceType::Broker, &query.id.to_string())?;

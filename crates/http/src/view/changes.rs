@@ -2,7 +2,29 @@
 //! records, groups and their offsets, schemas, ACLs, users and quotas.
 
 use hyper::StatusCode;
+use ottla_client::offsets::delete_records;
+use ottla_client::{Client, ClientError, check, groups};
+use ottla_config::keys;
+use ottla_metadata::cluster::ResourceType;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_security::acl::ResourceType::{Cluster, Group};
+use ottla_security::acl::{CLUSTER_NAME, Operation};
 use ottla_tools::why_not_emptied;
+use ottla_types::{SortedMap, uuid_text};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -10,28 +32,6 @@ use super::produce::produce;
 use super::records::positions;
 use super::topics::partitions;
 use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, resets, schemas, users};
-use crate::broker::authorizer::ResourceType::{Cluster, Group};
-use crate::broker::authorizer::{CLUSTER_NAME, Operation};
-use crate::client::offsets::delete_records;
-use crate::client::{Client, ClientError, check, groups};
-use crate::cluster::ResourceType;
-use crate::config::keys;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::create_partitions_request::{
-    CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
-use crate::protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::types::{SortedMap, uuid_text};
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.

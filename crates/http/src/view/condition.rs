@@ -298,9 +298,10 @@ impl Condition {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::random::Random;
+    use ottla_system::testing::fuzz::each_seed;
+
     use super::*;
-    use crate::sys::random::Random;
-    use crate::testing::fuzz::each_seed;
 
     fn pick<T: Copy>(random: &Random, all: &[T]) -> T {
         all[random.below(all.len() as u64) as usize]

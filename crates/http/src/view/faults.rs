@@ -1,11 +1,11 @@
 //! The rules and the latest requests, with failures on demand.
 
 use hyper::StatusCode;
+use ottla_broker::faults::{FaultError, RecentRequest, json as format};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Refusal, Source, access};
-use crate::broker::faults::{FaultError, RecentRequest, json as format};
 
 /// Number of requests on the page.
 const SHOWN: usize = 200;

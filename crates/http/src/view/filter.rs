@@ -1,5 +1,6 @@
 //! Chooses records by their key, a header, or a field of their JSON value. `[P]`
 
+use ottla_records::record::Record;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -8,7 +9,6 @@ use super::readings::Readings;
 use super::row::header_number;
 use super::search::SearchText;
 use super::{Refusal, StatusCode};
-use crate::records::record::Record;
 
 /// Of each filter, and of the columns: as much as an address can have.
 pub const MAX_QUERY_BYTES: usize = 16 << 10;
@@ -283,10 +283,10 @@ mod tests {
         let unmet = "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1;long=025";
         unmet.split(';').for_each(|it| assert_eq!(is_met(it), Some(false), "{it}"));
         assert_eq!(["=1", "a!b", ""].map(is_met), [None; 3]);
-        crate::testing::fuzz::fuzz(500, &[met.into()], |bytes| {
+        ottla_system::testing::fuzz::fuzz(500, &[met.into()], |bytes| {
             String::from_utf8_lossy(bytes).split(';').for_each(|it| _ = is_met(it));
         });
-        crate::testing::fuzz::fuzz(500, &[ORDER.into()], |bytes| {
+        ottla_system::testing::fuzz::fuzz(500, &[ORDER.into()], |bytes| {
             drop(fields(bytes, "items.sku", true))
         });
         assert!(

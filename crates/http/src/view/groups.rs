@@ -4,23 +4,23 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::groups::{Group, GroupMember, GroupType};
+use ottla_client::leaders::by_topic;
+use ottla_client::share_groups::{StartOffset, start_offsets};
+use ottla_client::streams_groups::Tasks;
+use ottla_client::{ClientError, groups, streams_groups};
+use ottla_diagnostics::Diagnostics;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_security::acl::{Operation, ResourceType};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::list::{ListQuery, too_many_to_sort};
 use super::topics::{Ends, partitions};
 use super::{Refusal, Source};
-use crate::broker::authorizer::{Operation, ResourceType};
-use crate::client::ClientError;
-use crate::client::groups::{self, Group, GroupMember, GroupType};
-use crate::client::leaders::by_topic;
-use crate::client::share_groups::{StartOffset, start_offsets};
-use crate::client::streams_groups::{self, Tasks};
-use crate::cluster::ClusterImage;
-use crate::diagnostics::Diagnostics;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of groups in a response. Each takes several requests to its coordinator.
 const GROUPS: usize = 50;

@@ -1,13 +1,13 @@
 //! The last minutes of the whole cluster: the reports of all brokers, added up.
 
+use ottla_diagnostics::charts::{Measure, Query, Report, STEP, TAG};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use serde::Serialize;
 
 use super::{Refusal, Source};
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::diagnostics::charts::{Measure, Query, Report, STEP, TAG};
-use crate::protocol::RawTaggedField;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
 
 #[derive(Serialize)]
 pub struct History {

@@ -3,11 +3,11 @@
 use std::cmp::Ordering;
 
 use hyper::StatusCode;
+use ottla_types::Sort as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Refusal;
-use crate::types::Sort as _;
 
 pub const PAGE_ROWS: usize = 100;
 

@@ -41,6 +41,13 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::http::request;
+use ottla_broker::Broadcast;
+use ottla_client::{Client, ClientError};
+use ottla_config::keys;
+use ottla_metadata::cluster::{ClusterImage, Topic};
+use ottla_protocol::ErrorCode;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_system::sys::tasks;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -51,13 +58,6 @@ use super::local::LocalConnections;
 use super::login::{Logins, Peer};
 use super::responses::{Refusal, answer, json_answer};
 use super::{Answer, HttpState, Started};
-use crate::broker::Broadcast;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::client::{Client, ClientError};
-use crate::cluster::{ClusterImage, Topic};
-use crate::config::keys;
-use crate::protocol::ErrorCode;
-use crate::sys::tasks;
 
 macro_rules! files {
     ($($name:literal),*) => { [$((concat!("/", $name), include_str!(concat!("page/", $name)))),*] };

@@ -1,11 +1,11 @@
 //! The state of the cluster, and counters from which the page derives rates.
 
+use ottla_config::keys;
+use ottla_metadata::cluster::{BrokerRegistration, PartitionRegistration};
+use ottla_types::SortedMap;
 use serde::Serialize;
 
 use super::Source;
-use crate::cluster::{BrokerRegistration, PartitionRegistration};
-use crate::config::keys;
-use crate::types::SortedMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

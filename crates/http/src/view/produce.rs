@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_client::ClientError;
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_security::acl::Operation;
 use ottla_tools::reader::JsonRecord;
 use ottla_tools::schemas::{Encoder, Encoding, Notation, Part};
 use serde::{Deserialize, Serialize};
@@ -11,9 +14,6 @@ use serde_json::{Value, json};
 use super::records::BATCH;
 use super::schemas::parse_files;
 use super::{Refusal, Source, TIMEOUT, parsed};
-use crate::broker::authorizer::Operation;
-use crate::client::ClientError;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 
 const MAX_RECORDS: usize = 1000;
 /// A registry that is down must not hold up plain records for long.

@@ -1,16 +1,16 @@
 //! Lists, sets and removes quotas. The requests go to this broker, which checks the user's rights.
 
+use ottla_client::{Client, check};
+use ottla_protocol::messages::alter_client_quotas_request::{
+    AlterClientQuotasRequest, EntityData, EntryData, OpData,
+};
+use ottla_protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_protocol::messages::describe_client_quotas_request::DescribeClientQuotasRequest;
+use ottla_protocol::messages::describe_client_quotas_response::DescribeClientQuotasResponse;
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
 use super::list::{List, ListQuery};
-use crate::client::{Client, check};
-use crate::protocol::messages::alter_client_quotas_request::{
-    AlterClientQuotasRequest, EntityData, EntryData, OpData,
-};
-use crate::protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
-use crate::protocol::messages::describe_client_quotas_request::DescribeClientQuotasRequest;
-use crate::protocol::messages::describe_client_quotas_response::DescribeClientQuotasResponse;
 
 const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 

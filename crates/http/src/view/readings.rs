@@ -45,9 +45,10 @@ impl Readings {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::random::Random;
+    use ottla_system::testing::fuzz::{each_seed, fuzz};
+
     use super::*;
-    use crate::sys::random::Random;
-    use crate::testing::fuzz::{each_seed, fuzz};
 
     fn matches(text: &str, record: &[(&str, &str)]) -> bool {
         let is_met = |condition: &Condition| {

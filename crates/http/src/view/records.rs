@@ -10,7 +10,17 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::ClientError;
+use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
+use ottla_client::fetch::Fetched;
+use ottla_protocol::ErrorCode;
+use ottla_records::batch::{BatchView, batches};
+use ottla_records::compression::{Codec, decompress};
+use ottla_records::old_batches::in_format_2;
+use ottla_records::record::{Record, Records};
+use ottla_security::acl::Operation;
 use ottla_tools::schemas::{Decoder, Notation};
+use ottla_types::{SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{Filter, FilterQuery};
@@ -18,16 +28,6 @@ use super::row::{Row, RowMaker, RowQuery};
 use super::topics::{Ends, offsets, partitions};
 use super::transactions::{Status, statuses};
 use super::{Refusal, Source, StatusCode, TIMEOUT, parsed};
-use crate::broker::authorizer::Operation;
-use crate::client::ClientError;
-use crate::client::consumer::{FetchSettings, RangeReader, Reset};
-use crate::client::fetch::Fetched;
-use crate::protocol::ErrorCode;
-use crate::records::batch::{BatchView, batches};
-use crate::records::compression::{Codec, decompress};
-use crate::records::old_batches::in_format_2;
-use crate::records::record::{Record, Records};
-use crate::types::{SortedMap, TopicPartition};
 
 /// Maximum number of records in a response.
 const RECORDS: usize = 50;

@@ -3,6 +3,12 @@
 //! The page names the end of each partition before the first step, so a replay into the same topic
 //! ends. The broker keeps nothing between steps, and the page stops by not asking for the next.
 
+use ottla_client::ClientError;
+use ottla_client::producer::NewRecord;
+use ottla_records::batch::batches;
+use ottla_records::record::Record;
+use ottla_security::acl::Operation;
+use ottla_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -13,12 +19,6 @@ use super::records::{PATIENCE, Reader, each_record};
 use super::topics::{Ends, offsets};
 use super::transactions::Status;
 use super::{Refusal, Source, StatusCode, parsed};
-use crate::broker::authorizer::Operation;
-use crate::client::ClientError;
-use crate::client::producer::NewRecord;
-use crate::records::batch::batches;
-use crate::records::record::Record;
-use crate::types::TopicPartition;
 
 /// A step that writes ends after so many records or bytes, so that a stop takes effect soon.
 const STEP_RECORDS: usize = 1000;

@@ -1,18 +1,18 @@
 //! Resets the offsets of a group, and tells beforehand what that would change.
 
 use hyper::StatusCode;
+use ottla_client::groups::GroupType;
+use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
+use ottla_client::{groups, share_groups};
+use ottla_security::acl::Operation;
+use ottla_security::acl::ResourceType::{Group, Topic};
+use ottla_types::{SortedMap, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::groups::{progress, whole_topics};
 use super::topics::offsets;
 use super::{Refusal, Source};
-use crate::broker::authorizer::Operation;
-use crate::broker::authorizer::ResourceType::{Group, Topic};
-use crate::client::groups::{self, GroupType};
-use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
-use crate::client::share_groups;
-use crate::types::{SortedMap, TopicPartition};
 
 #[derive(Deserialize)]
 pub struct Form {

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_records::batch::BatchHeader;
+use ottla_records::record::Record;
+use ottla_system::sys::clock::Clock;
 use ottla_tools::InternalDecoder;
 use ottla_tools::schemas::{Decoded, Decoder, Notation, Part, SchemaFile};
 use serde::{Deserialize, Serialize};
@@ -14,9 +17,6 @@ use super::origins::{Origin, origins};
 use super::schemas::parse_files;
 use super::transactions::Status;
 use super::{Refusal, StatusCode};
-use crate::records::batch::BatchHeader;
-use crate::records::record::Record;
-use crate::sys::clock::Clock;
 
 /// Maximum number of headers, and of columns.
 const HEADERS: usize = 100;

@@ -12,6 +12,7 @@ use ottla_registry::{Right, Rights as _};
 use ottla_tools::schemas::{
     Format, Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
 };
+use ottla_types::Sort as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -19,7 +20,6 @@ use super::list::{List, ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::{Refusal, Source, TIMEOUT};
 use crate::registry;
 use crate::registry::access::Sender;
-use crate::types::Sort as _;
 
 /// After this time, the other subjects of a page are listed only by name.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -98,7 +98,7 @@ mod tests {
             assert!(finds(text), "{text}");
         }
         assert!(!finds("Zoe") && !finds("Z oë") && !finds(r"\A"));
-        crate::testing::fuzz::fuzz(500, &[record.into()], |bytes| {
+        ottla_system::testing::fuzz::fuzz(500, &[record.into()], |bytes| {
             assert!(unescaped(bytes).len() <= bytes.len());
             let text = String::from_utf8_lossy(bytes);
             let escaped: String = text.encode_utf16().map(|it| format!("\\u{it:04x}")).collect();

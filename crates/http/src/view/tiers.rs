@@ -1,13 +1,13 @@
 //! Which records of a tiered topic are in the store, and which on disk.
 
+use ottla_client::ClientError;
+use ottla_config::topic::log_config;
+use ottla_metadata::cluster::{ConfigResource, Topic};
+use ottla_tiering::record::PartitionId;
 use serde::Serialize;
 
 use super::Source;
 use super::topics::{offsets, partitions};
-use crate::client::ClientError;
-use crate::cluster::{ConfigResource, Topic};
-use crate::config::topic::log_config;
-use ottla_tiering::record::PartitionId;
 
 /// Special timestamps of ListOffsets.
 const EARLIEST_LOCAL: i64 = -4;

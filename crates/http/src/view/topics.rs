@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use ottla_client::ClientError;
+use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
+use ottla_metadata::cluster::{PartitionRegistration, ResourceType, Topic};
+use ottla_security::acl::Operation;
+use ottla_types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -10,11 +15,6 @@ use super::list::{ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::overview::is_under_replicated;
 use super::tiers::{self, Tiers};
 use super::{Refusal, Source};
-use crate::broker::authorizer::{self, Operation};
-use crate::client::ClientError;
-use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
-use crate::cluster::{PartitionRegistration, ResourceType, Topic};
-use crate::types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 
 /// Maximum number of partitions whose offsets are requested for a response.
 const PARTITIONS: usize = 5000;
@@ -177,7 +177,7 @@ struct Partition {
 /// The partitions of a topic, at most the first [`PARTITIONS`], and its settings.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, Refusal> {
     let topic = source.topic(Operation::Describe, &query.name)?;
-    let kind = authorizer::ResourceType::Topic;
+    let kind = ottla_security::acl::ResourceType::Topic;
     let settings = match source.allows(Operation::DescribeConfigs, kind, &topic.name) {
         true => settings(&mut source.client, ResourceType::Topic, &topic.name)?,
         false => Vec::new(),

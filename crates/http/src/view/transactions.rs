@@ -1,14 +1,13 @@
 //! What became of the transactions of records, so that the page can mark those that consumers with
 //! `read_committed` do not get.
 
+use ottla_client::consumer::RangeReader;
+use ottla_client::fetch::{Aborted, Fetched};
+use ottla_client::{Client, ClientError, transactions};
+use ottla_records::batch::{BatchHeader, batches};
+use ottla_records::control::EndTransactionMarker;
+use ottla_types::{SortedMap, SortedSet};
 use serde::Serialize;
-
-use crate::client::consumer::RangeReader;
-use crate::client::fetch::{Aborted, Fetched};
-use crate::client::{Client, ClientError, transactions};
-use crate::records::batch::{BatchHeader, batches};
-use crate::records::control::EndTransactionMarker;
-use crate::types::{SortedMap, SortedSet};
 
 /// The state of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

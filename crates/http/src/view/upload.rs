@@ -7,6 +7,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::StatusCode;
+use ottla_client::producer::{NewRecord, Producer};
+use ottla_security::acl::Operation;
 use ottla_tools::reader::{
     Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
@@ -17,8 +19,6 @@ use serde_json::{Value, json};
 use super::produce::{Delivery, MAX_BYTES, Schemas, flush, producer, size};
 use super::upload_format::{Format, suggest};
 use super::{Refusal, Source, parsed};
-use crate::broker::authorizer::Operation;
-use crate::client::producer::{NewRecord, Producer};
 
 const MAX_FILE_RECORDS: usize = 1_000_000;
 /// Of a record's text or a block of an Avro file. It must fit into a form, in base64.

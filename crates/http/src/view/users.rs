@@ -2,19 +2,19 @@
 //! rights.
 
 use hyper::StatusCode;
+use ottla_client::{Client, check};
+use ottla_protocol::messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
+};
+use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
+use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
+use ottla_security::credentials::DEFAULT_ITERATIONS;
+use ottla_security::sasl::ScramHash;
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
 use super::list::{List, ListQuery};
-use crate::client::{Client, check};
-use crate::protocol::messages::alter_user_scram_credentials_request::{
-    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
-};
-use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use crate::protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
-use crate::protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
-use crate::security::credentials::DEFAULT_ITERATIONS;
-use crate::security::sasl::ScramHash;
 
 #[derive(Serialize)]
 pub struct Credential {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_types::{BrokerId, DirectoryId, SortedMap, directory};
 use uuid::Uuid;
-
-use crate::types::{BrokerId, DirectoryId, SortedMap, directory};
 
 /// The registration of a broker, and its state.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_types::{BrokerId, TopicId};
+
 use super::map::Change;
 use super::{BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, Topic};
-use crate::types::{BrokerId, TopicId};
 
 /// The differences between an image and a later one. The cost of computing them depends on their
 /// number, not on the size of the images.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_types::SortedMap;
+
 use super::{METADATA_VERSION, METADATA_VERSIONS, VersionRange};
-use crate::types::SortedMap;
 
 /// The feature for the protocol of the controller quorum.
 pub const KRAFT_VERSION: &str = "kraft.version";

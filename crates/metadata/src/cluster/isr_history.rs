@@ -13,9 +13,8 @@
 //! complete. A node that ignores it only keeps more data.
 
 use bytes::Bytes;
-
-use crate::protocol::RawTaggedField;
-use crate::types::BrokerId;
+use ottla_protocol::RawTaggedField;
+use ottla_types::BrokerId;
 
 const TAG: u32 = 10_000;
 const COMPLETE_TAG: u32 = 10_020;
@@ -112,8 +111,9 @@ impl IsrHistory {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::random::Random;
+
     use super::*;
-    use crate::sys::random::Random;
 
     const REPLICAS: [BrokerId; 4] = [BrokerId(1), BrokerId(2), BrokerId(3), BrokerId(4)];
 

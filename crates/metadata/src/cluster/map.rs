@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::types::SortedSet;
+use ottla_types::SortedSet;
 
 /// Maximum number of entries in a leaf, and of children in a branch.
 const WIDTH: usize = 32;
@@ -428,7 +428,6 @@ fn merge<'a, K: Ord, V: PartialEq>(
 #[cfg(test)]
 mod tests {
     use ottla_types::SortedMap;
-
     use proptest::prelude::*;
 
     use super::*;

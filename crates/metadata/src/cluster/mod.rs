@@ -19,6 +19,8 @@ mod topic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp, TopicId, directory};
+
 pub use self::broker::{
     BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange,
 };
@@ -30,8 +32,6 @@ pub use self::replay::{METADATA_VERSIONS, ReplayError};
 pub use self::security::{QuotaEntity, Security, quota_entity};
 pub use self::snapshot::feature_level;
 pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic, is_internal_topic};
-pub use crate::types::directory;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp, TopicId};
 
 /// The feature for the format of the metadata log.
 pub const METADATA_VERSION: &str = "metadata.version";

@@ -3,8 +3,9 @@
 //! An image that lacks a topic does not prove its deletion: the metadata can be an older copy. So remote
 //! records are given up only for a record that this process has replayed. Snapshots have none.
 
+use ottla_types::{Offset, TopicId};
+
 use super::SharedMap;
-use crate::types::{Offset, TopicId};
 
 /// The orders for at least so many topics are kept, and for at most twice as many.
 const KEPT_TOPICS: usize = 50_000;

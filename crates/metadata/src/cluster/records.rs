@@ -5,30 +5,34 @@
 //! later records may depend on it.
 
 use bytes::Bytes;
-
-use crate::protocol::messages::{
-    abort_transaction_record::AbortTransactionRecord,
-    access_control_entry_record::AccessControlEntryRecord,
-    begin_transaction_record::BeginTransactionRecord,
-    broker_registration_change_record::BrokerRegistrationChangeRecord,
-    clear_elr_record::ClearElrRecord, client_quota_record::ClientQuotaRecord,
-    config_record::ConfigRecord, delegation_token_record::DelegationTokenRecord,
-    end_transaction_record::EndTransactionRecord, feature_level_record::FeatureLevelRecord,
-    fence_broker_record::FenceBrokerRecord, no_op_record::NoOpRecord,
-    partition_change_record::PartitionChangeRecord, partition_record::PartitionRecord,
-    producer_ids_record::ProducerIdsRecord, register_broker_record::RegisterBrokerRecord,
-    register_controller_record::RegisterControllerRecord,
-    remove_access_control_entry_record::RemoveAccessControlEntryRecord,
-    remove_delegation_token_record::RemoveDelegationTokenRecord,
-    remove_topic_record::RemoveTopicRecord,
-    remove_user_scram_credential_record::RemoveUserScramCredentialRecord,
-    topic_record::TopicRecord, unfence_broker_record::UnfenceBrokerRecord,
-    unregister_broker_record::UnregisterBrokerRecord,
-    unregister_controller_record::UnregisterControllerRecord,
-    user_scram_credential_record::UserScramCredentialRecord,
-    zk_migration_state_record::ZkMigrationStateRecord,
-};
-use crate::protocol::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
+use ottla_protocol::messages::access_control_entry_record::AccessControlEntryRecord;
+use ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord;
+use ottla_protocol::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_protocol::messages::clear_elr_record::ClearElrRecord;
+use ottla_protocol::messages::client_quota_record::ClientQuotaRecord;
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::messages::end_transaction_record::EndTransactionRecord;
+use ottla_protocol::messages::feature_level_record::FeatureLevelRecord;
+use ottla_protocol::messages::fence_broker_record::FenceBrokerRecord;
+use ottla_protocol::messages::no_op_record::NoOpRecord;
+use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
+use ottla_protocol::messages::partition_record::PartitionRecord;
+use ottla_protocol::messages::producer_ids_record::ProducerIdsRecord;
+use ottla_protocol::messages::register_broker_record::RegisterBrokerRecord;
+use ottla_protocol::messages::register_controller_record::RegisterControllerRecord;
+use ottla_protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use ottla_protocol::messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
+use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+use ottla_protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_protocol::messages::unfence_broker_record::UnfenceBrokerRecord;
+use ottla_protocol::messages::unregister_broker_record::UnregisterBrokerRecord;
+use ottla_protocol::messages::unregister_controller_record::UnregisterControllerRecord;
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_protocol::messages::zk_migration_state_record::ZkMigrationStateRecord;
+use ottla_protocol::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// The only frame version; 0 was used in a preview.
 const FRAME_VERSION: u32 = 1;

@@ -4,6 +4,15 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::Str;
+use ottla_protocol::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::feature_level_record::FeatureLevelRecord;
+use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
+use ottla_protocol::messages::partition_record::PartitionRecord;
+use ottla_protocol::messages::register_broker_record::RegisterBrokerRecord;
+use ottla_protocol::messages::register_controller_record::RegisterControllerRecord;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId, directory};
 use uuid::Uuid;
 
 use super::isr_history::{IsrHistory, IsrStep, elects_complete_log};
@@ -11,16 +20,8 @@ use super::records::MetadataRecord;
 use super::{
     BrokerRegistration, ClusterImage, ConfigResource, ControllerRegistration, Endpoint,
     LeaderRecoveryState, METADATA_VERSION, PartitionRegistration, ResourceType, SecurityProtocol,
-    TIERED, Topic, VersionRange, directory,
+    TIERED, Topic, VersionRange,
 };
-use crate::protocol::Str;
-use crate::protocol::messages::{
-    broker_registration_change_record::BrokerRegistrationChangeRecord, config_record::ConfigRecord,
-    feature_level_record::FeatureLevelRecord, partition_change_record::PartitionChangeRecord,
-    partition_record::PartitionRecord, register_broker_record::RegisterBrokerRecord,
-    register_controller_record::RegisterControllerRecord,
-};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// Levels of `metadata.version` that Kafka 4.4 supports: 3.3-IV3 to 4.4-IV2.
 pub const METADATA_VERSIONS: VersionRange = VersionRange { min: 7, max: 33 };

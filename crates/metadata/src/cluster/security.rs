@@ -5,16 +5,15 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::messages::access_control_entry_record::AccessControlEntryRecord;
+use ottla_protocol::messages::client_quota_record::ClientQuotaRecord;
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_security::acl::AclIndex;
+use ottla_types::SortedMap;
 use uuid::Uuid;
 
 use super::SharedMap;
-use crate::protocol::messages::{
-    access_control_entry_record::AccessControlEntryRecord, client_quota_record::ClientQuotaRecord,
-    delegation_token_record::DelegationTokenRecord,
-    user_scram_credential_record::UserScramCredentialRecord,
-};
-use crate::security::acl::AclIndex;
-use crate::types::SortedMap;
 
 /// The entity of a quota: names by type of entity, `None` for the default.
 pub type QuotaEntity = SortedMap<Arc<str>, Option<Arc<str>>>;

@@ -2,6 +2,20 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::feature_level_record::FeatureLevelRecord;
+use ottla_protocol::messages::partition_record::PartitionRecord;
+use ottla_protocol::messages::producer_ids_record::ProducerIdsRecord;
+use ottla_protocol::messages::register_broker_record::{
+    BrokerEndpoint, BrokerFeature, RegisterBrokerRecord,
+};
+use ottla_protocol::messages::register_controller_record::{
+    ControllerEndpoint, ControllerFeature, RegisterControllerRecord,
+};
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_types::{BrokerId, TopicId};
+
 use super::records::MetadataRecord;
 use super::replay::Features;
 use super::{
@@ -9,17 +23,6 @@ use super::{
     PartitionRegistration,
 };
 use crate::cluster::records::level;
-use crate::protocol::messages::{
-    client_quota_record::{ClientQuotaRecord, EntityData},
-    config_record::ConfigRecord,
-    feature_level_record::FeatureLevelRecord,
-    partition_record::PartitionRecord,
-    producer_ids_record::ProducerIdsRecord,
-    register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord},
-    register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord},
-    topic_record::TopicRecord,
-};
-use crate::types::{BrokerId, TopicId};
 
 impl ClusterImage {
     /// Passes the records of a snapshot to `sink` one by one, so that a large image is not in
@@ -240,21 +243,21 @@ fn ranges(features: &Features) -> impl Iterator<Item = (&Arc<str>, i16, i16)> {
 mod tests {
     use std::convert::Infallible;
 
+    use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
+    use ottla_protocol::messages::access_control_entry_record::AccessControlEntryRecord;
+    use ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord;
+    use ottla_protocol::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+    use ottla_protocol::messages::clear_elr_record::ClearElrRecord;
+    use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+    use ottla_protocol::messages::end_transaction_record::EndTransactionRecord;
+    use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
+    use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+    use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+    use ottla_types::Offset;
     use uuid::Uuid;
 
     use super::*;
     use crate::cluster::{ClusterDelta, ReplayError};
-    use crate::protocol::messages::{
-        abort_transaction_record::AbortTransactionRecord,
-        access_control_entry_record::AccessControlEntryRecord,
-        begin_transaction_record::BeginTransactionRecord,
-        broker_registration_change_record::BrokerRegistrationChangeRecord,
-        clear_elr_record::ClearElrRecord, delegation_token_record::DelegationTokenRecord,
-        end_transaction_record::EndTransactionRecord,
-        partition_change_record::PartitionChangeRecord, remove_topic_record::RemoveTopicRecord,
-        user_scram_credential_record::UserScramCredentialRecord,
-    };
-    use crate::types::Offset;
 
     const TOPIC: TopicId = Uuid::from_u128(0x7001);
     const DIRECTORY: Uuid = Uuid::from_u128(0xd001);

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, TopicId};
+
 use super::IsrHistory;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, TopicId};
 
 /// A topic with all its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]

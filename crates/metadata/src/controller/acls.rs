@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::acl::{Acl, AclFilter, InvalidAcl, validate};
+use ottla_types::SortedSet;
+
 use super::command::Answer;
 use super::machine::{ControllerMachine, RECORDS_PER_REQUEST, Written, check_count, check_size};
 use crate::cluster::records::level;
-use crate::protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::security::acl::{Acl, AclFilter, InvalidAcl, validate};
-use crate::types::SortedSet;
 
 /// Maximum number of ACLs in the answer to a deletion, which lists an ACL for each of its filters.
 const MAX_MATCHES: usize = 10 * RECORDS_PER_REQUEST;

@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::EncodeError;
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_system::sys::disk::Disk;
+use ottla_types::{Sort as _, SortedMap, Timestamp};
 
 use crate::cluster::features::{self, FEATURES, Feature, KRAFT_VERSION};
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{METADATA_VERSION, METADATA_VERSIONS, feature_level};
-use crate::protocol::EncodeError;
-use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::raft::{self, FormatRequest, SnapshotError, VoterSet};
-use crate::sys::disk::Disk;
-use crate::types::{Sort as _, SortedMap, Timestamp};
 
 /// Feature levels by name.
 pub type Levels = SortedMap<String, i16>;

@@ -8,22 +8,21 @@
 //!     └─────────────────────────────────┴── SHUTDOWN NOW ◀─────┘
 //! ```
 
+use ottla_protocol::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_protocol::messages::unregister_broker_record::UnregisterBrokerRecord;
+use ottla_protocol::messages::unregister_controller_record::UnregisterControllerRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, DirectoryId, Offset, SortedSet, directory};
+
 use super::command::{Answer, BrokerHeartbeat, HeartbeatReply, RegisterBroker, RegisterController};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
 use super::sessions::Successor;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{
-    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory, features,
+    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, features,
 };
-use crate::protocol::messages::{
-    broker_registration_change_record::BrokerRegistrationChangeRecord,
-    unregister_broker_record::UnregisterBrokerRecord,
-    unregister_controller_record::UnregisterControllerRecord,
-};
-use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::Now;
-use crate::types::{BrokerId, DirectoryId, Offset, SortedSet};
 
 /// `fenced` of a registration change that fences.
 const FENCE: i8 = 1;
@@ -148,7 +147,7 @@ impl ControllerMachine {
         for broker in self.image.brokers.values().filter(|broker| broker.id != request.id) {
             let taken = directories.iter().find(|id| broker.directories.contains(id));
             if let Some(taken) = taken {
-                let taken = crate::types::uuid_text(*taken);
+                let taken = ottla_types::uuid_text(*taken);
                 let id = broker.id;
                 return refused(format!(
                     "Broker {id} is already registered with directory {taken}"

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use ottla_config::{Config, Key, keys};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, SortedMap};
+
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, PartitionRegistration, is_internal_topic};
-use crate::config::{Config, Key, keys};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, SortedMap};
 
 /// The maximum numbers of partitions.
 #[derive(Clone, Copy, Debug)]

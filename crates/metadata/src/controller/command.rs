@@ -6,6 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::{ApiError, Str};
+use ottla_security::acl::{Acl, AclFilter};
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, SortedMap, TopicId};
 use uuid::Uuid;
 
 use super::credentials::AlterCredential;
@@ -15,12 +20,7 @@ use crate::cluster::records::MetadataRecord;
 use crate::cluster::{
     ClusterImage, ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange,
 };
-use crate::config::topics_at_start::TopicAtStart;
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
-use crate::protocol::{ApiError, Str};
 use crate::replicated::commands;
-use crate::security::acl::{Acl, AclFilter};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, SortedMap, TopicId};
 
 commands! {
     for ControllerMachine;

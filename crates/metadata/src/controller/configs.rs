@@ -5,18 +5,18 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use indexmap::IndexSet;
+use ottla_config::kafka3::NewValue;
+use ottla_config::lists;
+use ottla_config::seed::{LOADING, is_loader_key};
+use ottla_protocol::messages::clear_elr_record::ClearElrRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::BrokerId;
 
 use super::command::{AlterSettings, Answer, ReplaceSettings, SettingChange};
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, check_size, config_record};
 use super::topics::invalid_name;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
-use crate::config::kafka3::NewValue;
-use crate::config::lists;
-use crate::config::seed::{LOADING, is_loader_key};
-use crate::protocol::messages::clear_elr_record::ClearElrRecord;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
 
 /// Maximum length of a value in bytes.
 const MAX_VALUE_LENGTH: usize = 32_767;

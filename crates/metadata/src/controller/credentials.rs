@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_security::credentials::from_salted_password;
+use ottla_security::sasl::ScramHash;
+use ottla_types::SortedMap;
 
 use super::command::Answer;
 use super::machine::{ControllerMachine, Written, check_count};
 use crate::cluster::records::{MetadataRecord, level};
-use crate::protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
-use crate::protocol::{ApiError, ErrorCode};
-use crate::security::credentials::from_salted_password;
-use crate::security::sasl::ScramHash;
-use crate::types::SortedMap;
 
 /// Maximum number of credentials in a cluster. A user has one for each mechanism.
 pub(super) const MAX_CREDENTIALS: usize = 100_000;

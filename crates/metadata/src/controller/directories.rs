@@ -3,12 +3,13 @@
 //! The controller chooses the directory of a new replica if its broker has only one. Otherwise the
 //! broker chooses it and reports the choice, so that the replicas of a failed directory are known.
 
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::BrokerId;
+
 use super::command::{Answer, DirectoryAssignment};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Placement;
 use crate::cluster::records::{MetadataRecord, level};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
 
 impl ControllerMachine {
     /// Stores the directories of replicas on a broker with this epoch; one result each. Replicas in

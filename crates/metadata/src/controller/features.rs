@@ -1,5 +1,9 @@
 //! Changes of finalized feature levels; all or none of a request take effect. `[P]`
 
+use ottla_protocol::messages::clear_elr_record::ClearElrRecord;
+use ottla_protocol::messages::no_op_record::NoOpRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+
 use super::command::{Answer, FeatureUpdate, UpgradeType};
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, config_record};
 use crate::cluster::records::MetadataRecord;
@@ -7,9 +11,6 @@ use crate::cluster::{
     ConfigResource, METADATA_VERSION, METADATA_VERSIONS, ResourceType, VersionRange, feature_level,
     features,
 };
-use crate::protocol::messages::clear_elr_record::ClearElrRecord;
-use crate::protocol::messages::no_op_record::NoOpRecord;
-use crate::protocol::{ApiError, ErrorCode};
 
 /// Levels of `metadata.version` with a new format. A change to a level below one of them could lose
 /// data.

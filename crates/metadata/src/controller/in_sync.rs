@@ -3,13 +3,14 @@
 //! Unlike in Kafka, a replica of a partition without a leader can use the same request to name the
 //! one with the most complete log: see `node/lost_replicas/`.
 
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, Sort as _};
+
 use super::command::{AlterPartition, AlteredPartition, Answer};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{LeaderRecoveryState, PartitionRegistration, Topic, election_fields};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, Sort as _};
 
 /// The broker epoch of a replica whose fetches the leader has not seen; it is not checked.
 const UNKNOWN_EPOCH: i64 = -1;

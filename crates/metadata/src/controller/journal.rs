@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::sys::watch;
+use ottla_protocol::EncodeError;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::watch;
+use ottla_types::{LeaderEpoch, Offset};
 
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{LeaderRecoveryState, METADATA_VERSION};
-use crate::protocol::EncodeError;
 use crate::raft::{Raft, RaftError};
 use crate::replicated::{Appended, Journal, Refusal};
-use crate::sys::clock::Clock;
-use crate::types::{LeaderEpoch, Offset};
 
 /// Appends metadata records in the format of the finalized `metadata.version`.
 #[derive(Debug)]

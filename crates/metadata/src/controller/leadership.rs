@@ -4,10 +4,11 @@
 //! their order: complete a reassignment, update eligible leader replicas (KIP-966), elect a leader,
 //! write the differences.
 
+use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
+use ottla_types::{BrokerId, DirectoryId, SortedSet, TopicId};
+
 use crate::cluster::records::level;
 use crate::cluster::{LeaderRecoveryState, PartitionRegistration};
-use crate::protocol::messages::partition_change_record::PartitionChangeRecord;
-use crate::types::{BrokerId, DirectoryId, SortedSet, TopicId};
 
 /// The `leader` of a change that keeps the leader.
 const LEADER_UNCHANGED: i32 = -2;
@@ -318,8 +319,9 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::LeaderEpoch;
+
     use super::*;
-    use crate::types::LeaderEpoch;
 
     fn brokers(ids: &[i32]) -> Vec<BrokerId> {
         ids.iter().copied().map(BrokerId).collect()

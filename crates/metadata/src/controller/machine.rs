@@ -8,6 +8,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
+use ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord;
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::end_transaction_record::EndTransactionRecord;
+use ottla_protocol::messages::no_op_record::NoOpRecord;
+use ottla_protocol::messages::producer_ids_record::ProducerIdsRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::file_rules::FileRules;
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, Offset, ProducerId, SortedMap, SortedSet};
 use uuid::Uuid;
 
 use super::capacity::{PartitionCounts, PartitionLimits};
@@ -19,17 +29,7 @@ use super::tokens::{TokenSettings, Tokens};
 use super::topics::unify_collision_chars;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ClusterImage, ConfigResource, ReplayError, features};
-use crate::protocol::messages::{
-    abort_transaction_record::AbortTransactionRecord,
-    begin_transaction_record::BeginTransactionRecord, config_record::ConfigRecord,
-    end_transaction_record::EndTransactionRecord, no_op_record::NoOpRecord,
-    producer_ids_record::ProducerIdsRecord,
-};
-use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
-use crate::sys::file_rules::FileRules;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset, ProducerId, SortedMap, SortedSet};
 
 /// Maximum number of records that one request may write.
 pub const RECORDS_PER_REQUEST: usize = 10_000;
@@ -446,7 +446,7 @@ impl ControllerMachine {
         }
     }
 
-    fn forget_collision(&mut self, id: crate::types::TopicId) {
+    fn forget_collision(&mut self, id: ottla_types::TopicId) {
         let Some(name) = self.image.topic_names.get(&id).cloned() else { return };
         let Some(unified) = unify_collision_chars(&name) else { return };
         if let Some(names) = self.collisions.get_mut(&unified) {

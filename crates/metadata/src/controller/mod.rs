@@ -41,16 +41,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::sys::watch;
 use arc_swap::ArcSwap;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::envelope_request::EnvelopeRequest;
+use ottla_protocol::messages::envelope_response::EnvelopeResponse;
+use ottla_protocol::{ApiError, ErrorCode, Message};
+use ottla_system::sys::clock::{IdleTimer, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch};
 
 pub use self::capacity::PartitionLimits;
 pub use self::command::*;
 pub use self::configs::ConfigRules;
 pub use self::credentials::{AlterCredential, SaltedPassword};
 pub use self::machine::{ControllerMachine, ControllerOptions, check_count};
-pub use self::setting_rules::SettingRules;
-
 pub use self::publisher::SnapshotRules;
 pub use self::quotas::{CLIENT_ID, IP, QUOTA_ENTITY_TYPES, QuotaMatch, USER, matching_quotas};
 pub use self::reassignment::is_moving;
@@ -61,15 +65,9 @@ pub use self::tokens::{Hmac, MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 pub use self::topics::invalid_name;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::KRAFT_VERSION;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::envelope_request::EnvelopeRequest;
-use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::{ApiError, ErrorCode, Message};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::replicated::TypedCommand;
-use crate::sys::clock::{IdleTimer, within};
-use crate::types::{BrokerId, LeaderEpoch};
 
 /// The pause between attempts to forward a request while there is no active controller.
 const FORWARD_PAUSE: Duration = Duration::from_millis(20);

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, DirectoryId, directory};
+
 use super::command::{Answer, ElectionKind, PartitionRef};
 use super::leadership::{Assignment, Election, PartitionChange};
 use super::machine::{
     ControllerMachine, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION, Written, check_size,
 };
 use crate::cluster::records::MetadataRecord;
-use crate::cluster::{PartitionRegistration, Topic, directory};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, DirectoryId};
+use crate::cluster::{PartitionRegistration, Topic};
 
 /// Maximum number of leaders that change at once when leadership returns to preferred replicas.
 pub(super) const ELECTIONS_AT_ONCE: usize = 1000;

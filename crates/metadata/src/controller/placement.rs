@@ -8,8 +8,8 @@
 
 use std::sync::Arc;
 
-use crate::sys::random::Random;
-use crate::types::{BrokerId, Sort as _, SortedMap};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, Sort as _, SortedMap};
 
 /// A broker that can have replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]

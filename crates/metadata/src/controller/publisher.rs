@@ -5,16 +5,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
 use arc_swap::ArcSwap;
+use ottla_protocol::EncodeError;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::watch;
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::machine::ControllerMachine;
 use crate::cluster::ClusterImage;
-use crate::protocol::EncodeError;
 use crate::raft::{Raft, SnapshotError, SnapshotId};
 use crate::replicated::Observer;
-use crate::sys::clock::Clock;
-use crate::types::{LeaderEpoch, Offset};
 
 /// When a snapshot is due.
 #[derive(Clone, Copy, Debug)]

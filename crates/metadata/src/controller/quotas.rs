@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{Sort as _, SortedMap, SortedSet};
+
 use super::command::{AlterQuota, Answer};
 use super::machine::{ControllerMachine, Written, check_size};
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{QuotaEntity, Security};
-use crate::protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// The types of entities that can have quotas.
 pub const QUOTA_ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];

@@ -10,6 +10,8 @@
 //! be removed. If replicas are only reordered or removed, it is complete at once.
 
 use indexmap::IndexMap;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, SortedSet};
 
 use super::command::{Answer, Reassignment};
 use super::leadership::{Election, PartitionChange};
@@ -17,8 +19,6 @@ use super::machine::{ControllerMachine, Written, check_size};
 use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{PartitionRegistration, Topic};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, SortedSet};
 
 impl ControllerMachine {
     /// Starts and cancels reassignments, independently for each partition. As in Kafka, each item is

@@ -6,8 +6,28 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::sys::watch;
 use bytes::Bytes;
+use ottla_network::client::{CallError, NodeClients, Transport};
+use ottla_protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_protocol::messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
+use ottla_protocol::messages::alter_partition_response::AlterPartitionResponse;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
+use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_protocol::messages::broker_registration_response::BrokerRegistrationResponse;
+use ottla_protocol::messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::envelope_request::EnvelopeRequest;
+use ottla_protocol::messages::envelope_response::EnvelopeResponse;
+use ottla_protocol::messages::{
+    alter_partition_request, assign_replicas_to_dirs_request, broker_registration_request,
+    controller_registration_request, create_topics_request,
+};
+use ottla_protocol::{ApiError, EncodeError, ErrorCode, Message, RawTaggedField};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, ProducerId, SortedMap};
 use parking_lot::Mutex;
 
 use super::command::{
@@ -18,23 +38,7 @@ use super::command::{
 use super::not_controller;
 use super::seed::REHEARSAL_TAG;
 use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange, election_fields};
-use crate::network::client::{CallError, NodeClients, Transport};
-use crate::protocol::messages::{
-    allocate_producer_ids_request::AllocateProducerIdsRequest,
-    allocate_producer_ids_response::AllocateProducerIdsResponse, alter_partition_request,
-    alter_partition_response::AlterPartitionResponse, api_versions_request::ApiVersionsRequest,
-    api_versions_response::ApiVersionsResponse, assign_replicas_to_dirs_request,
-    assign_replicas_to_dirs_response::AssignReplicasToDirsResponse,
-    broker_heartbeat_request::BrokerHeartbeatRequest,
-    broker_heartbeat_response::BrokerHeartbeatResponse, broker_registration_request,
-    broker_registration_response::BrokerRegistrationResponse, controller_registration_request,
-    controller_registration_response::ControllerRegistrationResponse, create_topics_request,
-    create_topics_response::CreateTopicsResponse, envelope_request::EnvelopeRequest,
-    envelope_response::EnvelopeResponse,
-};
-use crate::protocol::{ApiError, EncodeError, ErrorCode, Message, RawTaggedField};
 use crate::raft::{Raft, Standing};
-use crate::types::{BrokerId, LeaderEpoch, ProducerId, SortedMap};
 
 /// Sends requests to the active controller on another node.
 #[derive(Debug)]
@@ -435,30 +439,29 @@ fn creation(
 }
 
 fn created(response: CreateTopicsResponse) -> Results<CreatedTopic> {
-    let result =
-        |topic: crate::protocol::messages::create_topics_response::CreatableTopicResult| {
-            ApiError::check(topic.error_code, topic.error_message.as_deref())?;
-            let settings = topic.configs.unwrap_or_default().into_iter();
-            let settings =
-                settings.filter_map(|config| Some(((&config.name).into(), config.value?)));
-            Ok(CreatedTopic {
-                name: (&topic.name).into(),
-                id: topic.topic_id,
-                partitions: topic.num_partitions,
-                replication_factor: topic.replication_factor,
-                settings: settings.map(|(name, value)| (name, (&value).into())).collect(),
-            })
-        };
+    let result = |topic: ottla_protocol::messages::create_topics_response::CreatableTopicResult| {
+        ApiError::check(topic.error_code, topic.error_message.as_deref())?;
+        let settings = topic.configs.unwrap_or_default().into_iter();
+        let settings = settings.filter_map(|config| Some(((&config.name).into(), config.value?)));
+        Ok(CreatedTopic {
+            name: (&topic.name).into(),
+            id: topic.topic_id,
+            partitions: topic.num_partitions,
+            replication_factor: topic.replication_factor,
+            settings: settings.map(|(name, value)| (name, (&value).into())).collect(),
+        })
+    };
     response.topics.into_iter().map(result).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::Writer;
+    use ottla_system::sys::clock::sleep;
+    use ottla_types::TopicId;
+
     use super::*;
     use crate::cluster::LeaderRecoveryState;
-    use crate::protocol::Writer;
-    use crate::sys::clock::sleep;
-    use crate::types::TopicId;
 
     #[test]
     fn only_a_controller_that_knows_no_broker_epochs_gets_an_isr_without_them() {

@@ -6,6 +6,10 @@
 
 use std::sync::Arc;
 
+use ottla_config::seed::{LOADING, VOTE_PREFIX};
+use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::BrokerId;
 use uuid::Uuid;
 
 use super::command::{Answer, Command, CreateTopics, RehearseSeed};
@@ -13,11 +17,7 @@ use super::machine::{ControllerMachine, Written};
 use super::topics::REMOTE_LOG_METADATA;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{BrokerRegistration, ClusterImage, ConfigResource, Topic};
-use crate::config::seed::{LOADING, VOTE_PREFIX};
-use crate::protocol::messages::remove_topic_record::RemoveTopicRecord;
-use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Machine as _, Now};
-use crate::types::BrokerId;
 
 /// The tagged field that makes a broker's CreateTopics a [`RehearseSeed`].
 pub const REHEARSAL_TAG: u32 = 10_030;

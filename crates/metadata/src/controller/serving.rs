@@ -12,7 +12,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use crate::sys::watch;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::watch;
+use ottla_types::{LeaderEpoch, Offset};
 use tracing::info;
 
 use super::command::{Answer, Command};
@@ -24,9 +27,6 @@ use crate::cluster::ClusterImage;
 use crate::cluster::records::MetadataRecord;
 use crate::raft::{Loaded, Raft, RaftError};
 use crate::replicated::{Handle, RunError, Runtime};
-use crate::sys::clock::Clock;
-use crate::sys::random::Random;
-use crate::types::{LeaderEpoch, Offset};
 
 /// The active controller of this node, if there is one.
 pub type Active = Option<Handle<Command, Answer>>;

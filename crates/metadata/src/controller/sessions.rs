@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use crate::types::{BrokerId, Offset, SortedMap};
+use ottla_types::{BrokerId, Offset, SortedMap};
 
 /// What is known of the next process of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

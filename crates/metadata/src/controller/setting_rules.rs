@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_config::definition::Table;
+use ottla_config::kafka3::NewValue;
+use ottla_config::rules::SettingRules;
+use ottla_config::{Config, Definition, FromValue, Scope, Type, Value, group, keys, table, topic};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::SortedSet;
+
 use super::ConfigRules;
 use crate::cluster::{ConfigResource, ResourceType, SharedMap, TIERED};
-use crate::config::definition::Table;
-use crate::config::kafka3::NewValue;
-pub use crate::config::rules::SettingRules;
-use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, keys, table, topic};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::SortedSet;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
 type AllSettings = SharedMap<ConfigResource, Arc<Settings>>;
@@ -203,7 +204,7 @@ fn check_combination(broker: &Config, settings: &Settings) -> Result<(), ApiErro
 
 /// The name does not count: Kafka accepts the setting for an internal topic, and brokers ignore it.
 fn check_tiered_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
-    if !crate::config::tiering::is_on(broker) {
+    if !ottla_config::tiering::is_on(broker) {
         return config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",
@@ -340,8 +341,9 @@ fn is_match(pattern: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::{Config, RuntimeConfig};
+
     use super::*;
-    use crate::config::{Config, RuntimeConfig};
 
     fn check(resource: &ConfigResource, settings: &[(&str, &str)]) -> Result<(), (i16, String)> {
         let rules = SettingRules::new(RuntimeConfig::new(Config::from_overrides(&[]).unwrap()));

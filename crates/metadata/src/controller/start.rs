@@ -4,8 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
 use arc_swap::ArcSwap;
+use ottla_protocol::ApiError;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::{clock, watch};
+use ottla_types::{BrokerId, Offset};
 use uuid::Uuid;
 
 use super::bootstrap::default_records;
@@ -17,14 +20,10 @@ use super::serving::MetadataTask;
 use super::{Controller, RegisterController, not_controller};
 use crate::cluster::records::{MetadataRecord, RecordError, level};
 use crate::cluster::{ClusterImage, Endpoint, SecurityProtocol, features};
-use crate::protocol::ApiError;
 use crate::raft::{
     Bootstrap, Loaded, MetadataLog, MetadataLogOptions, OpenError, PeerSettings, Raft, RaftError,
     RaftStart, ReplicaKey, Timeouts, VoterEndpoint,
 };
-use crate::sys::clock;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset};
 
 /// Pause before the registration of a controller is repeated.
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);

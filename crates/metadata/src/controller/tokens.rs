@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::{Config, keys};
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+use ottla_protocol::messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_security::sasl::{secrets_equal, token_hmac};
+use ottla_types::{SortedMap, uuid_text};
 
 use super::command::Answer;
 use super::machine::{ControllerMachine, Written};
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{Change, SharedMap};
-use crate::config::{Config, keys};
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
-use crate::protocol::messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
-use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::replicated::Now;
-use crate::security::sasl::{secrets_equal, token_hmac};
-use crate::types::{SortedMap, uuid_text};
 
 /// Maximum number of tokens in a cluster.
 pub(super) const MAX_TOKENS: usize = 20_000;

@@ -3,19 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_protocol::messages::remove_topic_record::RemoveTopicRecord;
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, Sort as _, SortedMap, SortedSet, directory};
+
 use super::capacity::PartitionCounts;
 use super::command::{Answer, CreateTopic, CreatedTopic, DeletedTopic, NewPartitions, TopicRef};
 use super::machine::{ControllerMachine, Written, check_count, check_size};
 use super::placement::{UsableBroker, place};
 use crate::cluster::records::MetadataRecord;
-use crate::cluster::{
-    ConfigResource, PartitionRegistration, TIERED, Topic, directory, is_internal_topic,
-};
-use crate::protocol::messages::{
-    remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
-};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Sort as _, SortedMap, SortedSet};
+use crate::cluster::{ConfigResource, PartitionRegistration, TIERED, Topic, is_internal_topic};
 
 /// Maximum number of partitions that one request may create.
 const PARTITIONS_PER_REQUEST: i64 = 10_000;

@@ -7,8 +7,8 @@
 
 use std::io::ErrorKind;
 
-use crate::network::client::CallError;
-use crate::types::LeaderEpoch;
+use ottla_network::client::CallError;
+use ottla_types::LeaderEpoch;
 
 /// How many failed lookups count after a lost connection. Later ones say nothing new.
 const MAX_LOOKUPS: u8 = 6;
@@ -42,8 +42,9 @@ impl Absence {
 
 #[cfg(test)]
 mod tests {
+    use ottla_network::client::HandshakeFailure;
+
     use super::*;
-    use crate::network::client::HandshakeFailure;
 
     /// How many of 100 failures to connect count after a fetch in epoch 1, and a failed request.
     fn counted(fetch: Option<i32>, error: &CallError, then: ErrorKind) -> usize {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::types::Offset;
+use ottla_types::Offset;
 
 /// Maximum number of uncommitted batches whose time is measured.
 const MAX_TIMED_BATCHES: usize = 1024;

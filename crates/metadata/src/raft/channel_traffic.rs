@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_network::client::{Channel, Pending, Transport};
 use parking_lot::Mutex;
-
-use crate::network::client::{Channel, Pending, Transport};
 
 /// Length of the size field, which a [`Channel`] removes from responses.
 const SIZE_BYTES: u64 = 4;

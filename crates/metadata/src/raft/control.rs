@@ -4,20 +4,19 @@
 //! frame.
 
 use bytes::Bytes;
+use ottla_protocol::messages::k_raft_version_record::KRaftVersionRecord;
+use ottla_protocol::messages::leader_change_message;
+use ottla_protocol::messages::leader_change_message::LeaderChangeMessage;
+use ottla_protocol::messages::snapshot_footer_record::SnapshotFooterRecord;
+use ottla_protocol::messages::snapshot_header_record::SnapshotHeaderRecord;
+use ottla_protocol::messages::voters_record::VotersRecord;
+use ottla_protocol::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::control::ControlType;
+use ottla_records::record::Record;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use super::voters::VoterSet;
-use crate::protocol::messages::{
-    k_raft_version_record::KRaftVersionRecord,
-    leader_change_message::{self, LeaderChangeMessage},
-    snapshot_footer_record::SnapshotFooterRecord,
-    snapshot_header_record::SnapshotHeaderRecord,
-    voters_record::VotersRecord,
-};
-use crate::protocol::{DecodeError, EncodeError, Message, Reader, Writer};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::control::ControlType;
-use crate::records::record::Record;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 /// The contents of a control record.
 #[derive(Clone, Debug, PartialEq)]
@@ -159,10 +158,11 @@ fn bytes<T: Message>(message: &T) -> Result<Bytes, EncodeError> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_records::batch::BatchView;
+    use ottla_types::DirectoryId;
+
     use super::*;
     use crate::raft::{ReplicaKey, Voter, VoterEndpoint};
-    use crate::records::batch::BatchView;
-    use crate::types::DirectoryId;
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

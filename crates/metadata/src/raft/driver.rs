@@ -9,9 +9,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::removal::Order;
-use crate::sys::watch;
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::batches;
+use ottla_storage::log::{AppendError, LogError};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
@@ -28,13 +35,6 @@ use super::snapshot_file::{SnapshotCopy, SnapshotError, read_snapshot};
 use super::snapshots::{SnapshotFacts, SnapshotId};
 use super::wire::{Address, Answer};
 use super::{OpenError, RaftError, VoterSet, vote_file};
-use crate::log::{AppendError, LogError};
-use crate::protocol::ErrorCode;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch::batches;
-use crate::sys::clock::{sleep, within};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp};
 
 /// Maximum time for which a leader that stops waits until the others know it.
 const RESIGN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -655,7 +655,7 @@ impl Driver {
                 }
             }
         }
-        let file = options.files.disk().open(&path, crate::sys::disk::Open::Read)?;
+        let file = options.files.disk().open(&path, ottla_system::sys::disk::Open::Read)?;
         let size = file.len()?;
         let left = usize::try_from(size.saturating_sub(position)).unwrap_or(usize::MAX);
         let mut part = vec![0; left.min(max_bytes)];

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_storage::log::file_names::METADATA_LOG;
+use ottla_system::sys::disk::Disk;
+use ottla_types::Timestamp;
 
 use super::snapshot_file::{SnapshotError, SnapshotWriter};
 use super::snapshots::SnapshotId;
 use super::voters::VoterSet;
-use crate::log::file_names::METADATA_LOG;
-use crate::sys::disk::Disk;
-use crate::types::Timestamp;
 
 /// The contents of a new metadata directory.
 #[derive(Clone, Debug)]

@@ -1,11 +1,12 @@
 //! The metadata log as [`Node`](super::node::Node) reads it.
 
+use ottla_storage::log::Log;
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::membership::Membership;
 use super::node::LogView;
 use super::snapshots::{SnapshotId, Snapshots};
 use super::voters::VoterSet;
-use crate::log::Log;
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The log, snapshots and voters at one moment.
 pub struct MetadataLogView<'a> {

@@ -1,8 +1,9 @@
 //! The voters over time, from configuration, snapshots and log. `[P]`
 
+use ottla_types::{BrokerId, Offset, SortedMap};
+
 use super::voters::{Voter, VoterSet};
 use super::wire::Address;
-use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The voters at each offset of the log. An uncommitted change ends when the log is truncated.
 #[derive(Clone, Debug, PartialEq)]

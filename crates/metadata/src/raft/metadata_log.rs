@@ -4,6 +4,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_records::batch::{BatchError, BatchView, batches};
+use ottla_records::record::RecordError;
+use ottla_storage::log::file_names::{
+    BOOTSTRAP_CHECKPOINT, METADATA_LOG, MetadataSnapshot, SnapshotPhase,
+};
+use ottla_storage::log::files::OpenFiles;
+use ottla_storage::log::{
+    DirectoryHealth, Log, LogConfig, LogError, LogKind, LogOptions, LogSlice, ReadError,
+};
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::disk::{Disk, Entry};
+use ottla_system::sys::removal::Order;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
+
 use super::control::{Control, ControlError};
 use super::damage::{Examination, end_repair, repair_in_progress};
 use super::membership::Membership;
@@ -13,17 +27,6 @@ use super::snapshots::{Retention, SnapshotId, Snapshots};
 use super::sync_mark::SyncMark;
 use super::voters::VoterSet;
 use super::{METADATA_TOPIC_ID, vote_file};
-use crate::log::file_names::{BOOTSTRAP_CHECKPOINT, METADATA_LOG, MetadataSnapshot, SnapshotPhase};
-use crate::log::files::OpenFiles;
-use crate::log::{
-    DirectoryHealth, Log, LogConfig, LogError, LogKind, LogOptions, LogSlice, ReadError,
-};
-use crate::records::batch::{BatchError, BatchView, batches};
-use crate::records::record::RecordError;
-use crate::sys::clock::Clock;
-use crate::sys::disk::{Disk, Entry};
-use crate::sys::removal::Order;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 /// Bytes per read while the log is loaded.
 pub(super) const READ_BYTES: usize = 1024 * 1024;

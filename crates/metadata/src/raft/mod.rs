@@ -80,6 +80,8 @@ mod voter_changes;
 mod voters;
 mod wire;
 
+use ottla_types::TopicId;
+
 pub use self::activity::LogActivity;
 pub use self::channel_traffic::ChannelTraffic;
 pub use self::damage::verify;
@@ -95,7 +97,6 @@ pub use self::snapshots::{Retention, SnapshotId};
 pub use self::status::QuorumStatus;
 pub use self::stored::read_stored;
 pub use self::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
-use crate::types::TopicId;
 
 /// Name of the metadata topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_network::client::NodeClient;
+use ottla_protocol::ErrorCode;
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::damage::WITHOUT_LEADER;
 use super::node::{Fault, FetchRequest};
 use super::peers::PeerSettings;
 use super::replica::{Raft, State};
 use super::voters::ReplicaKey;
 use super::wire::{self, Address};
-use crate::network::client::NodeClient;
-use crate::protocol::ErrorCode;
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Maximum time for which a bootstrap server that does not answer delays the start of a sole voter.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

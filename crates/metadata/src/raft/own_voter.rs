@@ -4,7 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_network::client::{CallError, NodeClient};
+use ottla_protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
+use ottla_protocol::{EncodeError, ErrorCode};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::watch;
+use ottla_types::LeaderEpoch;
 use tracing::{debug, info, warn};
 
 use super::membership::Membership;
@@ -12,13 +19,6 @@ use super::peers::PeerSettings;
 use super::replica::{Shared, Standing};
 use super::voters::{ReplicaKey, Voter};
 use super::wire::{self, Address};
-use crate::network::client::{CallError, NodeClient};
-use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
-use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
-use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
-use crate::protocol::{EncodeError, ErrorCode};
-use crate::sys::clock::within;
-use crate::types::LeaderEpoch;
 
 /// Controllers that start together are added one at a time, and until then the quorum depends on the
 /// first one. So a controller that wants to join tries this often at a short interval.
@@ -127,9 +127,10 @@ async fn send(
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::{BrokerId, DirectoryId, Offset};
+
     use super::*;
     use crate::raft::{KRAFT_VERSIONS, VoterSet};
-    use crate::types::{BrokerId, DirectoryId, Offset};
 
     fn voter(id: i32, directory: u128) -> Voter {
         let directory = Some(DirectoryId::from_u128(directory)).filter(|id| !id.is_nil());

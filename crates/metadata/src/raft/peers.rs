@@ -6,7 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_network::client::{CallError, NodeClient, Transport};
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::{EncodeError, ErrorCode};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, SortedMap};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tracing::{debug, warn};
@@ -17,11 +22,6 @@ use super::node::{Body, CallId, Request, Response};
 use super::rival::is_rival;
 use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
-use crate::network::client::{CallError, NodeClient, Transport};
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::{EncodeError, ErrorCode};
-use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// What requests to other nodes contain, and how they are sent.
 #[derive(Clone, Debug)]
@@ -239,16 +239,16 @@ pub(super) async fn fetch_from(
 
 #[cfg(test)]
 mod tests {
+    use ottla_network::client::mock::MockNode;
+    use ottla_protocol::apis::Api;
+    use ottla_protocol::messages::end_quorum_epoch_request::EndQuorumEpochRequest;
+    use ottla_protocol::messages::end_quorum_epoch_response::EndQuorumEpochResponse;
+    use ottla_protocol::messages::{vote_request, vote_response};
+    use ottla_types::Offset;
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::network::client::mock::MockNode;
-    use crate::protocol::apis::Api;
-    use crate::protocol::messages::end_quorum_epoch_request::EndQuorumEpochRequest;
-    use crate::protocol::messages::end_quorum_epoch_response::EndQuorumEpochResponse;
-    use crate::protocol::messages::{vote_request, vote_response};
     use crate::raft::node;
-    use crate::types::Offset;
 
     const ME: ReplicaKey = ReplicaKey { id: BrokerId(1), directory: None };
     const OTHER: ReplicaKey = ReplicaKey { id: BrokerId(2), directory: None };

@@ -1,6 +1,6 @@
 //! The offset that a majority has reached. `[P]`
 
-use crate::types::{Offset, Sort as _};
+use ottla_types::{Offset, Sort as _};
 
 /// The offset up to which a majority has the log, given the end of each voter's copy; `None`
 /// without voters.

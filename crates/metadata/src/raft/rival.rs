@@ -23,8 +23,9 @@ pub fn is_rival(ours: &[ReplicaKey], theirs: &[ReplicaKey]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::{BrokerId, DirectoryId};
+
     use super::*;
-    use crate::types::{BrokerId, DirectoryId};
 
     /// Voters by id and disk. Static ones have disk 0.
     fn keys(voters: &[(i32, u128)]) -> Vec<ReplicaKey> {

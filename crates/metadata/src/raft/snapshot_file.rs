@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::EncodeError;
+use ottla_records::batch::{BatchError, BatchHeader, BatchView, HEADER_LEN};
+use ottla_records::record::RecordError;
+use ottla_system::sys::disk::{Disk, DiskFile, Open};
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Timestamp};
 
 use super::MAX_BATCH_BYTES;
 use super::control::{Control, ControlError, control_batch, data_batch};
 use super::snapshots::{SnapshotFacts, SnapshotId};
 use super::voters::VoterSet;
-use crate::protocol::EncodeError;
-use crate::records::batch::{BatchError, BatchHeader, BatchView, HEADER_LEN};
-use crate::records::record::RecordError;
-use crate::sys::disk::{Disk, DiskFile, Open};
-use crate::sys::removal::Order;
-use crate::types::{Offset, Timestamp};
 
 /// Maximum size of a batch that is read. Kafka writes at most [`MAX_BATCH_BYTES`], unless a single
 /// record is longer.

@@ -1,7 +1,7 @@
 //! The list of metadata snapshots, and which can be deleted. `[P]`
 
-use crate::log::file_names::{MetadataSnapshot, SnapshotPhase};
-use crate::types::{LeaderEpoch, Offset, SortedMap, Timestamp};
+use ottla_storage::log::file_names::{MetadataSnapshot, SnapshotPhase};
+use ottla_types::{LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// The identity of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,8 +1,9 @@
 //! How the quorum looks from this node, for monitoring.
 
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::node::Role;
 use super::{ChannelTraffic, LogActivity, Raft};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// What every node knows about the quorum.
 #[derive(Clone, Copy, Debug)]

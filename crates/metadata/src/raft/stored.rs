@@ -3,16 +3,17 @@
 use std::io;
 use std::path::Path;
 
+use ottla_records::batch::{BatchError, BatchView};
+use ottla_storage::log::file_names::{
+    FileKind, METADATA_LOG, MetadataSnapshot, Phase, SegmentFile, SnapshotPhase,
+};
+use ottla_system::sys::disk::{Disk, DiskFile, Open};
+use ottla_types::{Offset, Sort as _};
+
 use super::MAX_BATCH_BYTES;
 use super::metadata_log::{Loaded, OpenError, READ_BYTES, replay_batch};
 use super::snapshot_file::read_snapshot;
 use super::snapshots::SnapshotId;
-use crate::log::file_names::{
-    FileKind, METADATA_LOG, MetadataSnapshot, Phase, SegmentFile, SnapshotPhase,
-};
-use crate::records::batch::{BatchError, BatchView};
-use crate::sys::disk::{Disk, DiskFile, Open};
-use crate::types::{Offset, Sort as _};
 
 /// Passes the values of the newest snapshot and of all later records, committed or not, to `sink`.
 /// Changes no file.
@@ -95,13 +96,13 @@ fn read_segment(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use ottla_storage::log::file_names::segment_file;
+    use ottla_system::sys::memory_disk::MemoryDisk;
+    use ottla_types::{LeaderEpoch, Timestamp};
 
     use super::super::control::data_batch;
     use super::super::snapshot_file::SnapshotWriter;
     use super::*;
-    use crate::log::file_names::segment_file;
-    use crate::sys::memory_disk::MemoryDisk;
-    use crate::types::{LeaderEpoch, Timestamp};
 
     #[test]
     fn the_snapshot_and_later_records_are_read_up_to_an_incomplete_batch() {

@@ -9,11 +9,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::log::file_names::{FileKind, SegmentFile, segment_file};
-use crate::log::{Log, snapshot};
-use crate::sys::disk::{Disk, Entry, Open};
-use crate::sys::removal::Order;
-use crate::types::{Offset, Sort as _};
+use ottla_storage::log::file_names::{FileKind, SegmentFile, segment_file};
+use ottla_storage::log::{Log, snapshot};
+use ottla_system::sys::disk::{Disk, Entry, Open};
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Sort as _};
 
 /// Maximum lag of the mark while records are appended.
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -5,6 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_network::client::Tcp;
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::validate::AppendRules;
+use ottla_storage::log::LogConfig;
+use ottla_system::sys::clock::{Clock, ManualClock, within};
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp};
 use tokio::net::TcpListener;
 
 use super::control::data_batch;
@@ -17,16 +27,6 @@ use super::{
     RaftError, RaftStart, ReplicaKey, ReplicaProgress, SnapshotId, Timeouts, Voter, VoterEndpoint,
     VoterSet, format, wire,
 };
-use crate::log::LogConfig;
-use crate::network::client::Tcp;
-use crate::protocol::ErrorCode;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::validate::AppendRules;
-use crate::sys::clock::{Clock, ManualClock, within};
-use crate::sys::disk::Disk;
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp};
 
 pub(super) const DIR: &str = "/data";
 pub(super) const ME: ReplicaKey =
@@ -354,7 +354,7 @@ async fn a_follower_with_a_deleted_epoch_gets_a_snapshot_also_after_a_restart() 
 async fn a_snapshot_without_a_footer_is_refused() {
     let rig = Rig::new();
     let path = Path::new(DIR).join("__cluster_metadata-0").join(SnapshotId::BOOTSTRAP.file_name());
-    let opened = rig.disk.open(&path, crate::sys::disk::Open::Write);
+    let opened = rig.disk.open(&path, ottla_system::sys::disk::Open::Write);
     assert_eq!(opened.unwrap_err().kind(), std::io::ErrorKind::PermissionDenied);
     let whole = rig.disk.bytes(&path).len();
     for cut in [whole - 1, whole - 70, 1] {

@@ -3,14 +3,15 @@
 use std::io;
 use std::path::Path;
 
+use ottla_storage::log::file_names;
+use ottla_system::sys::disk;
+use ottla_system::sys::disk::Disk;
+use ottla_types::{BrokerId, LeaderEpoch, parse_uuid, uuid_text};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::node::ElectionState;
 use super::voters::{ReplicaKey, VoterSet};
-use crate::log::file_names;
-use crate::sys::disk::{self, Disk};
-use crate::types::{BrokerId, LeaderEpoch, parse_uuid, uuid_text};
 
 /// Maximum size of the file. Kafka never writes a longer one.
 const MAX_LENGTH: usize = 1024 * 1024;

@@ -6,6 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_network::client::NodeClient;
+use ottla_protocol::messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_protocol::messages::update_raft_voter_request::UpdateRaftVoterRequest;
+use ottla_protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
+use ottla_protocol::{ApiError, ErrorCode, Str};
+use ottla_system::sys::clock::within;
+use ottla_types::{LeaderEpoch, Offset, uuid_text};
 use tracing::info;
 
 use super::control::{Control, control_batch};
@@ -14,16 +24,6 @@ use super::node::{Role, VotersFixed};
 use super::replica::{Raft, Standing, State};
 use super::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use super::wire::{self, Address};
-use crate::network::client::NodeClient;
-use crate::protocol::messages::add_raft_voter_request::AddRaftVoterRequest;
-use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
-use crate::protocol::messages::update_raft_voter_request::UpdateRaftVoterRequest;
-use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
-use crate::protocol::{ApiError, ErrorCode, Str};
-use crate::sys::clock::within;
-use crate::types::{LeaderEpoch, Offset, uuid_text};
 
 /// Name of the feature for the voters' protocol.
 const FEATURE: &str = "kraft.version";

@@ -1,7 +1,8 @@
 //! The voters of the metadata log. `[P]`
 
-use crate::protocol::messages::voters_record::{self, VotersRecord};
-use crate::types::{BrokerId, DirectoryId, SortedMap};
+use ottla_protocol::messages::voters_record;
+use ottla_protocol::messages::voters_record::VotersRecord;
+use ottla_types::{BrokerId, DirectoryId, SortedMap};
 
 /// The identity of a replica of the metadata log: the node and, since `kraft.version` 1, the
 /// directory of its log. A node that lost its disk is another replica.

@@ -1,8 +1,7 @@
 //! The log that a state machine's records are written to.
 
-use crate::sys::watch;
-
-use crate::types::Offset;
+use ottla_system::sys::watch;
+use ottla_types::Offset;
 
 /// A log that reports what is committed.
 pub trait Journal: Send {

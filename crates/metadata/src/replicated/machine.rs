@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ottla_types::{Offset, Timestamp};
+
 use super::Refusal;
-use crate::types::{Offset, Timestamp};
 
 /// A state machine whose state is a fold over a log. It does no I/O and reads no clock.
 pub trait Machine {

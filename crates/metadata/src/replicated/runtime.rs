@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::{clock, watch};
+use ottla_types::Offset;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
 use super::{Decision, DecisionOf, Journal, Machine, Now, Refusal, Ticket};
-use crate::sys::clock::{self, Clock};
-use crate::sys::hash::HashMap;
-use crate::types::Offset;
 
 /// Maximum number of queued commands; further senders wait.
 const QUEUED_COMMANDS: usize = 1024;
@@ -370,10 +370,11 @@ pub enum RunError<M: std::error::Error, J: std::error::Error> {
 mod tests {
     use std::convert::Infallible;
 
+    use ottla_system::sys::clock::{ManualClock, within};
+    use ottla_types::Timestamp;
+
     use super::*;
     use crate::replicated::Appended;
-    use crate::sys::clock::{ManualClock, within};
-    use crate::types::Timestamp;
 
     /// Adds numbers, and answers with the sum.
     #[derive(Default)]

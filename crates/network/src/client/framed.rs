@@ -12,12 +12,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_system::sys::clock::{Clock, SystemClock};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite as _};
 
 use super::{Channel, Pending, Socket};
 use crate::exchange::{USES_TLS, is_tls_alert};
 use crate::frame::{COPIED, SIZE_BYTES, room_for};
-use crate::sys::clock::{Clock, SystemClock};
 
 /// Maximum size of a response.
 const MAX_RESPONSE_BYTES: u32 = 1 << 30;
@@ -229,10 +229,10 @@ fn incomplete(size: Option<u32>, error: Option<io::Error>) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::random::Random;
     use tokio::io::AsyncWriteExt as _;
 
     use super::*;
-    use crate::sys::random::Random;
 
     fn framed(body: &[u8]) -> Vec<u8> {
         [&(body.len() as u32).to_be_bytes(), body].concat()

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ottla_system::sys::clock::within;
+
 use super::{HandshakeFailure, Transport};
-use crate::sys::clock::within;
 
 /// Time for one attempt, with the pause that follows an earlier failure.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,13 +6,13 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use ottla_protocol::request::RequestHeader;
+use ottla_protocol::{Chunk, Message, Reader, response};
 use parking_lot::Mutex;
 
 use super::{Channel, Pending, Transport};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
-use crate::protocol::request::RequestHeader;
-use crate::protocol::{Chunk, Message, Reader, response};
 
 type Handler = dyn Fn(RequestHeader, Reader) -> Pending<'static, Bytes> + Send + Sync;
 
@@ -45,7 +45,7 @@ impl MockNode {
     /// A node that closes the connection where `respond` returns `None`.
     pub fn new<
         Q: Message,
-        R: crate::protocol::Response,
+        R: ottla_protocol::Response,
         F: Future<Output = Option<R>> + Send + 'static,
     >(
         respond: impl Fn(Q) -> F + Send + Sync + 'static,

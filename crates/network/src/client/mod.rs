@@ -31,6 +31,12 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::{DecodeError, EncodeError, Message};
+use ottla_system::sys::clock::within;
+use ottla_types::Timestamp;
 
 pub use self::framed::{Framed, FramingError};
 pub use self::login_status::{LoginStatus, try_login};
@@ -39,12 +45,6 @@ pub use self::secure::{HandshakeFailure, SecureTransport, Security};
 pub use self::socket::{Socket, connect, encrypt};
 pub use self::tcp::Tcp;
 use crate::exchange::{Exchange, Handshake, HandshakeError, ResponseError};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::{DecodeError, EncodeError, Message};
-use crate::sys::clock::within;
-use crate::types::Timestamp;
 
 /// An input or output of a connection in progress.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::Message;
+use ottla_system::sys::clock::within;
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{CallError, NodeClient, Transport};
-use crate::protocol::Message;
-use crate::sys::clock::within;
-use crate::types::SortedMap;
 
 /// Sends requests to any nodes, several at a time. Requests that must not wait for each other need
 /// pools of their own.

@@ -10,6 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_security::sasl::ClientLogin;
+use ottla_security::tls;
+use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::{Clock, sleep};
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tracing::{info, warn};
@@ -17,10 +22,6 @@ use tracing::{info, warn};
 use super::{CallError, Channel, Framed, Pending, Transport, connect, encrypt, handshake};
 use crate::TokenRefresher;
 use crate::exchange::{Exchange, Handshake};
-use crate::security::sasl::ClientLogin;
-use crate::security::tls::{self, ClientTls};
-use crate::sys::clock::{Clock, sleep};
-use crate::types::SortedMap;
 
 /// Pauses after failed handshakes; the defaults of Kafka's `reconnect.backoff.ms` and its maximum.
 const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(1);

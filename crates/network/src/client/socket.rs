@@ -3,16 +3,17 @@
 use std::io;
 use std::time::Duration;
 
+use ottla_security::tls;
+use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::within;
+use ottla_system::sys::os;
+use ottla_system::sys::resolver::lookup;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::Pending;
-use crate::security::tls::{self, ClientTls};
-use crate::sys::clock::within;
-use crate::sys::os;
-use crate::sys::resolver::lookup;
 
 /// Number of bytes for one read from a socket with TLS. rustls alone reads at most one record.
 const TLS_READ_BYTES: usize = 64 * 1024;

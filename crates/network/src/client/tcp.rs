@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ottla_system::sys::resolver;
+
 use super::{Channel, Framed, Pending, Transport, connect};
-use crate::sys::resolver;
 
 /// Connections over TCP.
 #[derive(Clone, Copy, Debug)]

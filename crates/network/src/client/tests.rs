@@ -1,18 +1,19 @@
 //! Requests to a node that closes connections, restarts or hangs.
 
+use Reaction::{Answers, Disconnects, Hangs};
+use ottla_protocol::messages::envelope_request::EnvelopeRequest;
+use ottla_protocol::messages::envelope_response::EnvelopeResponse;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::list_offsets_request::ListOffsetsRequest;
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_system::sys::clock::sleep;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::mock::MockNode;
 use super::*;
-use crate::protocol::messages::{
-    envelope_request::EnvelopeRequest, envelope_response::EnvelopeResponse,
-    fetch_request::FetchRequest, fetch_response::FetchResponse,
-    list_offsets_request::ListOffsetsRequest, list_offsets_response::ListOffsetsResponse,
-};
-use crate::sys::clock::sleep;
-use Reaction::{Answers, Disconnects, Hangs};
 
 const LOST: &str = "the connection was lost: connection reset";
 
@@ -24,7 +25,7 @@ enum Reaction {
 }
 
 /// A node that reacts like this to its first requests, and answers all others.
-fn start<Q: Message, R: crate::protocol::Response>(
+fn start<Q: Message, R: ottla_protocol::Response>(
     first: &[Reaction],
 ) -> (Arc<MockNode>, NodeClients) {
     let reactions = Mutex::new(Vec::from(first).into_iter());
@@ -67,7 +68,7 @@ async fn an_idempotent_request_is_resent_once_and_only_after_a_kept_connection()
     assert_eq!(node.requests(), 6);
 }
 
-async fn succeeds_after<Q: Message, R: crate::protocol::Response>(event: fn(&MockNode)) {
+async fn succeeds_after<Q: Message, R: ottla_protocol::Response>(event: fn(&MockNode)) {
     let (node, clients) = start::<Q, R>(&[]);
     for _ in 0..2 {
         let both = tokio::join!(call::<Q, R>(&clients, 1), call::<Q, R>(&clients, 1));

@@ -5,15 +5,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_protocol::{EncodeError, ErrorCode, Message, Request};
+use ottla_security::sasl::{ClientExchange, ClientLogin, LoginError};
+use ottla_types::Timestamp;
 
 use super::{Exchange, ResponseError};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
-use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
-use crate::protocol::{EncodeError, ErrorCode, Message, Request};
-use crate::security::sasl::{ClientExchange, ClientLogin, LoginError};
-use crate::types::Timestamp;
 
 /// The version after which the messages of a mechanism travel in SaslAuthenticate (KIP-152).
 const SASL_HANDSHAKE: i16 = 1;
@@ -185,10 +185,11 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+    use ottla_protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+    use ottla_protocol::{Chunk, response};
+
     use super::*;
-    use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
-    use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
-    use crate::protocol::{Chunk, response};
 
     fn frame(api: Api, version: i16, id: i32, body: &dyn response::AnyResponse) -> Bytes {
         let chunks = response::encode(api, version, id, body).unwrap();

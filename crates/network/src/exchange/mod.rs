@@ -7,12 +7,12 @@
 mod handshake;
 
 use bytes::Bytes;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Message, Reader, Writer};
 
 pub use self::handshake::{Handshake, HandshakeError};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
-use crate::protocol::{DecodeError, EncodeError, ErrorCode, Message, Reader, Writer};
 
 /// A response about all partitions can need more memory than a request may. Above this size, its limit
 /// grows with its bytes.
@@ -180,9 +180,10 @@ fn read_header(correlation_id: i32, has_tags: bool, frame: Bytes) -> Result<Read
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::fetch_request::FetchRequest;
+    use ottla_protocol::{Chunk, response};
+
     use super::*;
-    use crate::protocol::messages::fetch_request::FetchRequest;
-    use crate::protocol::{Chunk, response};
 
     fn frame(chunks: Vec<Chunk>) -> Bytes {
         let mut bytes = Vec::new();
@@ -218,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_follower_can_read_a_response_about_150_000_topics() {
-        use crate::protocol::messages::fetch_response::{FetchResponse, FetchableTopicResponse};
+        use ottla_protocol::messages::fetch_response::{FetchResponse, FetchableTopicResponse};
         let partitions = vec![Default::default()];
         let topic = FetchableTopicResponse { partitions, ..Default::default() };
         let body = FetchResponse { responses: vec![topic; 150_000], ..Default::default() };

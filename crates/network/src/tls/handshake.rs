@@ -1,11 +1,13 @@
 //! Handshakes of a listener. Their public-key work runs on a few other threads, so that a flood of
 //! new connections does not stall established ones.
 
-use std::io;
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, mem};
 
+use ottla_security::tls::{ServerTls, explain_io};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::page_cache::run_blocking;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -13,9 +15,6 @@ use tracing::{debug, warn};
 
 use super::session::Session;
 use super::{RECORD_BYTES, TlsStream, flush, invalid};
-use crate::security::tls::{ServerTls, explain_io};
-use crate::sys::clock::within;
-use crate::sys::page_cache::run_blocking;
 use crate::{ConnectionInfo, Mismatch, MismatchObserver};
 
 /// Maximum duration of a handshake.

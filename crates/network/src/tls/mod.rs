@@ -17,13 +17,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut, BytesMut};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::os;
 use tokio::io::{AsyncRead as _, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 pub use self::handshake::TlsAcceptor;
 use self::session::Session;
-use crate::sys::clock::within;
-use crate::sys::os;
 
 /// Maximum number of plain bytes for one system call. They and their records fit in the
 /// processor's cache.

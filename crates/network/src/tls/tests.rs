@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::apis::ListenerKind;
+use ottla_protocol::{Chunk, Region, RegionFile};
+use ottla_security::Principal;
+use ottla_security::tls::{ClientTls, ServerTls, server_name};
+use ottla_system::testing::certificates::{Authority, lookup};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::outgoing::Outgoing;
-use crate::protocol::apis::ListenerKind;
-use crate::protocol::{Chunk, Region, RegionFile};
-use crate::security::tls::{ClientTls, ServerTls, server_name};
 use crate::stream::Stream;
-use crate::testing::certificates::{Authority, lookup};
-use crate::{ConnectionInfo, ListenerInfo, Principal};
+use crate::{ConnectionInfo, ListenerInfo};
 
 type Peer = tokio_rustls::client::TlsStream<TcpStream>;
 

@@ -5,12 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::authorizer::Purpose;
+use ottla_security::acl::{Action, PatternType, ResourceType, Verdict};
+use ottla_system::sys::clock::Clock;
 use parking_lot::Mutex;
 use tracing::{Level, debug, enabled, info, trace};
-
-use crate::broker::authorizer::{Action, Purpose, ResourceType};
-use crate::security::acl::{PatternType, Verdict};
-use crate::sys::clock::Clock;
 
 /// The name of the logger.
 pub const LOGGER: &str = "kafka.authorizer.logger";
@@ -160,10 +159,11 @@ impl fmt::Display for Text<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::apis::Api;
+    use ottla_security::Principal;
+    use ottla_security::acl::Operation;
+
     use super::*;
-    use crate::broker::authorizer::Operation;
-    use crate::protocol::apis::Api;
-    use crate::security::Principal;
 
     fn line(user: &str, name: &str) -> String {
         let (principal, address) = (&Principal::user(user), [10, 0, 0, 1].into());

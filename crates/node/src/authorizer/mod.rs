@@ -13,18 +13,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::authorizer::{Authorizer, Purpose};
+use ottla_metadata::controller::Controller;
+use ottla_network::{ConnectionInfo, Dispatcher};
+use ottla_protocol::apis::Api;
+use ottla_security::Principal;
+use ottla_security::acl::{AclIndex, Action};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::watch;
 use tracing::{info, warn};
 
 use self::audit::{AuditLog, LOGGER, Reason};
 pub use self::settings::{AuthorizerSettings, check_principal_builder, check_settings};
-use crate::broker::BrokerParts;
-use crate::broker::authorizer::{Action, Authorizer, Purpose};
-use crate::controller::Controller;
-use crate::network::{ConnectionInfo, Dispatcher, Principal};
-use crate::protocol::apis::Api;
-use crate::security::acl::AclIndex;
-use crate::sys::clock::within;
-use crate::sys::watch;
 
 /// Without these, no node could learn which ACLs are committed, or hand over its partitions when it
 /// stops.

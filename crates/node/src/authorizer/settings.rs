@@ -1,12 +1,13 @@
 //! Reads the settings of the authorizer. `[P]`
 
+use ottla_config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
+use ottla_config::{Config, keys};
+use ottla_security::Principal;
+use ottla_security::acl::Policy;
+use ottla_types::JavaTrim as _;
+
 use crate::StartError;
-use crate::config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
-use crate::config::listeners::{Endpoint, SecurityProtocol};
-use crate::config::{Config, keys};
-use crate::security::Principal;
-use crate::security::acl::Policy;
-use crate::types::JavaTrim as _;
 
 pub(super) const STANDARD_AUTHORIZER: &str =
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer";

@@ -1,14 +1,14 @@
 //! The settings of the authorizer, and what it serves before the ACLs are loaded.
 
 use bytes::Bytes;
+use ottla_config::Config;
+use ottla_config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
+use ottla_network::{ListenerInfo, PendingReply, Reply};
+use ottla_protocol::apis::ListenerKind;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 use super::settings::STANDARD_AUTHORIZER;
 use super::*;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::config::Config;
-use crate::config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
-use crate::network::{ListenerInfo, PendingReply, Reply};
-use crate::protocol::apis::ListenerKind;
 use crate::testing::{Bare, Handlers};
 
 type Node = crate::testing::Node<Bare<NoHandlers>>;

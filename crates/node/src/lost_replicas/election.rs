@@ -5,19 +5,21 @@
 
 use std::time::Duration;
 
+use ottla_broker::{BrokerParts, other_replicas};
+use ottla_config::keys;
+use ottla_metadata::cluster::{
+    ClusterImage, ConfigResource, LeaderRecoveryState, PartitionRegistration,
+};
+use ottla_metadata::controller::AlterPartition;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::within;
+use ottla_types::{BrokerId, LeaderEpoch, SortedMap, TopicId};
 use tracing::{info, warn};
 
 use super::decision::{Action, Facts, Loss, Obstacle, WaitLimit, choose, decide};
 use super::log_ends::{self, LogEnds, Question};
 use super::selection::Selection;
 use super::{Replica, Start, allows_unclean_election, and_others, unmark};
-use crate::broker::{BrokerParts, other_replicas};
-use crate::cluster::{ClusterImage, ConfigResource, LeaderRecoveryState, PartitionRegistration};
-use crate::config::keys;
-use crate::controller::AlterPartition;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::within;
-use crate::types::{BrokerId, LeaderEpoch, SortedMap, TopicId};
 
 /// Longest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

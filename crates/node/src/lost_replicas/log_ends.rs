@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::ranking::LogEnd;
-use crate::broker::BrokerParts;
-use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG, TORN_TAG};
-use crate::log::epochs::Epochs;
-use crate::network::client::{CallError, NodeClient};
-use crate::protocol::RawTaggedField;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::list_offsets_request::{
+use ottla_broker::other_replicas::{DEBUGGING_REPLICA, EPOCHS_TAG, TORN_TAG};
+use ottla_broker::{BrokerParts, other_replicas};
+use ottla_network::client::{CallError, NodeClient};
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::records::batch::batches;
-use crate::types::{LeaderEpoch, Offset, SortedMap, TopicPartition};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_records::batch::batches;
+use ottla_storage::log::epochs::Epochs;
+use ottla_types::{LeaderEpoch, Offset, SortedMap, TopicPartition};
+
+use super::ranking::LogEnd;
 
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;

@@ -18,6 +18,14 @@ mod selection;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_config::keys;
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, PartitionRegistration};
+use ottla_metadata::controller::DirectoryAssignment;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::within;
+use ottla_types::{DirectoryId, SortedMap, TopicId, TopicPartition, directory};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -25,14 +33,6 @@ use tracing::{info, warn};
 use self::decision::Loss;
 use self::selection::Selection;
 use super::directories::assign;
-use crate::broker::BrokerParts;
-use crate::cluster::records::level;
-use crate::cluster::{ClusterImage, ConfigResource, PartitionRegistration, directory};
-use crate::config::keys;
-use crate::controller::DirectoryAssignment;
-use crate::log_manager::LogStore;
-use crate::sys::clock::within;
-use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
 /// Longest interval between checks of the replicas that are still lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

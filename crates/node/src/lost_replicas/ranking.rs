@@ -9,8 +9,8 @@
 //! If all contenders have lost records, step 3 can miss a better log: when the winner has no record left
 //! to compare, or the epoch of its last one is damaged. The replica with that log sets its records aside.
 
-use crate::log::epochs::Epochs;
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use ottla_storage::log::epochs::Epochs;
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
 
 /// What a replica tells of its log.
 #[derive(Clone, Debug)]

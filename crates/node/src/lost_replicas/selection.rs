@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::{Change, ClusterImage, PartitionRegistration, Topic};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, SortedMap, TopicPartition};
+
 use super::Replica;
-use crate::cluster::{Change, ClusterImage, PartitionRegistration, Topic};
-use crate::sys::clock::{sleep, within};
-use crate::sys::watch;
-use crate::types::{BrokerId, SortedMap, TopicPartition};
 
 /// Pause before the next attempt after a change of the selection. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -97,8 +98,9 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::TopicId;
+
     use super::*;
-    use crate::types::TopicId;
 
     /// The updates while the metadata change each millisecond for a second.
     async fn updates(selected: usize) -> usize {

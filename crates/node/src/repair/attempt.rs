@@ -4,18 +4,18 @@
 use std::io;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_storage::log::damage::rewrite::Rewrite;
+use ottla_storage::log::damage::search::Found;
+use ottla_storage::log::damage::{Damage, DamageKind, Stage};
+use ottla_storage::log::{Log, LogError, Ticket};
+use ottla_system::sys::removal::Order;
+use ottla_types::{BrokerId, Offset};
 use tracing::warn;
 
 use super::SEARCH_INTERVAL;
 use super::decision::{Action, Facts, Hole, InGap, Leader, WaitFor, WholeCopy, decide};
 use super::sources::{Sources, registration};
-use crate::broker::BrokerParts;
-use crate::log::damage::rewrite::Rewrite;
-use crate::log::damage::search::Found;
-use crate::log::damage::{Damage, DamageKind, Stage};
-use crate::log::{Log, LogError, Ticket};
-use crate::sys::removal::Order;
-use crate::types::{BrokerId, Offset};
 
 /// A replica whose repair has written in vain is left alone for a second for each so many bytes.
 const WASTED_BYTES_PER_SECOND: u64 = 8 << 20;

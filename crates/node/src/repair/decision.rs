@@ -23,8 +23,8 @@
 //! | 10 | A gap with records on a replica that has compacted differently. | wait | As row 3. The operator must choose a log. |
 //! | 11 | A gap of which a replica has only a part. | wait, and [step aside](steps_aside) | Skipping would lose that part. If retention took the rest, the next leader's log start shows it. |
 
-use crate::log::damage::search::Found;
-use crate::types::{BrokerId, Offset};
+use ottla_storage::log::damage::search::Found;
+use ottla_types::{BrokerId, Offset};
 
 /// All that is known about one hole.
 #[derive(Clone, Copy, Debug)]

@@ -15,6 +15,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_broker::other_replicas::OtherReplicas;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::records::level;
+use ottla_metadata::controller::DirectoryAssignment;
+use ottla_partition::Partition;
+use ottla_partition::replication::reminder::Reminder;
+use ottla_storage::log::damage::Damage;
+use ottla_system::sys::clock::within;
+use ottla_types::{SortedMap, TopicPartition, directory};
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -23,16 +33,6 @@ use self::decision::{Standing, WaitFor, steps_aside};
 use self::sources::{Sources, ranked, registration};
 use super::background::Background;
 use super::directories::assign;
-use crate::broker::BrokerParts;
-use crate::broker::other_replicas::OtherReplicas;
-use crate::cluster::records::level;
-use crate::cluster::{ClusterImage, directory};
-use crate::controller::DirectoryAssignment;
-use crate::log::damage::Damage;
-use crate::partition::Partition;
-use crate::partition::replication::reminder::Reminder;
-use crate::sys::clock::within;
-use crate::types::{SortedMap, TopicPartition};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_config::keys;
+use ottla_partition::Partition;
+use ottla_storage::log::Log;
+use ottla_storage::log::damage::check::SegmentCheck;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::tasks::next_step;
+use ottla_types::{Offset, Sort as _};
 use tracing::warn;
-
-use crate::broker::BrokerParts;
-use crate::config::keys;
-use crate::log::Log;
-use crate::log::damage::check::SegmentCheck;
-use crate::partition::Partition;
-use crate::sys::clock::sleep;
-use crate::sys::tasks::next_step;
-use crate::types::{Offset, Sort as _};
 
 /// The first round waits so long, or for the interval if that is shorter. A start has other work.
 const FIRST_DELAY: Duration = Duration::from_secs(60);

@@ -4,19 +4,19 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_broker::other_replicas::OtherReplicas;
+use ottla_metadata::cluster::{ClusterImage, PartitionRegistration};
+use ottla_partition::follower::until_gap;
+use ottla_partition::{Partition, Position};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_records::batch::{BatchHeader, batches};
+use ottla_storage::log::damage::rewrite::Rewrite;
+use ottla_storage::log::damage::search::{Found, Search};
+use ottla_storage::log::damage::{Damage, DamageKind};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Sort as _};
 
 use super::decision::InGap;
-use crate::broker::other_replicas::OtherReplicas;
-use crate::cluster::{ClusterImage, PartitionRegistration};
-use crate::log::damage::rewrite::Rewrite;
-use crate::log::damage::search::{Found, Search};
-use crate::log::damage::{Damage, DamageKind};
-use crate::partition::follower::until_gap;
-use crate::partition::{Partition, Position};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::records::batch::{BatchHeader, batches};
-use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _};
 
 /// Maximum size of a response, unless its first batch is larger.
 const FETCH_BYTES: i32 = 1 << 20;

@@ -16,16 +16,16 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_storage::log_manager::{FutureLog, LogStore, may_move};
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::tasks::{DiskTask, between_steps, timeout};
+use ottla_system::sys::thread::Priority;
+use ottla_types::pace::MovePace;
+use ottla_types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 use parking_lot::{Condvar, Mutex};
 
 use super::table::{Missing, PartitionTable};
 use super::{Partition, PartitionError};
-use crate::log_manager::{FutureLog, LogStore, may_move};
-use crate::sys::clock::Clock;
-use crate::sys::tasks::{DiskTask, between_steps, timeout};
-use crate::sys::thread::Priority;
-use crate::types::pace::MovePace;
-use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
 /// The copy is synced after so many bytes, so that the final swap is short.
 const SYNC_BYTES: usize = 16 << 20;

@@ -4,17 +4,17 @@ use std::sync::Weak;
 use std::sync::mpsc::channel;
 
 use bytes::Bytes;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log::{Log, LogConfig};
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_storage::log_manager::{DirectoryChoice, LogHolder, StoreOptions};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::disk::Disk as _;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use super::*;
-use crate::log::{Log, LogConfig};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::log_manager::{DirectoryChoice, LogHolder, StoreOptions};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::ManualClock;
-use crate::sys::disk::Disk as _;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 const TOPIC: TopicId = TopicId::from_u128(7);
 

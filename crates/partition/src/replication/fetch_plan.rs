@@ -15,8 +15,9 @@
 
 use std::time::Duration;
 
+use ottla_types::{SortedMap, SortedSet, TopicId};
+
 use crate::Position;
-use crate::types::{SortedMap, SortedSet, TopicId};
 
 /// "No session" on the wire.
 const NO_SESSION: i32 = 0;
@@ -284,8 +285,9 @@ pub fn pause_after(errors: u32, longest: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use ottla_types::{LeaderEpoch, Offset};
+
     use super::*;
-    use crate::types::{LeaderEpoch, Offset};
 
     fn id(partition: i32) -> PartitionId {
         PartitionId { topic_id: TopicId::from_u128(7), partition }

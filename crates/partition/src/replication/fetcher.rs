@@ -4,6 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::time::Duration;
 
+use ottla_metadata::cluster::Endpoint;
+use ottla_network::client::{CallError, NodeClient, Transport};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_system::sys::clock::{Clock, within};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -11,20 +24,7 @@ use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
 use super::outcome::{self, Outcome, Reason};
 use super::reminder::Reminder;
 use super::throttle::{ThrottledBytes, Throttles};
-use crate::cluster::Endpoint;
 use crate::follower::{Fetched, LogRange};
-use crate::network::client::{CallError, NodeClient, Transport};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::{
-    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
-};
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::sys::clock::{Clock, within};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, TopicPartition};
 use crate::{Partition, Position};
 
 /// The longest pause of a partition whose rate is limited.
@@ -619,13 +619,14 @@ pub fn fetched(data: PartitionData) -> Result<Fetched, ErrorCode> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::cluster::SecurityProtocol;
+    use ottla_network::client::mock::MockNode;
+    use ottla_storage::log::LogConfig;
+    use ottla_system::sys::clock::{TimerClock, sleep};
+    use ottla_types::{Timestamp, TopicId};
+
     use super::*;
-    use crate::cluster::SecurityProtocol;
-    use crate::log::LogConfig;
-    use crate::network::client::mock::MockNode;
-    use crate::sys::clock::{TimerClock, sleep};
     use crate::tests::follower::{lead, replica};
-    use crate::types::{Timestamp, TopicId};
 
     fn surroundings(transport: Arc<dyn Transport>) -> Arc<Surroundings> {
         let settings = FetchSettings {

@@ -9,14 +9,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::clock::{Clock, within};
+use ottla_types::TopicId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Partition;
 use crate::isr::{IsrAnswer, IsrChange};
-use crate::sys::clock::{Clock, within};
 use crate::table::PartitionTable;
-use crate::types::TopicId;
 
 /// Time before a request that failed as a whole is sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);

@@ -17,27 +17,26 @@ pub mod outcome;
 pub mod reminder;
 pub mod throttle;
 
-use crate::sys::hash::HashMap;
-use ottla_types::sorted::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::time::Duration;
 
+use ottla_metadata::cluster::{BrokerRegistration, ChangedPartition, ClusterDelta, ClusterImage};
+use ottla_network::client::Transport;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::tasks::DiskTask;
+use ottla_system::sys::thread::Priority;
+use ottla_types::sorted::Entry;
+use ottla_types::{BrokerId, LeaderEpoch, SortedMap};
 use parking_lot::Mutex;
 
 use self::fetch_plan::PartitionId;
-pub use self::fetcher::FetchSettings;
-pub use self::fetcher::fetched;
+pub use self::fetcher::{FetchSettings, fetched};
 use self::fetcher::{Fetcher, Orders, Surroundings};
 use self::throttle::Throttles;
 use super::replicas::NO_BROKER_EPOCH;
 use super::table::PartitionTable;
-use crate::cluster::{BrokerRegistration, ChangedPartition, ClusterDelta, ClusterImage};
-use crate::network::client::Transport;
-use crate::sys::clock::Clock;
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
-use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// One of the fetchers of a leader.
 type FetcherId = (BrokerId, u32);

@@ -1,8 +1,9 @@
 //! What a leader's answer means for one partition of a follower.
 
+use ottla_protocol::ErrorCode;
+use ottla_storage::log::AppendError;
+
 use crate::follower::Fetched;
-use crate::log::AppendError;
-use crate::protocol::ErrorCode;
 use crate::{Partition, PartitionError, Position};
 
 /// How a partition goes on after an answer.
@@ -91,10 +92,11 @@ pub fn of_replica(changed: Result<Position, PartitionError>) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use ottla_storage::log::LogConfig;
+    use ottla_types::LeaderEpoch;
+
     use super::*;
-    use crate::log::LogConfig;
     use crate::tests::follower::{lead, replica};
-    use crate::types::LeaderEpoch;
 
     /// Starting over at the leader's first local offset would lose epochs and producers.
     #[test]

@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_metadata::cluster::{ClusterImage, ResourceType};
+use ottla_system::sys::clock::Clock;
+use ottla_types::pace::MovePace;
+use ottla_types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use parking_lot::Mutex;
-
-use crate::cluster::{ClusterImage, ResourceType};
-use crate::sys::clock::Clock;
-use crate::types::pace::MovePace;
-use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 
 /// The bytes of a second are spread over at least so many responses, if the batches allow it.
 const RESPONSES_PER_SECOND: i64 = 10;
@@ -146,10 +145,11 @@ fn parse(text: &str, local: BrokerId) -> Replicas {
 
 #[cfg(test)]
 mod tests {
+    use ottla_metadata::cluster::{ConfigResource, Settings};
+    use ottla_system::sys::clock::ManualClock;
+    use ottla_types::Timestamp;
+
     use super::*;
-    use crate::cluster::{ConfigResource, Settings};
-    use crate::sys::clock::ManualClock;
-    use crate::types::Timestamp;
 
     fn image(topic: &str, value: &str) -> ClusterImage {
         let key = Arc::from("leader.replication.throttled.replicas");

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::validate::AppendRules;
+use ottla_storage::log::files::OpenFiles;
+use ottla_storage::log::{CleanupPolicy, DirectoryHealth, LogKind, LogOptions, ProducerContext};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::super::follower::{Fetched, LogRange};
 use super::super::replicas::{ActiveBrokers, Assignment};
 use super::super::role::Leadership;
 use super::super::waiters::Isolation;
 use super::super::*;
-use crate::log::files::OpenFiles;
-use crate::log::{CleanupPolicy, DirectoryHealth, LogKind, LogOptions, ProducerContext};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::validate::AppendRules;
-use crate::sys::clock::ManualClock;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 pub(crate) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
     let clock = ManualClock::starting_at(Timestamp(1_000_000));

@@ -7,24 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::files::OpenFiles;
+use ottla_storage::log::{
+    CleanupPolicy, DirectoryHealth, LogKind, LogOptions, OffsetFor, OffsetSpec, ProducerContext,
+    TimestampAndOffset,
+};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::page_cache::{CacheMisses, OnMiss};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId};
 use tokio::task::JoinHandle;
 
 use super::replicas::{ActiveBrokers, Assignment, NO_BROKER_EPOCH};
 use super::role::Leadership;
 use super::waiters::{FetchWaiter, Isolation};
 use super::*;
-use crate::log::files::OpenFiles;
-use crate::log::{
-    CleanupPolicy, DirectoryHealth, LogKind, LogOptions, OffsetFor, OffsetSpec, ProducerContext,
-    TimestampAndOffset,
-};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::control::EndTransactionMarker;
-use crate::sys::clock::ManualClock;
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::page_cache::{CacheMisses, OnMiss};
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId};
 
 const ME: BrokerId = BrokerId(1);
 const CONSUMER: Reader =

@@ -1,6 +1,7 @@
 //! Tests of the message formats 0 and 1, and of the conversions from and to them.
 
 use bytes::Bytes;
+use ottla_types::{Offset, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
@@ -15,7 +16,6 @@ use super::super::down_conversion::{Converted, DownConversionError, DownConverte
 use super::super::message_set::{MAX_DECOMPRESSED_BYTES, WrapperLimits, for_each_message};
 use super::super::record::Records;
 use super::super::validate::{AppendRules, MAX_UNPACKED_BYTES, ProducedBatch};
-use crate::types::{Offset, Timestamp};
 
 const NOW: i64 = 1_000_000;
 const OLD_CODECS: [Codec; 4] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4];

@@ -1,5 +1,6 @@
 //! Tests of the validation of produced and replicated batches.
 
+use ottla_types::{Offset, ProducerEpoch};
 use proptest::prelude::*;
 
 use super::super::append_plan::ErrorKind;
@@ -7,7 +8,6 @@ use super::super::compression::compress;
 use super::super::control::{ControlType, EndTransactionMarker};
 use super::super::record::write_record;
 use super::*;
-use crate::types::{Offset, ProducerEpoch};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 

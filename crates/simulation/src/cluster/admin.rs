@@ -1,26 +1,27 @@
 //! The requests of an operator's tools: voters, settings, moves, lists of transactions.
 
+use ottla_metadata::raft::ReplicaKey;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
+use ottla_protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+use ottla_protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_protocol::messages::list_transactions_response::ListTransactionsResponse;
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_system::testing::fuzz::pick;
+
 use super::network::CONTROLLER_PORT;
 use crate::clients::Surroundings;
 use crate::connection::Connection;
 use crate::model::Kind;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
-use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
-use crate::protocol::messages::alter_replica_log_dirs_request::{
-    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
-};
-use crate::protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::protocol::messages::list_transactions_response::ListTransactionsResponse;
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
-use crate::raft::ReplicaKey;
-use crate::testing::fuzz::pick;
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;

@@ -6,17 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage};
+use ottla_partition::Partition;
+use ottla_storage::log::file_names::{
+    DirectoryState, METADATA_LOG, PARTITION_METADATA, PartitionDirectory,
+};
+use ottla_types::{BrokerId, Offset};
+
 use super::World;
 use super::copies::{file_name, has_topic_id, is_compacted};
 use super::host::Host;
 use super::invariants::is_damaged;
 use crate::excuses::Excuse;
-use crate::log::file_names::{
-    DirectoryState, METADATA_LOG, PARTITION_METADATA, PartitionDirectory,
-};
-use crate::partition::Partition;
-use crate::types::{BrokerId, Offset};
-use ottla_metadata::cluster::{ClusterDelta, ClusterImage};
 
 /// What has happened to the files of a computer.
 #[derive(Debug, Default)]

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::World;
 use super::brokers::{change_topics, check_always, move_replicas, places};
 use crate::clients::{Member, Producer, Surroundings, consume, produce};
-use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::transactions::{TransactionalProducer, abandon, transact};
 
 pub struct Applications {

@@ -13,6 +13,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::delay_jobs;
+use ottla_types::BrokerId;
+
 use super::World;
 use super::brokers::places;
 use super::copies::Committed;
@@ -20,9 +24,6 @@ use super::deployment::Deployment;
 use super::planted::{Planted, expect_found};
 use crate::excuses::each_seed;
 use crate::model::Kind;
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::delay_jobs;
-use crate::types::BrokerId;
 
 /// How long losses pile up.
 const TROUBLE: Duration = Duration::from_secs(40);

@@ -5,6 +5,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::Controller;
+use ottla_network::client::{Channel, Transport};
+use ottla_network::test_client::decode;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::{BrokerId, LeaderEpoch};
 use parking_lot::Mutex;
 
 use super::damage::Flips;
@@ -12,36 +39,9 @@ use super::host::NODES;
 use super::network::BROKER_PORT;
 use crate::clients::{GROUP, PARTITIONS, Surroundings, committed};
 use crate::connection::{Answering, Connection, Route, Subject};
-use crate::controller::Controller;
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::excuses::Excuse;
 use crate::model::{Kind, Place, RETENTION_MS, Read};
-use crate::network::client::{Channel, Transport};
-use crate::network::test_client::decode;
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::alter_partition_reassignments_request::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use crate::protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use crate::protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
-use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
-use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
-use crate::protocol::messages::end_txn_response::EndTxnResponse;
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
-use crate::sys::clock::{sleep, within};
-use crate::sys::random::Random;
-use crate::testing::fuzz::pick;
 use crate::transactions::{TransactionalProducer, check_offset};
-use crate::types::{BrokerId, LeaderEpoch};
-use ottla_metadata::cluster::ClusterImage;
 
 /// How long a client waits for a broker.
 pub const PATIENCE: Duration = Duration::from_secs(10);

@@ -6,16 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, PartitionError, Position, Reader};
+use ottla_protocol::messages::fetch_response::AbortedTransaction;
+use ottla_records::record::Record;
+use ottla_system::sys::clock::Clock as _;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::brokers::places;
 use super::{RECOVERY, World};
 use crate::connection::{each_visible, parse};
 use crate::model::{Kind, Place, Read};
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
-use crate::protocol::messages::fetch_response::AbortedTransaction;
-use crate::records::record::Record;
-use crate::sys::clock::Clock as _;
-use crate::types::{LeaderEpoch, Offset};
 
 /// Passes on the committed records from `next` on, which it advances.
 fn read_committed(

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use ottla_records::batch::{BatchHeader, BatchView, MAGIC_END, MAGIC_V2};
+use ottla_storage::log::checkpoint_text::decode_partition_metadata;
+use ottla_storage::log::file_names::PARTITION_METADATA;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::World;
-use crate::log::checkpoint_text::decode_partition_metadata;
-use crate::log::file_names::PARTITION_METADATA;
 use crate::model::Kind;
-use crate::records::batch::{BatchHeader, BatchView, MAGIC_END, MAGIC_V2};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::types::{LeaderEpoch, Offset};
 
 /// The batches that were below the high watermark of a replica, by the name of their log's folder.
 #[derive(Debug, Default)]

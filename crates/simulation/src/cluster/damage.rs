@@ -21,17 +21,18 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::World;
-use super::copies::{file_name, folder_name, is_compacted, sound_batches};
-use crate::excuses::{Excuse, Loss};
-use crate::log::file_names::{
+use ottla_records::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
+use ottla_storage::log::file_names::{
     LEADER_EPOCH_CHECKPOINT, METADATA_LOG, PARTITION_METADATA, QUORUM_STATE,
     RECOVERY_POINT_CHECKPOINT,
 };
-use crate::records::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::testing::fuzz::pick;
-use crate::types::Offset;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::Offset;
+
+use super::World;
+use super::copies::{file_name, folder_name, is_compacted, sound_batches};
+use crate::excuses::{Excuse, Loss};
 
 /// The bytes that tell one batch from all others: up to the end of its checksum.
 const IDENTITY_LEN: usize = 21;

@@ -4,14 +4,15 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ottla_config::{Config, Sources};
+use ottla_system::properties;
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::uuid_text;
+
 use super::host::{NODES, QUANTUM, directory};
 use super::planted::Planted;
 use super::settings::{self, Settings};
-use crate::config::{Config, Sources};
-use crate::sys::random::Random;
-use crate::testing::fuzz::pick;
-use crate::types::uuid_text;
-use ottla_system::properties;
 
 pub const CLUSTER_ID: &str = "cluster";
 /// The quantum of deployments with one controller. Fewer steps make their seeds cheaper.

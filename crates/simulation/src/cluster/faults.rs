@@ -5,17 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::ClusterImage;
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::{SlowDisk, simulate};
+use ottla_system::testing::fuzz::pick;
+use ottla_types::BrokerId;
+
 use super::World;
 use super::admin::throttle;
 use super::deployment::Hazards;
 use super::host::{Host, NODES, Process};
 use super::network::{BROKER_PORT, CONTROLLER_PORT};
-use crate::sys::memory_disk::Fault;
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::{SlowDisk, simulate};
-use crate::testing::fuzz::pick;
-use crate::types::BrokerId;
-use ottla_metadata::cluster::ClusterImage;
 
 impl World {
     pub(super) fn disturb(&mut self) {

@@ -10,6 +10,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::BrokerParts;
+use ottla_broker::tiering::RemoteStore;
+use ottla_config::Config;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::{Admissions, ConnectionInfo, ConnectionLimits};
+use ottla_node::core::{Core, Membership};
+use ottla_node::storage::Platform;
+use ottla_node::{StartError, open_storage};
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_system::sys::clock::{Clock as _, TimerClock, sleep};
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk, Snapshot, WindowsRules};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::running_task;
+use ottla_tools::format_storage;
+use ottla_types::{DirectoryId, Offset, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
@@ -21,25 +37,9 @@ use super::network::{
 };
 use super::planted::{EpochFiles, Planted, lead_unregistered};
 use super::tiering::MemoryStore;
-use crate::broker::BrokerParts;
-use crate::broker::tiering::RemoteStore;
-use crate::config::Config;
 use crate::connection::{answer, info, info_of};
 use crate::excuses::Excuse;
 use crate::host::{End, START, platform, terminate};
-use crate::network::{Admissions, ConnectionInfo, ConnectionLimits};
-use crate::node::core::{Core, Membership};
-use crate::node::storage::Platform;
-use crate::node::{StartError, open_storage};
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::sys::clock::{Clock as _, TimerClock, sleep};
-use crate::sys::disk::Disk;
-use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot, WindowsRules};
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::running_task;
-use crate::types::{DirectoryId, Offset, Timestamp};
-use ottla_metadata::cluster::ClusterImage;
-use ottla_tools::format_storage;
 
 /// The usual number of brokers, and that of controllers.
 pub const NODES: i32 = 3;

@@ -4,19 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::copies::sound_batches;
-use crate::broker::BrokerParts;
-use crate::excuses::Excuse;
-use crate::log::Log;
-use crate::log_manager::LogHolder as _;
-use crate::model::{Kind, Model};
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
-use crate::records::batch::{LOG_OVERHEAD, batches};
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
+use ottla_broker::BrokerParts;
 use ottla_metadata::cluster::{
     ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
 };
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Limits, Partition, PartitionError, Position, Reader};
+use ottla_records::batch::{LOG_OVERHEAD, batches};
+use ottla_storage::log::Log;
+use ottla_storage::log_manager::LogHolder as _;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, TopicId};
+
+use super::copies::sound_batches;
+use crate::excuses::Excuse;
+use crate::model::{Kind, Model};
 
 /// What the nodes have shown so far.
 #[derive(Debug, Default)]

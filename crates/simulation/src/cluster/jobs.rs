@@ -7,6 +7,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_system::sys::memory_disk::{Capacity, Fault};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::running_task;
+use ottla_system::testing::fuzz::pick;
+
 use super::World;
 use super::admin::{move_logs, set_topic_config};
 use super::brokers::places;
@@ -15,12 +21,7 @@ use super::deployment::{Deployment, Hazards};
 use super::host::NODES;
 use super::settings::Range::{self, Between, OneOf};
 use super::settings::draw_from;
-use crate::coordinator::GROUP_TOPIC;
 use crate::model::Kind;
-use crate::sys::memory_disk::{Capacity, Fault};
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::running_task;
-use crate::testing::fuzz::pick;
 use crate::workload::Workload;
 
 const DELETE_RETENTION: &str = "log.cleaner.delete.retention.ms";

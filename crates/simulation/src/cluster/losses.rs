@@ -6,12 +6,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_config::keys;
+use ottla_storage::log::file_names::PARTITION_METADATA;
+use ottla_types::BrokerId;
+
 use super::World;
 use super::copies::file_name;
-use crate::config::keys;
 use crate::excuses::Loss;
-use crate::log::file_names::PARTITION_METADATA;
-use crate::types::BrokerId;
 
 /// How long faults pause at most for a node to heal. Whether it ever does is checked at the end of a seed.
 const HEALING: Duration = Duration::from_secs(30);

@@ -56,6 +56,14 @@ mod windows;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_config::keys;
+use ottla_metadata::cluster::ClusterDelta;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::{SlowDisk, delay_jobs, simulate};
+use ottla_system::testing::fuzz::expect_the_same_in_another_process;
+use ottla_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -74,14 +82,6 @@ use super::clients::Surroundings;
 use super::connection::Connection;
 use super::excuses::each_seed;
 use super::model::Kind;
-use crate::broker::BrokerParts;
-use crate::config::keys;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::{SlowDisk, delay_jobs, simulate};
-use crate::testing::fuzz::expect_the_same_in_another_process;
-use crate::types::BrokerId;
-use ottla_metadata::cluster::ClusterDelta;
 
 /// How long nodes and network are disturbed.
 const TROUBLE: Duration = Duration::from_secs(60);

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_network::client::{Channel, Pending, Transport};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::random::Random;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::releases::Release;
-use crate::network::client::{Channel, Pending, Transport};
-use crate::sys::clock::sleep;
-use crate::sys::random::Random;
 
 /// A process: the number of its computer, and how many had run there before.
 pub type Process = (i32, u64);

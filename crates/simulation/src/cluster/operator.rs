@@ -7,6 +7,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_metadata::raft::{QuorumView, ReplicaKey};
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::BrokerId;
+
 use super::World;
 use super::admin::{add_voter, remove_voter};
 use super::brokers::places;
@@ -15,10 +20,6 @@ use super::deployment::Quorum;
 use super::host::NODES;
 use crate::excuses::{Excuse, Loss};
 use crate::host::End;
-use crate::raft::{QuorumView, ReplicaKey};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::testing::fuzz::pick;
-use crate::types::BrokerId;
 
 impl World {
     /// One random action.

@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_system::testing::fuzz::pick;
+
 use super::World;
 use crate::excuses::Loss;
 use crate::host::End;
-use crate::testing::fuzz::pick;
 
 impl World {
     /// Takes a snapshot of the volumes of each node that has none, and replaces some others.

@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::BrokerParts;
+use ottla_metadata::cluster::{ClusterDelta, ClusterImage};
+use ottla_node::{replication, storage};
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::{Message, Reader, Writer};
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_types::Offset;
 
 use super::World;
 use super::copies::file_name;
-use crate::broker::BrokerParts;
-use crate::node::{replication, storage};
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::{Message, Reader, Writer};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::types::Offset;
-use ottla_metadata::cluster::{ClusterDelta, ClusterImage};
 
 /// An error that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

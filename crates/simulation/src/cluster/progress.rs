@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_types::BrokerId;
+
 use super::admin::open_transactions;
 use super::brokers::{create, named};
 use super::deployment::Quorum;
@@ -9,11 +13,8 @@ use super::host::NODES;
 use super::network::BROKER_PORT;
 use super::{RECOVERY, World};
 use crate::clients::{GROUP, PARTITIONS, fetch_offset};
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::excuses::Excuse;
 use crate::model::{Client, Kind, Progress, TRANSACTIONAL};
-use crate::types::BrokerId;
 
 /// The time in which transactions end whose producers have gone: their timeout, the longest interval
 /// of its check, and the markers.

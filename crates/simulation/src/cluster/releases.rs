@@ -1,15 +1,14 @@
 //! The versions in which older releases of Kafka talk to other nodes.
 
 use bytes::Bytes;
-
-use crate::network::test_client::decode;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::envelope_request::EnvelopeRequest;
-use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::request::RequestHeader;
-use crate::protocol::response::{self, AnyResponse};
-use crate::protocol::{Chunk, ErrorCode, Message as _, Reader};
+use ottla_network::test_client::decode;
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::envelope_request::EnvelopeRequest;
+use ottla_protocol::messages::envelope_response::EnvelopeResponse;
+use ottla_protocol::request::RequestHeader;
+use ottla_protocol::response::AnyResponse;
+use ottla_protocol::{Chunk, ErrorCode, Message as _, Reader, response};
 
 /// The newest version of each API that differs from 4.4; -1 if it is missing.
 #[derive(Clone, Copy, Debug)]

@@ -11,6 +11,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_system::sys::random::Random;
+
 use super::World;
 use super::brokers::elect_preferred_leaders;
 use super::deployment::Deployment;
@@ -24,8 +27,6 @@ use crate::clients::{Batch, PARTITIONS, Surroundings};
 use crate::connection::Connection;
 use crate::excuses::each_seed;
 use crate::model::{Kind, Place, Record};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::sys::random::Random;
 
 const TROUBLE: Duration = Duration::from_secs(40);
 /// The time in which all replicas are in sync again.

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_metadata::cluster::LeaderRecoveryState;
+use ottla_metadata::controller::AlterPartition;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
+use ottla_types::{BrokerId, LeaderEpoch, TopicId};
+
 use super::World;
 use super::brokers::create;
 use super::deployment::Deployment;
 use super::host::{NODES, QUANTUM};
 use super::network::Traffic;
-use crate::controller::AlterPartition;
 use crate::model::Kind;
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::Api;
-use crate::types::{BrokerId, LeaderEpoch, TopicId};
-use ottla_metadata::cluster::LeaderRecoveryState;
 
 /// Each event is observed for so long. Periodic requests fit into it evenly.
 const WINDOW: Duration = Duration::from_secs(2);

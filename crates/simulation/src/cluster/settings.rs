@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::pick;
+
 use self::Range::{Between, OneOf};
-use crate::sys::random::Random;
-use crate::testing::fuzz::pick;
 
 /// Broker settings by key.
 pub type Settings = BTreeMap<String, String>;

@@ -11,6 +11,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
+use ottla_coordinator::group::GroupConfig;
+use ottla_coordinator::testing::loaded::difference;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::delete_records_response::DeleteRecordsResponse;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::testing::fuzz::expect_the_same_in_another_process;
 use parking_lot::Mutex;
 
 use super::brokers::{create, delete, named, places};
@@ -18,21 +29,10 @@ use super::deployment::{Deployment, LONG_QUANTUM};
 use super::host::Process;
 use super::planted::{Planted, expect_found, wants_all};
 use super::{DISK, World};
-use crate::broker::BrokerParts;
 use crate::clients::{PARTITIONS, Surroundings, committed};
 use crate::connection::Connection;
-use crate::coordinator::group::GroupConfig;
-use crate::coordinator::testing::loaded::difference;
 use crate::excuses::each_seed;
 use crate::model::{Kind, Progress, Read};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
-use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
-use crate::sys::clock::sleep;
-use crate::sys::memory_disk::Fault;
-use crate::testing::fuzz::expect_the_same_in_another_process;
 use crate::transactions::{TransactionalProducer, check_offset};
 
 pub(super) const NODE: i32 = 1;

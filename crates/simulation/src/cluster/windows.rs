@@ -9,6 +9,18 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_system::sys::memory_disk::{Fault, Refusal, WindowsRules};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::tasks::simulated::delay_jobs;
+use ottla_system::sys::windows_disk::is_unlinked;
+use ottla_system::testing::fuzz::pick;
+
 use super::World;
 use super::brokers::places;
 use super::copies::file_name;
@@ -18,17 +30,6 @@ use super::single_node::{Admin, NODE, SETTINGS};
 use crate::connection::Connection;
 use crate::excuses::each_seed;
 use crate::model::RETENTION_MS;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::sys::memory_disk::{Fault, Refusal, WindowsRules};
-use crate::sys::random::Random;
-use crate::sys::removal::Order;
-use crate::sys::tasks::simulated::delay_jobs;
-use crate::sys::windows_disk::is_unlinked;
-use crate::testing::fuzz::pick;
 use crate::workload::Workload;
 
 const LIVES: usize = 3;

@@ -4,16 +4,16 @@
 use std::io::{self, IoSlice};
 
 use bytes::Bytes;
+use ottla_records::append_plan::{
+    AppendOrigin, AppendPlan, GivenBatches, PlannedBatch, ValidateError,
+};
+use ottla_records::validate::{AppendRules, check_given, validate};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::damage::check::unless_damaged;
 use super::producers::{CachedBatch, Prepared, ProducerContext, ProducerError, ProducersUpdate};
 use super::segment::{Appended, Segment};
 use super::{Log, LogError};
-use crate::records::append_plan::{
-    AppendOrigin, AppendPlan, GivenBatches, PlannedBatch, ValidateError,
-};
-use crate::records::validate::{AppendRules, check_given, validate};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The offsets and timestamps of appended records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,7 +222,7 @@ impl Log {
     fn write_given(&mut self, given: &GivenBatches, outline: &Outline) -> io::Result<()> {
         self.roll_if_full(outline)?;
         for facts in &given.facts {
-            if facts.header.magic >= crate::records::batch::MAGIC_V2 {
+            if facts.header.magic >= ottla_records::batch::MAGIC_V2 {
                 self.epochs.assign(facts.header.leader_epoch, facts.header.base_offset)?;
             } else {
                 // Old formats have no epochs, so epochs cannot be compared.

@@ -2,11 +2,12 @@
 
 use std::io;
 
+use ottla_records::batch::MAGIC_V2;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::{Offset, ProducerId};
+
 use super::FileSlice;
 use super::scan::HeaderScan;
-use crate::records::batch::MAGIC_V2;
-use crate::sys::page_cache::OnMiss;
-use crate::types::{Offset, ProducerId};
 
 /// The offsets and bytes of a batch.
 #[derive(Clone, Copy, Debug)]

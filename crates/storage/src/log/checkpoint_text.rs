@@ -13,7 +13,7 @@
 
 use std::fmt::Write as _;
 
-use crate::types::{LeaderEpoch, Offset, TopicId, TopicPartition, parse_uuid, uuid_text};
+use ottla_types::{LeaderEpoch, Offset, TopicId, TopicPartition, parse_uuid, uuid_text};
 
 /// Why a checkpoint or metadata file cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

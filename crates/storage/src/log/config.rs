@@ -3,9 +3,9 @@
 //! Settings of topics with Kafka's names and defaults. The owner of the log derives them from keys
 //! and values, and replaces them when they change.
 
-use crate::records::batch::TimestampType;
-use crate::records::compression::CompressionType;
-use crate::records::validate::{AppendRules, MAX_UNPACKED_BYTES};
+use ottla_records::batch::TimestampType;
+use ottla_records::compression::CompressionType;
+use ottla_records::validate::{AppendRules, MAX_UNPACKED_BYTES};
 
 /// `cleanup.policy`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,9 +9,10 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+
 use super::files::FileSlot;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
 
 /// Number of entries in memory at which half of them are written to the file.
 const RUN: usize = 512;
@@ -210,11 +211,12 @@ fn search_page<E: IndexEntry>(bytes: &[u8], before: impl Fn(&E) -> bool) -> (usi
 mod tests {
     use std::path::Path;
 
+    use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+    use ottla_types::Offset;
+
     use super::*;
     use crate::log::file_names::FileKind;
     use crate::log::files::testing::folder;
-    use crate::sys::memory_disk::{Fault, MemoryDisk};
-    use crate::types::Offset;
 
     #[derive(Clone, Copy, Debug, PartialEq)]
     struct Number(u32);

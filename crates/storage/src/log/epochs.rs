@@ -3,7 +3,7 @@
 //! A follower with records that its leader does not have finds the offset where the logs diverge by
 //! comparing epochs. Both epochs and start offsets increase.
 
-use crate::types::{LeaderEpoch, Offset};
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::checkpoint_text::{self, CheckpointError};
 

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ottla_system::sys::disk::is_transient;
+use ottla_types::{Offset, SortedMap, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::sys::disk::is_transient;
-use crate::types::{Offset, SortedMap, TopicId};
 
 /// Why an operation on a log fails.
 #[derive(Debug, thiserror::Error)]

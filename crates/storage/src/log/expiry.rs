@@ -13,9 +13,10 @@
 
 use std::time::Duration;
 
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::{Offset, Timestamp};
+
 use super::Log;
-use crate::sys::page_cache::OnMiss;
-use crate::types::{Offset, Timestamp};
 
 /// What a follower has seen of time and of its log.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 //!
 //! Offsets in names have twenty digits, so that names and offsets have the same order.
 
-use crate::types::{LeaderEpoch, Offset, TopicPartition};
+use ottla_types::{LeaderEpoch, Offset, TopicPartition};
 
 /// The ids of the log directory and its cluster.
 pub const META_PROPERTIES: &str = "meta.properties";

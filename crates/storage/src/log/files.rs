@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use ottla_system::sys::disk::{Disk, DiskFile, Open, is_exhaustion};
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, SortedMap};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::file_names::{FileKind, Phase, SegmentFile};
-use crate::sys::disk::{Disk, DiskFile, Open, is_exhaustion};
-use crate::sys::removal::Order;
-use crate::types::{Offset, SortedMap};
 
 /// The disk and its open files, shared by many logs.
 #[derive(Debug)]
@@ -341,8 +341,9 @@ fn is_write_refused(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
-    use crate::sys::memory_disk::MemoryDisk;
 
     #[test]
     fn removed_files_are_closed() {
@@ -415,8 +416,9 @@ mod tests {
 pub mod testing {
     //! A folder on a disk in memory, for tests.
 
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
-    use crate::sys::memory_disk::MemoryDisk;
 
     /// The directory `/d` on `disk`, with few files that stay open.
     pub fn folder(disk: &MemoryDisk) -> Arc<Folder> {

@@ -8,12 +8,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_system::sys::disk::DiskFile;
+use ottla_types::{Offset, TopicId};
+
 use super::file_names::FileKind;
 use super::files::{FileSlot, Folder};
 use super::side_files::{self, TopicIdFile};
 use super::{Log, LogConfig, LogError, LogKind, Ticket};
-use crate::sys::disk::DiskFile;
-use crate::types::{Offset, TopicId};
 
 /// A sync of a log, which runs without its lock.
 #[derive(Debug)]

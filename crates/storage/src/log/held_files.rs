@@ -4,12 +4,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{DiskFile, Open};
+use ottla_system::sys::file_rules::FileRules;
+use ottla_types::Offset;
+
 use super::file_names::{FileKind, Phase, SegmentFile};
 use super::files::Folder;
 use super::loading::segment_files;
-use crate::sys::disk::{DiskFile, Open};
-use crate::sys::file_rules::FileRules;
-use crate::types::Offset;
 
 impl Folder {
     /// Opens a file without records for a later sync. `None` on Windows, where nothing is promised about

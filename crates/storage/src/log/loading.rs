@@ -8,6 +8,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{Entry, Open};
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::windows_disk::is_unlinked;
+use ottla_types::{LeaderEpoch, Offset, SortedMap, TopicId};
+
 use super::damage::gaps::{GAP_CHECKPOINT, KnownGaps};
 use super::damage::rebuild::{REPAIR_MARKER, RepairMarker};
 use super::file_names::{
@@ -19,11 +25,6 @@ use super::recovery::RecoveryReport;
 use super::segment::{Segment, SegmentFiles};
 use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};
-use crate::sys::disk::{Entry, Open};
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::sys::windows_disk::is_unlinked;
-use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// A log while it is loaded.
 pub(super) struct Loader {

@@ -4,8 +4,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ottla_types::Offset;
+
 use super::pending_jobs::PendingJobs;
-use crate::types::Offset;
 
 /// The numbers; see the module. Each is correct, but two of them may belong to different times.
 #[derive(Debug)]

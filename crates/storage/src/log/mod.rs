@@ -91,6 +91,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::clock::Clock;
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicId};
+
 pub use self::append::{AppendError, AppendInfo};
 pub use self::batch_list::ListedBatch;
 pub use self::config::{CleanupPolicy, LogConfig, TieringConfig};
@@ -113,8 +116,6 @@ pub use self::time_search::{
 use self::truncation::DeletedSegment;
 pub(crate) use self::truncation::REMOVAL_RETRY_MS;
 pub use self::txn_index::{AbortedSet, AbortedTransaction};
-use crate::sys::clock::Clock;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicId};
 
 /// The type of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,11 +8,12 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::Offset;
+
 use super::entry_file::{EntryFile, IndexEntry};
 use super::file_names::FileKind;
 use super::files::{FileSlot, Folder};
-use crate::sys::page_cache::OnMiss;
-use crate::types::Offset;
 
 /// Length of an entry.
 pub const ENTRY_LEN: u64 = 8;
@@ -147,9 +148,10 @@ impl OffsetIndex {
 mod tests {
     use std::path::Path;
 
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
     use crate::log::files::testing::folder;
-    use crate::sys::memory_disk::MemoryDisk;
 
     #[test]
     fn finds_the_entry_at_or_before_and_truncates_from_the_offset_on() {

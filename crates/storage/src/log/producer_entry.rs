@@ -14,12 +14,12 @@
 //! A transaction is open from its first batch to its marker. After that, its batches cannot be
 //! repeated.
 
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_records::append_plan::{AppendOrigin, BatchFacts};
+use ottla_records::batch::BatchHeader;
+use ottla_records::control::EndTransactionMarker;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::snapshot::SnapshotEntry;
-use crate::records::append_plan::{AppendOrigin, BatchFacts};
-use crate::records::batch::BatchHeader;
-use crate::records::control::EndTransactionMarker;
 
 /// Number of recent batches whose repetition is recognised.
 pub const CACHED_BATCHES: usize = 5;

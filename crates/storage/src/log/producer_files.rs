@@ -10,16 +10,17 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_records::append_plan::{AppendOrigin, BatchFacts};
+use ottla_system::sys::disk::{DiskFile, Open, read_small_file, replace_file_unsynced};
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, SortedSet, Timestamp};
+
 use super::damage::check::unless_damaged;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
 use super::producers::{Prepared, ProducerContext, ProducerError, Producers, ProducersUpdate};
 use super::snapshot;
 use super::txn_index::{AbortedTransaction, TransactionIndex};
-use crate::records::append_plan::{AppendOrigin, BatchFacts};
-use crate::sys::disk::{DiskFile, Open, read_small_file, replace_file_unsynced};
-use crate::sys::removal::Order;
-use crate::types::{Offset, SortedSet, Timestamp};
 
 /// Maximum size of a snapshot.
 const SIZE_LIMIT: usize = 1 << 30;

@@ -9,14 +9,13 @@
 //!                └────────── first unstable offset ──────────┘
 //! ```
 
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Sort as _, SortedMap, Timestamp};
+use ottla_records::append_plan::{AppendOrigin, BatchFacts};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Sort as _, SortedMap, Timestamp};
 
 use super::producer_entry::{Arrival, PendingProducer, Verification};
-use super::snapshot::SnapshotEntry;
-use crate::records::append_plan::{AppendOrigin, BatchFacts};
-
 pub use super::producer_entry::{CachedBatch, CompletedTransaction, ProducerEntry, ProducerError};
+use super::snapshot::SnapshotEntry;
 
 /// Identifies a verification of a transaction with its coordinator, which becomes invalid when the
 /// transaction ends. [`Self::NONE`] stands for none.

@@ -5,6 +5,9 @@ use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::{CacheMiss, OnMiss};
+use ottla_types::Offset;
 
 use super::damage::{Trust, unreadable};
 use super::error::ReadError;
@@ -12,9 +15,6 @@ use super::files::{FileSlot, Lease};
 use super::segment::Segment;
 use super::txn_index::AbortedTransaction;
 use super::{Log, LogError};
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::types::Offset;
 
 /// A range of a segment's file.
 #[derive(Clone, Debug)]

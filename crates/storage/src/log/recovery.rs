@@ -9,6 +9,13 @@
 use std::io::{self, IoSlice};
 use std::ops::{ControlFlow, Range};
 
+use ottla_records::append_plan::BatchFacts;
+use ottla_records::batch::{BatchHeader, BatchView, MAGIC_V2};
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::Offset;
+
 use super::damage::check::unless_damaged;
 use super::damage::epochs::EpochVote;
 use super::damage::walk::{PAGE, SegmentWalk, WalkedBatch};
@@ -21,12 +28,6 @@ use super::scan::{BatchAt, walk_whole};
 use super::segment::{Appended, IndexRules, Segment};
 use super::write_back::Resume;
 use super::{LogKind, LogOptions};
-use crate::records::append_plan::BatchFacts;
-use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::{Finding, Order};
-use crate::types::Offset;
 
 /// What had to be done to open a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,12 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{Disk, DiskFile, DiskLock, Entry, Open, is_exhaustion};
+use ottla_system::sys::file_rules::FileRules;
+use ottla_system::sys::removal::Order;
 use parking_lot::Mutex;
 
 use super::files::OpenFiles;
-use crate::sys::disk::{Disk, DiskFile, DiskLock, Entry, Open, is_exhaustion};
-use crate::sys::file_rules::FileRules;
-use crate::sys::removal::Order;
 
 /// So many files stay open, and as many descriptors are in reserve.
 const SIZE: usize = 4;
@@ -101,9 +101,10 @@ impl Disk for ReservingDisk {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::disk::replace_file;
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
-    use crate::sys::disk::replace_file;
-    use crate::sys::memory_disk::MemoryDisk;
 
     #[test]
     fn files_open_when_others_have_taken_all_descriptors() {

@@ -4,7 +4,7 @@
 //! segment with offsets at or above the high watermark always stays, so that the log start never
 //! passes it. The active segment can be deleted, too; the caller then starts a new one first.
 
-use crate::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 /// The properties of a segment that determine its retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

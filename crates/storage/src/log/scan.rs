@@ -4,12 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::records::batch::{
+use ottla_records::batch::{
     BatchError, BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2,
 };
-use crate::records::crc::Crc32c;
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::OnMiss;
+use ottla_records::crc::Crc32c;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::OnMiss;
 
 /// Number of bytes per read for headers only.
 const HEADERS_PAGE: usize = 4096;

@@ -4,14 +4,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{
+    Disk, DiskFile, read_small_file, replace_file, replace_file_unsynced,
+};
+use ottla_system::sys::windows_disk::is_held;
+use ottla_types::{LeaderEpoch, Offset, SortedMap, TopicId};
+
 use super::checkpoint_text::{decode_partition_metadata, encode_partition_metadata};
 use super::epochs::Epochs;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_file};
 use super::files::Folder;
 use super::{Log, snapshot};
-use crate::sys::disk::{Disk, DiskFile, read_small_file, replace_file, replace_file_unsynced};
-use crate::sys::windows_disk::is_held;
-use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// Maximum size of these files.
 const SIZE_LIMIT: usize = 64 << 20;

@@ -14,8 +14,8 @@
 //! Of a producer's recent batches, they contain only the last one.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use crate::records::crc::crc32c;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Sort as _, Timestamp};
+use ottla_records::crc::crc32c;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Sort as _, Timestamp};
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;

@@ -10,10 +10,11 @@
 
 use std::sync::Arc;
 
+use ottla_types::Offset;
+
 use super::Log;
 use super::files::Folder;
 use super::segment::Segment;
-use crate::types::Offset;
 
 /// The state of a log on which a job relies. Appends and rolls do not change it.
 #[derive(Clone, Debug)]

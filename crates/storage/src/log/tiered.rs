@@ -13,6 +13,12 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_records::batch::MAGIC_V2;
+use ottla_system::sys::disk::{DiskFile, read_small_file, replace_file};
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Timestamp};
+
 use super::damage::check::{SegmentCheck, unless_damaged};
 use super::damage::epochs::EpochVote;
 use super::epochs::Epochs;
@@ -24,11 +30,6 @@ use super::recovery::replay_segment;
 use super::segment::Segment;
 use super::snapshot::{self, SnapshotEntry};
 use super::{Log, LogError};
-use crate::records::batch::MAGIC_V2;
-use crate::sys::disk::{DiskFile, read_small_file, replace_file};
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::types::{Offset, Timestamp};
 
 /// Maximum size of an index that is uploaded; the manifest has no larger numbers.
 const MAX_INDEX_BYTES: usize = i32::MAX as usize;

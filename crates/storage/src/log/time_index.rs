@@ -8,11 +8,12 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::{Offset, Timestamp};
+
 use super::entry_file::{EntryFile, IndexEntry};
 use super::file_names::FileKind;
 use super::files::{FileSlot, Folder};
-use crate::sys::page_cache::OnMiss;
-use crate::types::{Offset, Timestamp};
 
 /// Bytes of an entry.
 pub const ENTRY_LEN: u64 = 12;
@@ -154,9 +155,10 @@ impl TimeIndex {
 mod tests {
     use std::path::Path;
 
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
     use crate::log::files::testing::folder;
-    use crate::sys::memory_disk::MemoryDisk;
 
     #[test]
     fn keeps_increasing_timestamps_and_finds_the_previous_one() {

@@ -6,16 +6,17 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_records::batch::{BatchHeader, BatchView};
+use ottla_records::compression::{Codec, stored_records};
+use ottla_records::old_batches::in_format_2;
+use ottla_records::record::Records;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::{CacheMiss, OnMiss};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
+
 use super::scan::{HeaderScan, damaged};
 use super::segment::Segment;
 use super::{FileSlice, Log, LogError, Ticket};
-use crate::records::batch::{BatchHeader, BatchView};
-use crate::records::compression::{Codec, stored_records};
-use crate::records::old_batches::in_format_2;
-use crate::records::record::Records;
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The offset that ListOffsets requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -288,9 +289,10 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
+    use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+    use ottla_records::down_conversion::DownConverter;
+
     use super::*;
-    use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-    use crate::records::down_conversion::DownConverter;
 
     #[test]
     fn a_message_of_format_1_is_found_by_its_time() {

@@ -2,6 +2,10 @@
 
 use std::io;
 
+use ottla_system::sys::page_cache::{CacheMiss, OnMiss};
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{Offset, Timestamp};
+
 use super::damage::{Damage, Trust};
 use super::file_names::Phase;
 use super::recovery::replay_segment;
@@ -10,9 +14,6 @@ use super::retention::{
 };
 use super::segment::Segment;
 use super::{Log, LogError, LogKind, TieringConfig};
-use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::sys::removal::{Finding, Order};
-use crate::types::{Offset, Timestamp};
 
 /// Time until the removal of deleted files is tried again.
 pub const REMOVAL_RETRY_MS: i64 = 60_000;

@@ -10,12 +10,13 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, ProducerId, Sort as _};
+
 use super::file_names::FileKind;
 use super::files::{FileSlot, Folder};
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::types::{Offset, ProducerId, Sort as _};
 
 /// Length of an entry.
 pub const ENTRY_LEN: usize = 34;
@@ -264,10 +265,11 @@ impl TransactionIndex {
 mod tests {
     use std::path::Path;
 
+    use ottla_system::sys::disk::{Disk as _, Open};
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
     use crate::log::files::testing::folder;
-    use crate::sys::disk::{Disk as _, Open};
-    use crate::sys::memory_disk::MemoryDisk;
 
     fn aborted(producer: i64, first: i64, last: i64, stable: i64) -> AbortedTransaction {
         AbortedTransaction {

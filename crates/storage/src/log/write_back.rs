@@ -25,13 +25,14 @@
 
 use std::io;
 
+use ottla_types::Offset;
+
 use super::damage::check::unless_damaged;
 use super::flush::Flush;
 use super::loading::Loader;
 use super::producer_files::read_snapshot;
 use super::producers::ProducerEntry;
 use super::{Log, LogError, LogKind};
-use crate::types::Offset;
 
 /// A snapshot costs several syncs, so only one of so many steps takes one.
 const STEPS_PER_SNAPSHOT: u64 = 8;

@@ -10,16 +10,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_system::sys::disk::{Open, is_busy};
+use ottla_system::sys::predecessor::retry_while;
+use ottla_system::sys::removal::{Finding, set_aside};
+use ottla_system::sys::windows_disk::is_held;
+use ottla_types::{Timestamp, TopicId, TopicPartition};
+
 use super::directory::LogDirectory;
 use super::{DeletedDirectory, LogStore};
 use crate::log::LogError;
 use crate::log::checkpoint_text::encode_partition_metadata;
 use crate::log::file_names::PARTITION_METADATA;
-use crate::sys::disk::{Open, is_busy};
-use crate::sys::predecessor::retry_while;
-use crate::sys::removal::{Finding, set_aside};
-use crate::sys::windows_disk::is_held;
-use crate::types::{Timestamp, TopicId, TopicPartition};
 
 /// The rename that takes the folder of a log out of use.
 pub(super) struct Rename {

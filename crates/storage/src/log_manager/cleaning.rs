@@ -2,6 +2,10 @@
 
 use std::io;
 
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::windows_disk::is_held;
+use ottla_types::TopicPartition;
+
 use super::LogStore;
 use crate::log::LogMarks;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
@@ -10,9 +14,6 @@ use crate::log::compaction::plan::Candidate;
 use crate::log::damage::Trust;
 use crate::log::damage::check::check_segment;
 use crate::log::segment::Segment;
-use crate::sys::removal::Order;
-use crate::sys::windows_disk::is_held;
-use crate::types::TopicPartition;
 
 impl LogStore {
     /// Compacts the log with the largest dirty part; false if none is dirty enough.

@@ -3,15 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_system::sys::disk::is_busy;
+use ottla_system::sys::predecessor::retry_while;
+use ottla_system::sys::removal;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{Timestamp, TopicPartition};
+
 use super::busy_folders::Rename;
 use super::directory::LogDirectory;
 use super::{Hosted, LogStore, Owner};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogConfig, LogError};
-use crate::sys::disk::is_busy;
-use crate::sys::predecessor::retry_while;
-use crate::sys::removal::{self, Finding, Order};
-use crate::types::{Timestamp, TopicPartition};
 
 impl LogStore {
     /// Deletes logs. Their directories are renamed as soon as they are not busy, and removed after

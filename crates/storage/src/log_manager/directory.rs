@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_system::sys::disk::{Disk, DiskLock, is_transient, read_small_file, replace_file};
+use ottla_system::sys::removal::Order;
+use ottla_types::{DirectoryId, Offset, SortedMap, TopicPartition};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -15,9 +18,6 @@ use crate::log::file_names::{
 };
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
-use crate::sys::disk::{Disk, DiskLock, is_transient, read_small_file, replace_file};
-use crate::sys::removal::Order;
-use crate::types::{DirectoryId, Offset, SortedMap, TopicPartition};
 
 /// Maximum size of a checkpoint file.
 const SIZE_LIMIT: usize = 256 << 20;

@@ -6,16 +6,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{Disk, is_busy, read_small_file};
+use ottla_system::sys::predecessor::retry_while;
+use ottla_system::sys::removal::Finding;
+use ottla_types::directory::{LOST, UNASSIGNED, is_reserved};
+use ottla_types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
+
 use super::LogStore;
 use super::directory::LogDirectory;
 use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
 use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
-use crate::sys::disk::{Disk, is_busy, read_small_file};
-use crate::sys::predecessor::retry_while;
-use crate::sys::removal::Finding;
-use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
-use crate::types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
 
 /// `partition.metadata` has two short lines.
 const MAX_METADATA_BYTES: usize = 1024;

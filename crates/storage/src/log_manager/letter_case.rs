@@ -1,10 +1,11 @@
 //! Topics whose names differ only in case, on a file system that ignores case, as macOS's does by
 //! default. Their logs would share a directory, so the second one is refused until the first is gone.
 
+use ottla_types::TopicPartition;
+
 use super::LogStore;
 use super::directory::LogDirectory;
 use crate::log::LogError;
-use crate::types::TopicPartition;
 
 impl LogStore {
     /// Fails if the path of this log leads to another one; the directory stays online. The topic id

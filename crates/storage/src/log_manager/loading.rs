@@ -3,6 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_system::sys::disk::Entry;
+use ottla_system::sys::hash::HashSet;
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::tasks::spawn_scoped;
+use ottla_system::sys::windows_disk::{is_held, is_unlinked};
+use ottla_types::{
+    DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
+};
 use parking_lot::Mutex;
 
 use super::directory::{LogDirectory, Offsets};
@@ -16,14 +24,6 @@ use crate::log::file_names::{
     REMOTE_LOG_INDEX_CACHE, SegmentFile,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
-use crate::sys::disk::Entry;
-use crate::sys::hash::HashSet;
-use crate::sys::removal::Order;
-use crate::sys::tasks::spawn_scoped;
-use crate::sys::windows_disk::{is_held, is_unlinked};
-use crate::types::{
-    DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
-};
 
 /// Returns the settings of a topic's logs.
 pub type ConfigOf<'c> = dyn Fn(&str) -> Arc<LogConfig> + Sync + 'c;
@@ -410,7 +410,7 @@ fn forget_superseded_recovery_points(
 }
 
 fn check_duplicates(lists: &[(&Arc<LogDirectory>, DirectoryContents)]) -> Result<(), StoreError> {
-    let mut seen = crate::sys::hash::HashMap::default();
+    let mut seen = ottla_system::sys::hash::HashMap::default();
     for (directory, found) in lists {
         let current = found.current.iter().map(|name| (name, name.to_string(), false));
         let futures = found.futures.iter().map(|(name, path)| (name, path.clone(), true));

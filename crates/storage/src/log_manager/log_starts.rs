@@ -8,11 +8,12 @@
 use std::io;
 use std::path::Path;
 
+use ottla_system::sys::disk::Disk;
+use ottla_types::{Offset, TopicPartition};
+
 use super::directory::{Offsets, read_offsets};
 use crate::log::file_names::{LOG_START_CHECKPOINT, LOG_START_COPY};
 use crate::log::stored_epochs_start;
-use crate::sys::disk::Disk;
-use crate::types::{Offset, TopicPartition};
 
 /// Lowers the `starts` of a log directory to what another file confirms. Returns the logs whose start
 /// was lowered, each with a message.

@@ -5,6 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_system::sys::disk::is_exhaustion;
+use ottla_system::sys::page_cache::CacheMisses;
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::tasks::{between_steps, spawn_scoped};
+use ottla_types::{Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
 use super::directory::LogDirectory;
@@ -13,11 +18,6 @@ use crate::log::damage::check::check_segment;
 use crate::log::flush::Flush;
 use crate::log::pending_jobs::PeriodicJob;
 use crate::log::{Log, LogError, LogMarks, REMOVAL_RETRY_MS};
-use crate::sys::disk::is_exhaustion;
-use crate::sys::page_cache::CacheMisses;
-use crate::sys::removal::Order;
-use crate::sys::tasks::{between_steps, spawn_scoped};
-use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// Up to this number, logs are synced one by one on shutdown; otherwise the whole volume is synced.
 const SYNCED_ONE_BY_ONE: usize = 16;

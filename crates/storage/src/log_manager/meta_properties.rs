@@ -6,10 +6,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_system::properties;
+use ottla_system::sys::disk::{Disk, read_small_file, replace_file};
+use ottla_types::{BrokerId, DirectoryId, SortedMap, parse_uuid, uuid_text};
+
 use crate::log::file_names::META_PROPERTIES;
-use crate::properties;
-use crate::sys::disk::{Disk, read_small_file, replace_file};
-use crate::types::{BrokerId, DirectoryId, SortedMap, parse_uuid, uuid_text};
 
 /// The file's contents, version 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -29,12 +29,16 @@ mod tests;
 pub mod unused;
 pub mod verify;
 
-use crate::sys::hash::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::hash::{HashMap, HashSet};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -43,15 +47,9 @@ use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
 pub use self::moving::{FutureLog, may_move};
-use crate::log::file_names::META_PROPERTIES;
-use crate::log::file_names::{LOCK, METADATA_LOG};
+use crate::log::file_names::{LOCK, META_PROPERTIES, METADATA_LOG};
 use crate::log::files::OpenFiles;
-use crate::log::reserve;
-use crate::log::{Log, LogConfig, LogError, LogKind, LogMarks, LogOptions};
-use crate::sys::clock::Clock;
-use crate::sys::disk::Disk;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
+use crate::log::{Log, LogConfig, LogError, LogKind, LogMarks, LogOptions, reserve};
 
 /// Directory ids below this one do not identify a directory (KIP-858).
 const RESERVED_IDS: u128 = 100;

@@ -18,6 +18,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::is_busy;
+use ottla_system::sys::predecessor::retry_while;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{DirectoryId, Offset, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::LogStore;
@@ -25,10 +29,6 @@ use super::directory::LogDirectory;
 use super::loading::TopicOf;
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogError, LogOptions, copy_side_files};
-use crate::sys::disk::is_busy;
-use crate::sys::predecessor::retry_while;
-use crate::sys::removal::{Finding, Order};
-use crate::types::{DirectoryId, Offset, TopicPartition};
 
 /// Maximum number of requested directories for logs that do not exist yet. Above it a new log is
 /// placed as usual.

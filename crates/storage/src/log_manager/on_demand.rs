@@ -1,10 +1,11 @@
 //! Retention, compaction and removal before their time. They block, and can run on any thread.
 
+use ottla_types::{Timestamp, TopicPartition};
+
 use super::LogStore;
 use crate::log::compaction::cleaner::{CleanerLimits, Pace};
 use crate::log::compaction::plan::Candidate;
 use crate::log::{Log, LogError};
-use crate::types::{Timestamp, TopicPartition};
 
 /// A compaction for which somebody waits is not throttled.
 struct FullSpeed;

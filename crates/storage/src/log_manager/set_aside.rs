@@ -4,6 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_records::batch::{LOG_OVERHEAD, MAGIC_V2};
+use ottla_system::sys::disk::{Disk, Open, is_busy, read_small_file, replace_file};
+use ottla_system::sys::predecessor::retry_while;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::{DAMAGED_SUFFIX, Finding, Order, copy, set_aside};
+use ottla_types::{LeaderEpoch, Offset, Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
+
 use super::directory::read_offsets;
 use super::duplicates::{size_of_records, topic_id_in};
 use crate::log::checkpoint_text::{encode_offsets, encode_partition_metadata};
@@ -15,12 +22,6 @@ use crate::log::file_names::{
     LOG_START_CHECKPOINT, PARTITION_METADATA, PartitionDirectory, RECOVERY_POINT_CHECKPOINT,
     SegmentFile,
 };
-use crate::records::batch::{LOG_OVERHEAD, MAGIC_V2};
-use crate::sys::disk::{Disk, Open, is_busy, read_small_file, replace_file};
-use crate::sys::predecessor::retry_while;
-use crate::sys::random::Random;
-use crate::sys::removal::{DAMAGED_SUFFIX, Finding, Order, copy, set_aside};
-use crate::types::{LeaderEpoch, Offset, Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
 
 /// The extension of a broker's note about the remote segments that it has set aside for a partition. The
 /// text is `TOPIC PARTITION BYTES`. Kafka ignores such files.

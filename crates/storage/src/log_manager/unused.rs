@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use ottla_system::sys::disk::Disk;
+
 use crate::log::file_names::{METADATA_LOG, REMOTE_LOG_INDEX_CACHE, SegmentFile};
-use crate::sys::disk::Disk;
 
 /// Refuses to format a directory with the folders of others: the broker would take `photos-2024` for a
 /// stray partition, and rename it. Logs may stay if the node knows their cluster.

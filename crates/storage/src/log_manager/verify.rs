@@ -4,6 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::Disk;
+use ottla_types::{Offset, Sort as _};
+
 use super::directory::{Offsets, read_offsets};
 use crate::log::damage::offline::{Checkpointed, OfflineReport, check_folder};
 use crate::log::file_names::{
@@ -11,8 +14,6 @@ use crate::log::file_names::{
     LOG_START_CHECKPOINT, METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT,
 };
 use crate::log::files::OpenFiles;
-use crate::sys::disk::Disk;
-use crate::types::{Offset, Sort as _};
 
 /// Enough for the files of one segment and its copy.
 const OPEN_FILES: usize = 8;

@@ -4,11 +4,12 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::{DiskFile, Open};
+use ottla_system::sys::object_store::ObjectStore;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::sys::removal::Order;
+
 use super::parse;
-use crate::sys::disk::{DiskFile, Open};
-use crate::sys::object_store::ObjectStore;
-use crate::sys::real_disk::RealDisk;
-use crate::sys::removal::Order;
 
 /// No folder of Windows can have a wildcard in its name.
 const ODD_PREFIX: &str = if cfg!(windows) { "a+b%20&é#~/c-" } else { "a+b%20&é#?*~/c-" };

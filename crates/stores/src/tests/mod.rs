@@ -6,11 +6,12 @@ mod servers;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use ottla_system::sys::disk::Open;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_system::sys::removal::Order;
+
 use super::StoreSettings;
-use crate::sys::disk::Open;
-use crate::sys::random::Random;
-use crate::sys::real_disk::RealDisk;
-use crate::sys::removal::Order;
 
 /// The plugin's settings are separated by spaces.
 fn parse(url: &str, plugin: &str) -> Result<StoreSettings, String> {

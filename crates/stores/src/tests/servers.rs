@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_system::sys::object_store::ObjectStore;
+use ottla_system::sys::removal::Order;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::contract::file_of;
 use super::parse;
-use crate::sys::object_store::ObjectStore;
-use crate::sys::removal::Order;
 
 /// A URL and the plugin's keys, in which `@` stands for the server.
 type Client<'a> = (&'a str, &'a str);

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ottla_types::Timestamp;
 #[cfg(any(test, feature = "testing"))]
 use parking_lot::Mutex;
-
-use crate::types::Timestamp;
 
 /// A clock, shared by everything that needs timestamps or timeouts.
 pub trait Clock: Send + Sync + Debug + 'static {

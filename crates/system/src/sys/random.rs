@@ -3,12 +3,11 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use ottla_types::is_ordinary_uuid;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use uuid::Uuid;
-
-use crate::types::is_ordinary_uuid;
 
 /// A random number generator, shared between threads.
 #[derive(Clone, Debug)]

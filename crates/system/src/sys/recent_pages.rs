@@ -13,10 +13,10 @@ use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use ottla_types::SortedMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::os::FileId;
-use crate::types::SortedMap;
 
 /// The smallest page size of the supported systems.
 const PAGE_BYTES: u64 = 4096;

@@ -5,8 +5,9 @@
 
 use std::ops::Range;
 
+use ottla_types::Offset;
+
 use crate::record::RemoteSegment;
-use crate::types::Offset;
 
 /// The size at which a chunk ends at the next entry of the index.
 pub const CHUNK_BYTES: u64 = 3 << 19;

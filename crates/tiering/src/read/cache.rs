@@ -7,18 +7,18 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_storage::log::AbortedTransaction;
+use ottla_system::sys::watch;
+use ottla_types::{Offset, SortedMap, Timestamp};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::boundaries::{Boundaries, Boundary};
 use super::chunk::Chunk;
 use super::{Download, RemoteError};
-use crate::log::AbortedTransaction;
 use crate::objects::Index;
 use crate::record::{PartitionId, RemoteSegment};
 use crate::stats::TopicStats;
-use crate::sys::watch;
-use crate::types::{Offset, SortedMap, Timestamp};
 
 /// Memory for indexes that were not used just now.
 const INDEX_BYTES: usize = 8 << 20;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use ottla_records::batch::BatchHeader;
+use ottla_storage::log::{FileSlice, LogSlice};
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::removal::Order;
+use ottla_types::Offset;
 use parking_lot::RwLock;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::verify::BatchEnd;
-use crate::log::{FileSlice, LogSlice};
-use crate::records::batch::BatchHeader;
-use crate::sys::disk::DiskFile;
-use crate::sys::removal::Order;
-use crate::types::Offset;
 
 pub struct Chunk {
     /// Responses keep a chunk alive, so its memory is free only when it is dropped or revoked.
@@ -56,7 +56,7 @@ impl Chunk {
         &self.batches[self.batches.partition_point(|batch| batch.next_offset <= offset)..]
     }
 
-    /// As [`Log::read`](crate::log::Log::read), and whether any of the batches is transactional.
+    /// As [`Log::read`](ottla_storage::log::Log::read), and whether any of the batches is transactional.
     pub fn slice(
         self: &Arc<Self>,
         (from, up_to): (Offset, Offset),

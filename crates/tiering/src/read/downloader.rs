@@ -8,6 +8,9 @@ use std::time::Duration;
 use std::{fmt, mem};
 
 use bytes::Bytes;
+use ottla_records::batch::{BatchHeader, HEADER_LEN};
+use ottla_system::sys::clock::{Clock, within};
+use ottla_system::sys::object_store::ObjectStore;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -19,9 +22,6 @@ use super::{Download, RemoteError, verify};
 use crate::limiter::{Limiter, Limits};
 use crate::objects::{Index, MAX_MANIFEST_BYTES, Object, index_range};
 use crate::record::{PartitionId, RemoteSegment};
-use crate::records::batch::{BatchHeader, HEADER_LEN};
-use crate::sys::clock::{Clock, within};
-use crate::sys::object_store::ObjectStore;
 
 /// Maximum size of a batch or an index that is downloaded, unless the buffer is larger.
 const MAX_ITEM_BYTES: u64 = 128 << 20;

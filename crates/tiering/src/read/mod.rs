@@ -16,6 +16,10 @@ mod verify;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_storage::log::{AbortedTransaction, LogSlice};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::watch;
+use ottla_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 
 use self::boundaries::{Boundaries, Boundary, MAX_CHUNK_BYTES};
@@ -23,13 +27,9 @@ use self::cache::{Item, Key, Part, Request};
 use self::chunk::Chunk;
 pub use self::downloader::{DownloadSettings, Downloader};
 use crate::history::{Extent, History};
-use crate::log::{AbortedTransaction, LogSlice};
 use crate::objects::Index;
 use crate::record::RemoteSegment;
 use crate::stats::TopicStats;
-use crate::sys::clock::sleep;
-use crate::sys::watch;
-use crate::types::{Offset, Timestamp};
 
 /// Number of chunks that are downloaded ahead of a reader that goes through a log.
 const CHUNKS_AHEAD: usize = 6;
@@ -134,7 +134,7 @@ pub struct RemoteLog {
 }
 
 impl RemoteLog {
-    /// As [`Log::read`](crate::log::Log::read), for an offset before `local_start`.
+    /// As [`Log::read`](ottla_storage::log::Log::read), for an offset before `local_start`.
     pub fn read(
         &self,
         (mut from, up_to): (Offset, Offset),

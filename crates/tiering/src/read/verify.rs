@@ -3,13 +3,14 @@
 //! The checksum of a batch covers neither its offset nor its epoch. The epoch must be the one in the
 //! segment's record. A wrong offset makes a batch overlap one of its neighbours.
 
+use ottla_records::batch::{BatchHeader, BatchView, MAGIC_V2};
+use ottla_storage::log::AbortedTransaction;
+use ottla_storage::log::txn_index::ENTRY_LEN;
+use ottla_types::{Offset, Timestamp};
+
 use super::boundaries::Boundary;
-use crate::log::AbortedTransaction;
-use crate::log::txn_index::ENTRY_LEN;
 use crate::objects::IndexChecksums;
 use crate::record::RemoteSegment;
-use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
-use crate::types::{Offset, Timestamp};
 
 /// Maximum number of entries of a time index that are kept.
 const TIME_ENTRIES: usize = 2048;

@@ -1,11 +1,12 @@
 //! Records and manifests, also damaged ones.
 
+use ottla_system::sys::random::Random;
+use ottla_types::parse_uuid;
+
 use super::*;
 use crate::history::{History, recover_epochs};
 use crate::objects::{Index, index_range, manifest};
 use crate::record::UnreadableRecord;
-use crate::sys::random::Random;
-use crate::types::parse_uuid;
 
 fn damaged(bytes: &[u8], random: &Random) -> Vec<u8> {
     let mut bytes = bytes.to_vec();

@@ -4,13 +4,13 @@ mod formats;
 mod plans;
 mod reads;
 
+use ottla_storage::log::epochs::Epochs;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
 use crate::history::LogOutline;
-use crate::log::epochs::Epochs;
 use crate::record::{Event, PartitionId, RemoteSegment, SegmentState};
 use crate::table::SegmentTable;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 fn epochs(starts: &[(i32, i64)]) -> Epochs {
     let mut epochs = Epochs::default();

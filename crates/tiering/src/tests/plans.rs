@@ -1,12 +1,13 @@
 //! Histories, and what is copied and deleted.
 
+use ottla_storage::log::{LogConfig, TieringConfig};
+use ottla_system::sys::removal::Finding;
+
 use super::*;
 use crate::history::{History, recover_epochs};
-use crate::log::{LogConfig, TieringConfig};
 use crate::plan::{self, LocalSegment};
 use crate::record::Change;
 use crate::record::SegmentState::{CopyFinished, CopyStarted, DeletionFinished, DeletionStarted};
-use crate::sys::removal::Finding;
 
 const TIERING: TieringConfig = TieringConfig {
     copies: true,

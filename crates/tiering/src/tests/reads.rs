@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::sys::clock::{TimerClock, sleep, within};
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::object_store::{ObjectStore, StoreCall};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
 
 use super::*;
 use crate::history::History;
 use crate::limiter::Limits;
 use crate::objects::manifest;
 use crate::read::{DownloadSettings, Downloader, RemoteError, RemoteLog, RemoteRead};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::{TimerClock, sleep, within};
-use crate::sys::disk::DiskFile;
-use crate::sys::object_store::{ObjectStore, StoreCall};
-use crate::sys::random::Random;
-use crate::sys::removal::Order;
 
 const BUFFER: usize = 8 << 20;
 

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_records::compression::Codec;
 use ottla_security::sasl::jaas::quote;
-
-use crate::types::{JavaTrim as _, SortedMap};
+use ottla_types::{JavaTrim as _, SortedMap};
 
 type Settings = BTreeMap<String, String>;
 
@@ -189,10 +188,10 @@ pub fn escape_backslashes(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use ottla_security::sasl::jaas::parse_entries;
+    use ottla_system::testing::fuzz::fuzz;
 
     use super::*;
     use crate::client_config::ClientConfig;
-    use crate::testing::fuzz::fuzz;
 
     fn config(file: &str) -> ClientConfig {
         ClientConfig::new(&crate::parse_properties(file))

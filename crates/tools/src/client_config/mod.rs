@@ -14,24 +14,25 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::librdkafka::Translated;
-use crate::client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
-use crate::client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
-use crate::client::share_consumer::ShareSettings;
-use crate::client::{Address, Client, ClientSettings};
-use crate::config::listeners::SecurityProtocol::{self, Plaintext, SaslPlaintext, SaslSsl, Ssl};
-use crate::config::listeners::parse_address;
-use crate::config::providers::resolve_properties;
-use crate::config::{Sources, java_options};
-use crate::dates::duration_millis;
-use crate::network::client::Security;
-use crate::progress::Messages;
-use crate::sys::clock::SystemClock;
-use crate::types::{JavaTrim as _, SortedMap, SortedSet};
-use crate::{Failure, Properties, Servers, variables, zookeeper};
+use ottla_client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
+use ottla_client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
+use ottla_client::share_consumer::ShareSettings;
+use ottla_client::{Address, Client, ClientSettings};
+use ottla_config::listeners::SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
+use ottla_config::listeners::{SecurityProtocol, parse_address};
+use ottla_config::providers::resolve_properties;
+use ottla_config::{Sources, java_options};
+use ottla_network::client::Security;
 use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
 use ottla_security::tls::{ClientTls, java_option, java_warnings};
+use ottla_system::sys::clock::SystemClock;
+use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
+
+use self::librdkafka::Translated;
+use crate::dates::duration_millis;
+use crate::progress::Messages;
+use crate::{Failure, Properties, Servers, variables, zookeeper};
 
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
 /// stand for the default, because a script with an unset variable must not reach another cluster.
@@ -431,7 +432,7 @@ impl ClientConfig {
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // `add-controller` takes the file of a node, where that node's keys do have an effect.
         let is_of_node = self.properties.contains_key("process.roles");
-        let unread = unread.filter(|key| !(is_of_node && crate::config::ignored::is_known(key)));
+        let unread = unread.filter(|key| !(is_of_node && ottla_config::ignored::is_known(key)));
         // A file that names a registry is shared with the tools that call it.
         let skips_registry = self.properties.contains_key(variables::REGISTRY_SETTING)
             && !read.contains(variables::REGISTRY_SETTING);

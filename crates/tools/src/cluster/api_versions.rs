@@ -1,12 +1,12 @@
 //! `kafka-broker-api-versions`: the APIs of each broker.
 
 use clap::Parser;
+use ottla_client::Client;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::{Api, ListenerKind};
+use ottla_protocol::messages::api_versions_response::ApiVersion;
+use ottla_types::SortedMap;
 
-use crate::client::Client;
-use crate::protocol::ErrorCode;
-use crate::protocol::apis::{Api, ListenerKind};
-use crate::protocol::messages::api_versions_response::ApiVersion;
-use crate::types::SortedMap;
 use crate::{Connect, Console, Failure, Given, Servers, Tool, client, set};
 
 /// The request timeout of Kafka's tool, which is short enough for a health check.

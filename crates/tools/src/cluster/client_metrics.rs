@@ -1,11 +1,11 @@
 //! `kafka-client-metrics`: which metrics brokers request from clients.
 
 use clap::Parser;
+use ottla_client::Client;
+use ottla_types::{SortedMap, uuid_text};
 use uuid::Uuid;
 
 use super::configs::{self, Resource};
-use crate::client::Client;
-use crate::types::{SortedMap, uuid_text};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Shows and changes subscriptions, which tell clients what metrics to send and how often.

@@ -3,26 +3,25 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-
-use crate::client::{Client, ClientError, check};
-use crate::config::holds_credentials;
-use crate::controller::invalid_name;
-use crate::protocol::messages::describe_configs_request::{
+use ottla_client::{Client, ClientError, check};
+use ottla_config::holds_credentials;
+use ottla_metadata::controller::invalid_name;
+use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
-use crate::protocol::messages::describe_configs_response::{
+use ottla_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse,
 };
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
-use crate::protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
-use crate::protocol::{ErrorCode, Message, Str};
-use crate::security::quotas;
-use crate::security::scram;
-use crate::types::{JavaTrim as _, Sort as _, SortedMap};
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
+use ottla_protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
+use ottla_protocol::{ErrorCode, Message, Str};
+use ottla_types::{JavaTrim as _, Sort as _, SortedMap};
+
+use crate::security::{quotas, scram};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties, zookeeper};
 
 const SET: i8 = 0;

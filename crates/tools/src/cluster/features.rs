@@ -3,15 +3,15 @@
 use std::io::Write;
 
 use clap::{Args, Parser, Subcommand};
+use ottla_client::{Client, check};
+use ottla_metadata::cluster::METADATA_VERSION;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_protocol::messages::update_features_response::UpdateFeaturesResponse;
+use ottla_types::{Sort as _, SortedMap};
 
 use super::release::{LATEST, highest_level, level_of_release, levels_of_features, name_of_level};
-use crate::client::{Client, check};
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use crate::protocol::messages::update_features_response::UpdateFeaturesResponse;
-use crate::types::{Sort as _, SortedMap};
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool};
-use ottla_metadata::cluster::METADATA_VERSION;
 
 /// Shows and changes the levels of a cluster's features, such as metadata.version.
 #[derive(Debug, Parser)]

@@ -1,15 +1,15 @@
 //! `kafka-log-dirs`: the log directories of brokers, and the size of the replicas in them.
 
 use clap::Parser;
-use serde::Serialize;
-
-use crate::client::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use crate::protocol::messages::describe_log_dirs_response::{
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsResponse, DescribeLogDirsResult,
 };
-use crate::types::{SortedSet, TopicPartition};
+use ottla_types::{SortedSet, TopicPartition};
+use serde::Serialize;
+
 use crate::{Connect, Console, Failure, Given, Tool, joined, numbers};
 
 /// Prints the brokers' log directories as JSON, with the size of each replica in them.

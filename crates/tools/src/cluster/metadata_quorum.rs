@@ -1,25 +1,25 @@
 //! `kafka-metadata-quorum`: the controllers that replicate the metadata log.
 
 use clap::{Parser, Subcommand};
-
-use crate::client::{Client, ClientError, check};
-use crate::config::{Config, Sources};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
-use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
-use crate::protocol::messages::describe_quorum_request::{
+use ottla_client::{Client, ClientError, check};
+use ottla_config::{Config, Sources};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
+use ottla_protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData as Asked, TopicData,
 };
-use crate::protocol::messages::describe_quorum_response::{
+use ottla_protocol::messages::describe_quorum_response::{
     DescribeQuorumResponse, Node, PartitionData, ReplicaState,
 };
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
-use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
-use crate::protocol::messages::unregister_controller_response::UnregisterControllerResponse;
-use crate::sys::real_disk::RealDisk;
-use crate::types::{parse_uuid, uuid_text};
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_protocol::messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_protocol::messages::unregister_controller_response::UnregisterControllerResponse;
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_types::{parse_uuid, uuid_text};
+
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool, lookup, read_properties, table};
 
 /// Shows the controllers that replicate the metadata log, and adds or removes voters.
@@ -181,7 +181,7 @@ impl Options {
         let directory = directory
             .directory_id
             .ok_or_else(|| Failure::Told(format!("No directory id found in {name}")))?;
-        let listener = |endpoint: &crate::config::listeners::Endpoint| Listener {
+        let listener = |endpoint: &ottla_config::listeners::Endpoint| Listener {
             name: endpoint.listener.as_str().into(),
             host: endpoint.host.as_deref().unwrap_or("localhost").into(),
             port: endpoint.port,

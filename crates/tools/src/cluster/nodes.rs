@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_protocol::messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_protocol::messages::unregister_controller_response::UnregisterControllerResponse;
 
 use super::api_versions;
-use crate::client::{Client, ClientError, check};
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
-use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
-use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
-use crate::protocol::messages::unregister_controller_response::UnregisterControllerResponse;
 use crate::{Console, Failure, Given, Servers, Syntax, Tool, client, read_properties};
 
 /// The Kafka cluster tool.

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 
 use clap::{Parser, Subcommand};
+use ottla_client::{Client, ClientError, transactions};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::describe_producers_response::ProducerState;
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
-use crate::client::{Client, ClientError, transactions};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::describe_producers_response::ProducerState;
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Connect, Console, Failure, Given, KAFKA_VERSION, Syntax, Tool, table};
 
 /// Shows transactions and their producers, and finds and aborts those that hang.

@@ -6,8 +6,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::types::SortedMap;
+use ottla_types::SortedMap;
 
 /// How Kafka Streams ends the names of its own topics.
 const ENDINGS: [&str; 4] = [

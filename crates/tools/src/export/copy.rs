@@ -5,18 +5,19 @@
 
 use std::ops::Range;
 
+use ottla_client::ClientError;
+use ottla_client::consumer::Tail;
+use ottla_client::fetch::Fetched;
+use ottla_client::producer::NewRecord;
+use ottla_protocol::ErrorCode;
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
+
 use super::plan::PartitionPlan;
 use super::staging::{StagedFile, Staging};
 use crate::Failure;
-use crate::client::ClientError;
-use crate::client::consumer::Tail;
-use crate::client::fetch::Fetched;
-use crate::client::producer::NewRecord;
 use crate::folder::MAX_LINE_BYTES;
-use crate::protocol::ErrorCode;
 use crate::records::json_lines;
 use crate::schemas::Part;
-use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 /// By topic.
 pub type Copies = SortedMap<String, TopicCopy>;

@@ -6,15 +6,16 @@
 use std::io::BufRead;
 use std::path::Path;
 
+use ottla_client::producer::NewRecord;
+use ottla_types::TopicPartition;
+
 use super::Export;
 use super::staging::StagedFile;
 use crate::Failure;
-use crate::client::producer::NewRecord;
 use crate::folder::{MAX_LINE_BYTES, RECORDS, Subjects, in_file};
 use crate::reader::{JsonRecord, SchemaField};
 use crate::records::json_lines;
 use crate::schemas::{Part, SchemasById};
-use crate::types::TopicPartition;
 
 /// The parts to decode, the best choice first.
 const CHOICES: [[bool; 2]; 3] = [[true, true], [false, true], [true, false]];
@@ -202,8 +203,9 @@ fn is_text(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
-    use crate::testing::fuzz::fuzz;
 
     const SCHEMAS: [(&str, &str); 3] = [
         (

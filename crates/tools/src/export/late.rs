@@ -6,11 +6,10 @@
 
 use std::ops::Range;
 
+use ottla_client::fetch::Fetched;
 use ottla_records::batch::batches;
 use ottla_records::control::EndTransactionMarker;
-
-use crate::client::fetch::Fetched;
-use crate::types::{Sort as _, SortedMap};
+use ottla_types::{Sort as _, SortedMap};
 
 /// So many offsets of a partition are searched. Behind a transaction that hangs there can be gigabytes.
 pub const MAX_OFFSETS: i64 = 100_000;

@@ -26,12 +26,12 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Parser;
+use ottla_client::{Client, ClientError};
+use ottla_config::seed;
 
 use self::selection::Selection;
 use self::staging::Staging;
-use crate::client::{Client, ClientError};
 use crate::client_config::ClientConfig;
-use crate::config::seed;
 use crate::escape::visible;
 use crate::folder::{INCOMPLETE, SCHEMAS, SELECTION, summary};
 use crate::pattern::Pattern;

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
+use ottla_client::leaders::Results;
+use ottla_client::offsets::LogOffsets;
+use ottla_client::sample::Sample;
+use ottla_types::{SortedSet, TopicPartition};
+
 use super::applications::{self, Applications, begins_with_id, is_stream_time};
 use super::offsets::{GroupOffsets, Groups};
 use super::records::Extents;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::client::leaders::Results;
-use crate::client::offsets::LogOffsets;
-use crate::client::sample::Sample;
 use crate::folder::offset_metadata::OffsetMetadata;
-use crate::types::{SortedSet, TopicPartition};
 
 /// Among many groups one is always committing, and most of them then only read a few records again.
 const USUAL_TRIES: usize = 8;
@@ -202,9 +203,10 @@ impl Movement {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::sample::GroupSample;
+
     use super::super::plan::Extent;
     use super::*;
-    use crate::client::sample::GroupSample;
 
     fn sample(input_end: i64, state_end: i64, offset: i64) -> Sample {
         let log = |topic, end| {

@@ -1,5 +1,7 @@
 //! Chooses the groups of an export, and writes their offsets.
 
+use ottla_types::{SortedMap, SortedSet};
+
 use super::Export;
 use super::applications::{begins_with_id, is_named_like_state};
 use super::moment::Moment;
@@ -10,7 +12,6 @@ use crate::folder::offset_metadata::OffsetMetadata;
 use crate::folder::{OFFSET_METADATA, OFFSETS};
 use crate::groups::offsets_file;
 use crate::records::range::Offsets;
-use crate::types::{SortedMap, SortedSet};
 
 /// By group.
 pub type GroupOffsets = SortedMap<String, Offsets>;

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
-use crate::client::ClientError;
-use crate::client::leaders::Results;
-use crate::client::offsets::LogOffsets;
-use crate::protocol::ErrorCode;
+use ottla_client::ClientError;
+use ottla_client::leaders::Results;
+use ottla_client::offsets::LogOffsets;
+use ottla_protocol::ErrorCode;
+use ottla_types::TopicPartition;
+
 use crate::records::range::result_of;
-use crate::types::TopicPartition;
 
 /// Which records of each partition are taken.
 #[derive(Clone, Copy)]

@@ -1,5 +1,11 @@
 //! Copies the records of an export's plan. All partitions are read together.
 
+use ottla_client::ClientError;
+use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
+use ottla_client::offsets::list_offsets;
+use ottla_protocol::ErrorCode;
+use ottla_types::{SortedMap, SortedSet};
+
 use super::copy::{Copies, PartitionCopy, TopicCopy};
 use super::late::{self, LateRecords};
 use super::moment::Moment;
@@ -8,14 +14,9 @@ use super::plan::{Extent, PartitionPlan};
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::client::ClientError;
-use crate::client::consumer::{FetchSettings, RangeReader, Reset};
-use crate::client::offsets::list_offsets;
 use crate::folder::RECORDS;
 use crate::folder::names::FileNames;
-use crate::protocol::ErrorCode;
 use crate::records::range::{Offsets, warn_of_open_transaction};
-use crate::types::{SortedMap, SortedSet};
 
 /// The topics of which any records are wanted.
 pub type Extents = SortedMap<String, Extent>;

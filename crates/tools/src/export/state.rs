@@ -1,5 +1,9 @@
 //! Leaves out the state and the group of each application that an export cannot take whole.
 
+use ottla_client::offsets::log_offsets;
+use ottla_client::sample::Sample;
+use ottla_types::TopicPartition;
+
 use super::applications::{Applications, Lack, is_named_like_state};
 use super::copy::{Copies, PartitionCopy};
 use super::moment::Moment;
@@ -8,10 +12,7 @@ use super::records::Extents;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::client::offsets::log_offsets;
-use crate::client::sample::Sample;
 use crate::records::range::Offsets;
-use crate::types::TopicPartition;
 
 impl Export<'_> {
     /// Decides by the options, before anything is copied. Returns the applications that may come whole.

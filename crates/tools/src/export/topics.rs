@@ -2,15 +2,16 @@
 
 use std::fmt::Write as _;
 
+use ottla_client::{ClientError, check};
+use ottla_config::{Scope, Value, table};
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
+
 use super::{Export, listed, pattern};
 use crate::Failure;
-use crate::client::{ClientError, check};
 use crate::cluster::configs::{Entry, Resource, describe_each};
-use crate::config::{Scope, Value, table};
 use crate::folder::TOPICS;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::text_file::read_text;
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
 const HEADING: &str =
     "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::producer::{Batch, NewRecord};
 use ottla_records::batch::batches;
 use ottla_records::compression::{Codec, Compression};
+use ottla_types::{Sort as _, Timestamp, TopicPartition};
 
-use crate::client::producer::{Batch, NewRecord};
 use crate::groups::offsets_file::Row;
-use crate::types::{Sort as _, Timestamp, TopicPartition};
 
 /// A batch ends at this size. A consumer gets whole batches, whatever it asks for.
 const BATCH_BYTES: usize = 32 << 10;

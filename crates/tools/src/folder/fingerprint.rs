@@ -9,12 +9,12 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
 use crc_fast::{CrcAlgorithm, Digest};
+use ottla_config::seed::listed;
+use ottla_types::{Sort as _, SortedMap};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::{Folder, Result, in_file, names};
-use crate::config::seed::listed;
-use crate::types::{Sort as _, SortedMap};
 
 /// The name of each part in the stored text, and in a message.
 const PARTS: [(&str, &str); 4] = [
@@ -177,8 +177,9 @@ impl Fingerprint {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::table;
+
     use super::*;
-    use crate::config::table;
 
     const USER: &str = "{\"type\": \"record\", \"name\": \"U\",\n\"fields\": []}\n";
     const FILES: [(&str, &str); 9] = [

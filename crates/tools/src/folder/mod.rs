@@ -21,7 +21,10 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
+use ottla_config::definition::Table;
+pub(crate) use ottla_config::seed::{SCHEMAS, SUBJECTS};
 use ottla_schemas::json::Node;
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -31,12 +34,9 @@ pub use self::records::Sink;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;
 use self::used_ids::UsedIds;
-use crate::config::definition::Table;
-pub(crate) use crate::config::seed::{SCHEMAS, SUBJECTS};
 use crate::groups::offsets_file;
 use crate::reader::{Item, Layout, ReadError, Reader};
 use crate::text_file::decoded;
-use crate::types::{Sort as _, SortedMap, SortedSet};
 
 pub(crate) const TOPICS: &str = "topics.txt";
 pub(crate) const RECORDS: &str = "records";

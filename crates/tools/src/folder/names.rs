@@ -2,9 +2,8 @@
 
 use std::fmt::Write as _;
 
+use ottla_types::{SortedMap, SortedSet};
 use percent_encoding::percent_decode_str;
-
-use crate::types::{SortedMap, SortedSet};
 
 /// Windows has no files with these names, whatever their ending. Some take a digit.
 const DEVICES: [&str; 6] = ["aux", "con", "nul", "prn", "com", "lpt"];

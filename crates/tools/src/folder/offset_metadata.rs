@@ -3,10 +3,10 @@
 //!
 //! It is not in `offsets.csv`, which has the columns that `kafka-consumer-groups` reads.
 
+use ottla_types::SortedSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Folder, OFFSET_METADATA, OFFSETS, Result, Topic, at_line, parse_object, read_objects};
-use crate::types::SortedSet;
 
 /// A line of the file.
 #[derive(Debug, Deserialize, Serialize)]

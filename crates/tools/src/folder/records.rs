@@ -11,15 +11,16 @@
 
 use std::path::Path;
 
+use ottla_client::partitioner::partition_of;
+use ottla_client::producer::NewRecord;
+use ottla_types::Timestamp;
+
 use super::chunks::{Chunk, Chunker, Target};
 use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
-use crate::client::partitioner::partition_of;
-use crate::client::producer::NewRecord;
 use crate::reader::{Form, JsonRecord, OrderCheck};
 use crate::records::record_sender::LIKELY_SECONDS;
 use crate::records::topic_options::check_partition;
 use crate::schemas::{Encoder, Part, SchemasById};
-use crate::types::Timestamp;
 
 const GOES_BACK: &str = "the offset is below an earlier one of its partition, so a group may read \
                          other records than in the source. Remove `offset` from lines that change their partition";

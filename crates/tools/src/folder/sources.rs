@@ -8,9 +8,10 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use ottla_system::sys::os::files;
+use ottla_types::{SortedMap, Timestamp};
+
 use super::{Folder, Topic};
-use crate::sys::os::files;
-use crate::types::{SortedMap, Timestamp};
 
 /// Two changes within one tick of a file system's clock get the same time, so a younger file proves nothing.
 const TICK: Duration = Duration::from_millis(50);

@@ -9,6 +9,7 @@ use ottla_registry::Draft;
 use ottla_schemas::Format;
 use ottla_schemas::json::Node;
 use ottla_schemas::project::outline;
+use ottla_types::{SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -19,7 +20,6 @@ use super::{
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
 use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
-use crate::types::{SortedMap, SortedSet};
 
 const ENDINGS: [(&str, Format); 3] =
     [("avsc", Format::Avro), ("proto", Format::Protobuf), ("json", Format::Json)];

@@ -1,14 +1,14 @@
 //! Folders as people write them, and as a release has exported one.
 
+use ottla_config::table;
 use ottla_records::batch::batches;
 use ottla_records::record::Records;
+use ottla_system::sys::random::Random;
+use ottla_types::Timestamp;
 
 use super::names::{FileNames, decoded};
 use super::subjects::as_file;
 use super::*;
-use crate::config::table;
-use crate::sys::random::Random;
-use crate::types::Timestamp;
 
 const USER: &str = r#"{"type":"record","name":"User","fields":[{"name":"name","type":"string"}]}"#;
 const TWO_MESSAGES: &str =

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_config::Scope;
+use ottla_config::definition::Table;
+use ottla_config::nearest::nearest;
+use ottla_config::topics_at_start::{TopicAtStart, parse_lines};
+use ottla_metadata::controller::invalid_name;
+use ottla_types::SortedMap;
+
 use super::{Result, at_line, in_file, read_text};
-use crate::config::Scope;
-use crate::config::definition::Table;
-use crate::config::nearest::nearest;
-use crate::config::topics_at_start::{TopicAtStart, parse_lines};
-use crate::controller::invalid_name;
 use crate::groups::offsets_file::Row;
-use crate::types::SortedMap;
 
 /// Their settings can be Kafka's with this in front, which would look like a spelling mistake.
 const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];
@@ -88,7 +89,7 @@ fn is_known(table: &Table, key: &str, value: &str) -> Result<bool> {
         return definition.parse(value).map(|_| true).map_err(|invalid| invalid.message);
     }
     let is_foreign = VENDORS.iter().any(|it| key.starts_with(it))
-        || crate::config::kafka3::is_removed(Scope::Topic, key);
+        || ottla_config::kafka3::is_removed(Scope::Topic, key);
     match nearest(&key.to_ascii_lowercase(), table.of(Scope::Topic).map(|it| it.name)) {
         Some(meant) if !is_foreign => {
             Err(format!("there is no setting {key}; did you mean {meant}?"))

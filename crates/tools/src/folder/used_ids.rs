@@ -5,11 +5,12 @@
 
 use std::path::Path;
 
+use ottla_client::producer::NewRecord;
+use ottla_types::SortedMap;
+
 use super::{Folder, Result, SUBJECTS, Subjects, in_file, read_objects};
-use crate::client::producer::NewRecord;
 use crate::reader::JsonRecord;
 use crate::schemas::{Part, SchemaId};
-use crate::types::SortedMap;
 
 /// A block has more ids than a registry has memory for.
 const BLOCK_BITS: u32 = 20;

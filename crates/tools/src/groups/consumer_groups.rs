@@ -4,22 +4,17 @@
 //! with code 0. Only invalid options exit with 1. [`Spelling::Ottla`] has the usual rules.
 
 use clap::Parser;
+use ottla_client::groups::{GroupType, commit_each, committed_by_each, delete_each, describe_each};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_types::{SortedMap, SortedSet};
 
 use super::group_options::{
     GroupOptions, chosen, escape_names, exclude_each_other, print_error, require_one, usage,
 };
-use super::groups_delete_offsets;
-use super::groups_describe;
-use super::groups_reset;
 use super::groups_reset::{Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
-use super::json_output;
 use super::shared_lookups::SharedLookups;
-use crate::client::groups::{
-    GroupType, commit_each, committed_by_each, delete_each, describe_each,
-};
-use crate::client::{Client, ClientError};
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::{SortedMap, SortedSet};
+use super::{groups_delete_offsets, groups_describe, groups_reset, json_output};
 use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// Shows consumer groups with their members and lag, resets their offsets, or deletes them.

@@ -1,12 +1,12 @@
 //! What `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups` have in common.
 
 use clap::Args;
+use ottla_client::groups::{Group, GroupType, describe_as};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::json_output;
-use crate::client::groups::{Group, GroupType, describe_as};
-use crate::client::{Client, ClientError};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::table::{self, Column};
 use crate::{Connect, Console, Failure, Given, Servers, client, set};
 

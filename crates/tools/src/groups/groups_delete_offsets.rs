@@ -1,12 +1,13 @@
 //! `--delete-offsets` of `kafka-consumer-groups` and `kafka-streams-groups`.
 
+use ottla_client::groups::delete_offsets;
+use ottla_client::leaders::Results;
+use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
+use ottla_types::{SortedSet, TopicPartition};
+
 use super::group_options::print_error;
 use super::groups_reset;
-use crate::client::groups::delete_offsets;
-use crate::client::leaders::Results;
-use crate::client::{Client, ClientError};
-use crate::protocol::ErrorCode;
-use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Spelling};
 
 /// Deletes the offsets of topics, each given as `TOPIC` or `TOPIC:0,1,2`.

@@ -1,14 +1,15 @@
 //! What `kafka-consumer-groups --describe` prints.
 
-use super::group_options::{MISSING, cell, escape_members, print_error};
-use super::layout::{Layout, print_narrow};
-use crate::client::groups::{
+use ottla_client::groups::{
     Committed, Group, GroupMember, GroupResults, committed_by_each, describe_each,
 };
-use crate::client::leaders::{Results, without_leader};
-use crate::client::offsets::{LATEST, list_offsets};
-use crate::client::{Client, ClientError};
-use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+use ottla_client::leaders::{Results, without_leader};
+use ottla_client::offsets::{LATEST, list_offsets};
+use ottla_client::{Client, ClientError};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+
+use super::group_options::{MISSING, cell, escape_members, print_error};
+use super::layout::{Layout, print_narrow};
 use crate::{Console, Failure, Spelling};
 
 /// The groups by name. The first error ends the command.

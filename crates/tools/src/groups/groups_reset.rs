@@ -3,19 +3,19 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use ottla_client::groups::{Group, GroupType, committed};
+use ottla_client::leaders::without_leader;
+use ottla_client::offsets::{EARLIEST, LATEST};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use super::group_options::print_error;
 use super::offsets_file::{self, export};
 use super::shared_lookups::SharedLookups;
-use crate::client::groups::{Group, GroupType, committed};
-use crate::client::leaders::without_leader;
-use crate::client::offsets::{EARLIEST, LATEST};
-use crate::client::{Client, ClientError};
 use crate::dates::{duration_millis, timestamp_millis};
-use crate::protocol::ErrorCode;
 use crate::table::{self, Column};
 use crate::text_file::read_text;
-use crate::types::{Sort as _, SortedMap, TopicPartition};
 use crate::{Console, Failure, Spelling};
 
 /// Offsets of partitions.
@@ -174,7 +174,7 @@ pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>
     let metadata = client.retry(|client| client.metadata(Some(&[text])))?;
     let mut found = Vec::new();
     for topic in &metadata.topics {
-        crate::client::check(topic.error_code, None)?;
+        ottla_client::check(topic.error_code, None)?;
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         found.extend(indexes.map(|index| TopicPartition::new(text, index)));
     }

@@ -1,17 +1,17 @@
 //! `--json` for lists and descriptions, with the same fields for all types of group.
 
+use ottla_client::groups::{GroupMember, GroupType, describe_as, describe_each};
+use ottla_client::share_groups::start_offsets;
+use ottla_client::streams_groups::Tasks;
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_types::{Sort as _, SortedSet, TopicPartition};
 use serde_json::Value;
 
 use super::group_options::GroupOptions;
 use super::groups_describe::{Row, rows_of_each};
-use crate::client::groups::{GroupMember, GroupType, describe_as, describe_each};
-use crate::client::share_groups::start_offsets;
-use crate::client::streams_groups::Tasks;
-use crate::client::{Client, ClientError};
 use crate::json_output::{object, print};
 use crate::progress::Progress;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::{Sort as _, SortedSet, TopicPartition};
 use crate::{Console, Failure};
 
 /// Brokers send an empty text for what they do not know.

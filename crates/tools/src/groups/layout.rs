@@ -2,9 +2,10 @@
 
 use std::io::{self, IsTerminal as _};
 
+use ottla_types::SortedMap;
+
 use super::group_options::MISSING;
 use crate::table::{self, Column};
-use crate::types::SortedMap;
 use crate::{Console, Spelling};
 
 const WIDTH: usize = 100;

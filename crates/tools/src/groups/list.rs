@@ -1,10 +1,10 @@
 //! `kafka-groups`: lists groups of all types.
 
 use clap::Parser;
+use ottla_client::groups::GroupType;
 
 use super::group_options::escape_names;
 use super::json_output;
-use crate::client::groups::GroupType;
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Lists classic, consumer, share and streams groups together.

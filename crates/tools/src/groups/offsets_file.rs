@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::types::TopicPartition;
+use ottla_types::TopicPartition;
 
 pub struct Row {
     pub line: usize,

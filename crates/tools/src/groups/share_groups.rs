@@ -4,22 +4,21 @@
 //! with code 0. Invalid options exit with 1, and so does a reset of a group with members.
 
 use clap::Parser;
+use ottla_client::groups::{Group, GroupType, delete};
+use ottla_client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 
 use super::group_options::{
     GroupOptions, cell, check_deletion, escape_members, exclude_each_other, groups_of, print_error,
     require_one, usage,
 };
-use super::groups_describe;
 use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
-use super::json_output;
 use super::layout::Layout;
 use super::shared_lookups::SharedLookups;
-use crate::client::groups::{Group, GroupType, delete};
-use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
-use crate::client::{Client, ClientError};
-use crate::protocol::ErrorCode;
+use super::{groups_describe, json_output};
 use crate::table::{self, Column};
-use crate::types::{Sort as _, SortedMap, SortedSet};
 use crate::{Console, Failure, Given, Tool};
 
 /// Shows share groups with their members and lag, moves their start offsets, or deletes them.

@@ -2,11 +2,12 @@
 
 use std::cell::{OnceCell, RefCell};
 
+use ottla_client::leaders::{Results, with_leader};
+use ottla_client::offsets::list_offsets;
+use ottla_client::{Client, ClientError};
+use ottla_types::{SortedMap, SortedSet, Timestamp, TopicPartition};
+
 use super::groups_reset::Offsets;
-use crate::client::leaders::{Results, with_leader};
-use crate::client::offsets::list_offsets;
-use crate::client::{Client, ClientError};
-use crate::types::{SortedMap, SortedSet, Timestamp, TopicPartition};
 
 /// The default shares nothing.
 #[derive(Default)]

@@ -2,19 +2,20 @@
 
 use std::fmt::Write as _;
 
+use ottla_client::groups::{Group, committed};
+use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
+use ottla_client::streams_groups::{Tasks, describe};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::streams_group_describe_response::{
+    TopologyDescription, TopologyDescriptionNode,
+};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::SortedSet;
+
 use super::group_options::{GroupOptions, cell, escape_members, print_error};
 use super::groups_describe;
 use super::layout::Layout;
-use crate::client::groups::{Group, committed};
-use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
-use crate::client::streams_groups::{Tasks, describe};
-use crate::client::{Client, ClientError};
-use crate::protocol::messages::streams_group_describe_response::{
-    TopologyDescription, TopologyDescriptionNode,
-};
-use crate::protocol::{ErrorCode, Str};
 use crate::table::Column;
-use crate::types::SortedSet;
 use crate::{Console, Failure, Spelling, joined};
 
 /// Types of the nodes of a topology; the others are processors.
@@ -234,8 +235,9 @@ fn sorted<'n>(names: impl IntoIterator<Item = &'n Str>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::streams_group_describe_response::TopologyDescriptionSubtopology;
+
     use super::*;
-    use crate::protocol::messages::streams_group_describe_response::TopologyDescriptionSubtopology;
 
     #[test]
     fn nodes_are_printed_with_those_before_and_after_them() {

@@ -5,25 +5,23 @@
 //! or offset that cannot be deleted or reset is only printed.
 
 use clap::Parser;
+use ottla_client::groups::{GroupType, commit, delete, describe_as};
+use ottla_client::leaders::Results;
+use ottla_client::streams_groups::describe;
+use ottla_client::{Client, ClientError};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedSet, TopicPartition};
 
 use super::group_options::{
     Deletions, GroupOptions, check_deletion, exclude_each_other, groups_of, print_error,
     require_one, usage,
 };
-use super::groups_delete_offsets;
 use super::groups_reset::{
     self, Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS, committed_offsets,
 };
-use super::json_output;
 use super::shared_lookups::SharedLookups;
-use super::streams_describe;
-use crate::client::groups::{GroupType, commit, delete, describe_as};
-use crate::client::leaders::Results;
-use crate::client::streams_groups::describe;
-use crate::client::{Client, ClientError};
-use crate::protocol::{ErrorCode, Str};
+use super::{groups_delete_offsets, json_output, streams_describe};
 use crate::topics::manage as topics;
-use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Tool};
 
 /// Shows streams groups with their tasks and lag, resets their offsets, or deletes them.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::consumer::{Consumer, FetchSettings, Reset};
+use ottla_system::sys::random::Random;
 
-use crate::client::consumer::{Consumer, FetchSettings, Reset};
 use crate::client_config::ClientConfig;
 use crate::dates::DateFormat;
 use crate::records::console_consumer::topics;
-use crate::sys::random::Random;
 use crate::{Console, Failure, Given, Servers, Tool, lookup, pairs, read_properties, set};
 
 /// Reads a number of records, and prints how fast they came.

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::consumer::{Consumer, FetchSettings, Source};
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_client::{Client, check};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_system::sys::random::Random;
+use ottla_types::Sort as _;
 
-use crate::client::consumer::{Consumer, FetchSettings, Source};
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::client::{Client, check};
 use crate::client_config::ClientConfig;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::sys::random::Random;
-use crate::types::Sort as _;
 use crate::variables::UNNAMED_CONFIG;
 use crate::{Console, Failure, Given, Servers, Tool, read_properties, set};
 

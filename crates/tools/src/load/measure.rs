@@ -3,9 +3,8 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use ottla_client::Client;
 use serde::Serialize;
-
-use crate::client::Client;
 
 /// When records are due at a constant rate.
 #[derive(Clone, Copy, Debug)]

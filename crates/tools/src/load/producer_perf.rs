@@ -4,12 +4,12 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, ValueEnum};
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_system::sys::random::Random;
+use ottla_types::{Sort as _, uuid_text};
 
 use super::measure::Rate;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
-use crate::sys::random::Random;
-use crate::types::{Sort as _, uuid_text};
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };

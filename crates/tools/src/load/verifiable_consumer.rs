@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::Client;
+use ottla_client::consumer::{Consumer, Event, FetchSettings, Source};
+use ottla_client::fetch::Fetched;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 use serde::Serialize;
 
 use super::measure::print_event;
 use super::verifiable_producer::Nothing;
-use crate::client::Client;
-use crate::client::consumer::{Consumer, Event, FetchSettings, Source};
-use crate::client::fetch::Fetched;
 use crate::client_config::ClientConfig;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{
     Console, Failure, Given, Servers, Syntax, Tool, read_properties, set, stop_on_signals,
 };

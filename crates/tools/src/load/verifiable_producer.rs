@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use ottla_client::Client;
+use ottla_client::producer::{NewRecord, Outcome, Producer, ProducerSettings};
+use ottla_types::Timestamp;
 use serde::Serialize;
 
 use super::measure::{Rate, print_event};
-use crate::client::Client;
-use crate::client::producer::{NewRecord, Outcome, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
-use crate::types::Timestamp;
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, read_properties, stop_on_signals,
 };

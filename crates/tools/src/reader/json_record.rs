@@ -10,13 +10,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client::producer::NewRecord;
 use ottla_schemas::json::{Items, Members, Node};
 
 use super::fields::{Field, Fields};
 use super::own_line;
 use super::schema_field::SchemaField;
 use super::web_ui::WebUi;
-use crate::client::producer::NewRecord;
 use crate::schemas::Part;
 
 /// The most bytes of JSON for one byte of a record: `\u0000`.

@@ -113,10 +113,11 @@ impl<'t> Line<'t> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::producer::NewRecord;
+    use ottla_types::TopicPartition;
+
     use super::*;
-    use crate::client::producer::NewRecord;
     use crate::records::json_lines;
-    use crate::types::TopicPartition;
 
     #[test]
     fn the_general_parser_agrees_after_any_change_of_one_byte() {

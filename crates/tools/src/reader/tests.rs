@@ -1,7 +1,8 @@
 //! The reader's rules. The check `record-files` gives it the files of real programs.
 
+use ottla_system::testing::fuzz::fuzz;
+
 use super::*;
-use crate::testing::fuzz::fuzz;
 
 const MAX_LEN: usize = 16;
 /// Written by fastavro: the strings "a", "b" and "lämp" in two blocks, with deflate.

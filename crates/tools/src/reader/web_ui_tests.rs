@@ -1,7 +1,8 @@
 //! The forms of other web UIs, which follow the code that saves them.
 
+use ottla_system::testing::fuzz::fuzz;
+
 use super::{JsonRecord, OrderCheck};
-use crate::testing::fuzz::fuzz;
 
 const SAVED: [&str; 7] = [
     r#"{"Value":"v","Offset":3,"Key":"k","Partition":2,"Headers":{"a":"1"},"Timestamp":"2026-01-31T12:00:00.123Z"}"#,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::consumer::{Consumer, FetchSettings, Reset, Source};
+use ottla_types::TopicPartition;
 
 use super::console_format::{FormatOptions, JOIN_GRACE, SettingOptions, group_id};
 use super::printer::Printer;
-use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
 use crate::client_config::ClientConfig;
 use crate::pattern::Pattern;
 use crate::progress::Progress;
-use crate::types::TopicPartition;
 use crate::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
 
 /// Prints the records of topics as they arrive.

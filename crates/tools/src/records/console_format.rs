@@ -5,6 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use ottla_client::producer::NewRecord;
+use ottla_records::batch::BatchView;
+use ottla_records::record::Record;
+use ottla_types::TopicPartition;
 
 use super::console_producer::replaced;
 use super::console_schemas::format_of_formatter;
@@ -14,12 +18,8 @@ use super::json_lines;
 use super::kafka3_formatters::Kafka3Formatter;
 use super::schema_formatter::record_format;
 use super::text_format::TextFormat;
-use crate::client::producer::NewRecord;
 use crate::client_config::{ClientConfig, simple_name};
-use crate::types::TopicPartition;
 use crate::{Console, Failure, Properties, lookup, pairs, read_properties, warn_of_others};
-use ottla_records::batch::BatchView;
-use ottla_records::record::Record;
 
 /// Output is written when it has reached this size, and after the records of each response. Nothing
 /// else happens until the reader of the output has taken that much.

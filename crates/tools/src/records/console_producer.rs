@@ -4,17 +4,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_types::Timestamp;
 
 use super::console_schemas::{format_of_reader, registry, warn_of_unread};
 use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin, write_lines};
 use super::lines::LineFormat;
 use super::produce::warn;
 use super::schema_reader::SchemaReader;
-use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
 use crate::escape::visible;
 use crate::reader::{Layout, MAX_EXPANSION, Place};
-use crate::types::Timestamp;
 use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::share_consumer::{Acknowledgement, Delivery, ShareConsumer};
 
 use super::console_format::{
     Format, FormatOptions, JOIN_GRACE, OUTPUT_CHUNK_BYTES, PRINT_TURN, SettingOptions, group_id,
 };
-use crate::client::share_consumer::{Acknowledgement, Delivery, ShareConsumer};
 use crate::client_config::ClientConfig;
 use crate::groups::group_options::usage;
 use crate::{Console, Failure, Given, Servers, Tool, set, stop_on_signals};

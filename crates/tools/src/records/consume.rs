@@ -9,6 +9,12 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
+use ottla_client::Client;
+use ottla_client::consumer::{Consumer, FetchSettings, Reset, Source};
+use ottla_client::groups::committed;
+use ottla_system::sys::clock::wall_now;
+use ottla_system::sys::thread::{Priority, spawn};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use super::console_consumer::topics;
 use super::console_format::Format;
@@ -17,17 +23,11 @@ use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::{TextFormat, template};
 use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
-use crate::client::Client;
-use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
-use crate::client::groups::committed;
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
 use crate::schemas::{Decoder, Notation};
-use crate::sys::clock::wall_now;
-use crate::sys::thread::{Priority, spawn};
-use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.

@@ -8,20 +8,20 @@
 use std::io;
 use std::ops::Range;
 
+use ottla_client::consumer::{FetchSettings, RangeReader};
+use ottla_client::producer::NewRecord;
+use ottla_client::{Client, ClientError};
 use ottla_records::record::Record;
+use ottla_types::TopicPartition;
 
 use super::produce::warn;
 use super::range::Bounds;
 use super::topic_options::{ClusterName, look_up};
 use crate::Failure;
-use crate::client::consumer::{FetchSettings, RangeReader};
-use crate::client::producer::NewRecord;
-use crate::client::{Client, ClientError};
 use crate::reader::JsonRecord;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::TargetRegistry;
 use crate::schemas::{Part, SchemaId};
-use crate::types::TopicPartition;
 
 /// Of the target topic, in the search for a record with a schema.
 const SEARCHED_PARTITIONS: usize = 3;

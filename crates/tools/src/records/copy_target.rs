@@ -3,20 +3,21 @@
 
 use std::time::Duration;
 
+use ottla_client::producer::Producer;
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_types::Timestamp;
+
 use super::empty_copy::EmptyCopy;
 use super::produce::{tell, warn};
 use super::topic_options::check_partition;
 use crate::Failure;
-use crate::client::producer::Producer;
-use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{Resource, alter, describe};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::create_partitions_request::{
-    CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
 use crate::reader::Place;
-use crate::types::Timestamp;
 
 /// A higher partition is more likely a mistake than a reason to create so many.
 const MAX_PARTITIONS: i32 = 1000;

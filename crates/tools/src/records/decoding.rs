@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use ottla_records::record::Record;
+use ottla_types::TopicPartition;
 
 use crate::Failure;
 use crate::escape::visible;
 use crate::schemas::{Decoder, Notation, Part, RegistryError, SchemaFile};
-use crate::types::TopicPartition;
 
 /// Further failures are only counted.
 const MAX_WARNINGS: u64 = 10;

@@ -8,10 +8,11 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
+use ottla_client::Client;
+use ottla_types::TopicPartition;
+
 use super::range::Bounds;
-use crate::client::Client;
 use crate::cluster::configs::{Resource, describe};
-use crate::types::TopicPartition;
 
 pub struct EmptyCopy {
     /// Its name no longer matches if the topic is created again, or gets partitions.

@@ -2,13 +2,14 @@
 
 use std::io::Write as _;
 
+use ottla_records::batch::{BatchView, TimestampType};
+use ottla_records::record::Record;
+use ottla_types::TopicPartition;
+
 use super::deserializer::Deserializer;
 use super::schema_formatter::SchemaFormatter;
 use crate::schemas::Part;
-use crate::types::TopicPartition;
 use crate::{Properties, lookup};
-use ottla_records::batch::{BatchView, TimestampType};
-use ottla_records::record::Record;
 
 /// The parts of a record to print, and their format.
 pub struct RecordFormat {
@@ -179,9 +180,10 @@ impl RecordFormat {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::types::Timestamp;
     use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+    use ottla_types::Timestamp;
+
+    use super::*;
 
     fn printed(properties: &[(&str, &str)]) -> String {
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());

@@ -3,23 +3,23 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-
-use super::remote_log_metadata;
-use crate::protocol::catalogue::{Kind, RecordType};
-use crate::protocol::json::decode;
-use crate::protocol::messages::RECORD_TYPES;
-use crate::protocol::messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::protocol::messages::k_raft_version_record::KRaftVersionRecord;
-use crate::protocol::messages::leader_change_message::LeaderChangeMessage;
-use crate::protocol::messages::snapshot_footer_record::SnapshotFooterRecord;
-use crate::protocol::messages::snapshot_header_record::SnapshotHeaderRecord;
-use crate::protocol::messages::transaction_log_value::TransactionLogValue;
-use crate::protocol::messages::voters_record::VotersRecord;
-use crate::protocol::{DecodeError, Message, Reader};
+use ottla_protocol::catalogue::{Kind, RecordType};
+use ottla_protocol::json::decode;
+use ottla_protocol::messages::RECORD_TYPES;
+use ottla_protocol::messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::messages::group_metadata_value::GroupMetadataValue;
+use ottla_protocol::messages::k_raft_version_record::KRaftVersionRecord;
+use ottla_protocol::messages::leader_change_message::LeaderChangeMessage;
+use ottla_protocol::messages::snapshot_footer_record::SnapshotFooterRecord;
+use ottla_protocol::messages::snapshot_header_record::SnapshotHeaderRecord;
+use ottla_protocol::messages::transaction_log_value::TransactionLogValue;
+use ottla_protocol::messages::voters_record::VotersRecord;
+use ottla_protocol::{DecodeError, Message, Reader};
 use ottla_records::control::{ControlType, EndTransactionMarker};
 use ottla_records::record::Record;
+
+use super::remote_log_metadata;
 
 /// How keys and values are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -318,7 +318,7 @@ pub fn control_record(record: &Record<'_>) -> String {
 }
 
 /// A control record as JSON. Its first field is its version.
-fn described<M: Message + crate::protocol::json::Json>(name: &str, record: &Record<'_>) -> String {
+fn described<M: Message + ottla_protocol::json::Json>(name: &str, record: &Record<'_>) -> String {
     let bytes = record.value.unwrap_or_default();
     let version = bytes.first_chunk().map_or(0, |version| i16::from_be_bytes(*version));
     match decode::<M>(&mut reader(bytes), version.clamp(*M::VERSIONS.start(), *M::VERSIONS.end())) {

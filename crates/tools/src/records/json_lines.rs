@@ -7,12 +7,12 @@ use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client::producer::NewRecord;
+use ottla_types::TopicPartition;
 
-use crate::client::producer::NewRecord;
 use crate::escape::{append_json, append_json_string};
 use crate::reader::SchemaField;
 use crate::schemas::Part;
-use crate::types::TopicPartition;
 
 /// Appends the line of a record.
 pub fn append(
@@ -78,9 +78,10 @@ fn append_field(prefix: &str, bytes: Option<&[u8]>, out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+
     use super::*;
     use crate::reader::JsonRecord;
-    use crate::testing::fuzz::fuzz;
 
     #[test]
     fn any_record_makes_the_round_trip() {

@@ -6,15 +6,16 @@
 
 use std::fmt::Display;
 
-use super::internal_records::{reader, transaction_state};
-use crate::protocol::messages::group_metadata_key::GroupMetadataKey;
-use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
-use crate::protocol::messages::offset_commit_key::OffsetCommitKey;
-use crate::protocol::messages::offset_commit_value::OffsetCommitValue;
-use crate::protocol::messages::transaction_log_key::TransactionLogKey;
-use crate::protocol::messages::transaction_log_value::TransactionLogValue;
-use crate::protocol::{DecodeError, Message};
+use ottla_protocol::messages::group_metadata_key::GroupMetadataKey;
+use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
+use ottla_protocol::messages::offset_commit_key::OffsetCommitKey;
+use ottla_protocol::messages::offset_commit_value::OffsetCommitValue;
+use ottla_protocol::messages::transaction_log_key::TransactionLogKey;
+use ottla_protocol::messages::transaction_log_value::TransactionLogValue;
+use ottla_protocol::{DecodeError, Message};
 use ottla_records::record::Record;
+
+use super::internal_records::{reader, transaction_state};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kafka3Formatter {

@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use ottla_client::producer::{Producer, too_large};
+use ottla_client::{ClientError, Waker};
+use ottla_protocol::ErrorCode;
 use ottla_schemas::Schema;
+use ottla_system::sys::os::terminal;
+use ottla_system::sys::thread::{Priority, spawn};
+use ottla_types::Timestamp;
 
-use crate::client::producer::{Producer, too_large};
-use crate::client::{ClientError, Waker};
 use crate::escape::visible;
 use crate::progress::Progress;
-use crate::protocol::ErrorCode;
 use crate::reader::{Item, Layout, Place, ReadError, Reader, Unit};
-use crate::sys::os::terminal;
-use crate::sys::thread::{Priority, spawn};
-use crate::types::Timestamp;
 use crate::{Failure, end_if_signalled, stop_on_signals};
 
 /// The input is read in pieces of this size, of which so many may wait.

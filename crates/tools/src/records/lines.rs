@@ -1,6 +1,7 @@
 //! Converts a line to a record as Kafka's LineMessageReader does. `[P]`
 
-use crate::client::producer::NewRecord;
+use ottla_client::producer::NewRecord;
+
 use crate::{Properties, lookup};
 
 /// The position of keys and headers in a line.

@@ -4,10 +4,11 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use ottla_client::consumer::Consumer;
+use ottla_client::fetch::Fetched;
+
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
 use super::decoding::Decoding;
-use crate::client::consumer::Consumer;
-use crate::client::fetch::Fetched;
 use crate::schemas::Part;
 use crate::{Console, Failure};
 

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
+use ottla_client::producer::{Producer, ProducerSettings};
 use ottla_schemas::Format;
+use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
@@ -15,13 +17,11 @@ use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::record_sender::RecordSender;
 use super::topic_options::{ClusterOptions, look_up, separator};
-use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
 use crate::progress::Messages;
 use crate::reader::{Layout, MAX_EXPANSION, OrderCheck};
 use crate::schemas::options::EncodingOptions;
 use crate::schemas::{Encoder, Encoding, Notation};
-use crate::sys::os::terminal::END_OF_INPUT;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
 /// Brokers do not tell whether they are creating a topic, so only time does.

@@ -2,12 +2,13 @@
 
 use std::io::Write;
 
+use ottla_client::consumer::{FetchSettings, RangeReader, Reset, Tail};
+use ottla_client::leaders::{Results, by_topic};
+use ottla_client::offsets::{LogOffsets, list_offsets, log_offsets};
+use ottla_client::{Client, ClientError};
+use ottla_types::{SortedMap, TopicPartition};
+
 use crate::Failure;
-use crate::client::consumer::{FetchSettings, RangeReader, Reset, Tail};
-use crate::client::leaders::{Results, by_topic};
-use crate::client::offsets::{LogOffsets, list_offsets, log_offsets};
-use crate::client::{Client, ClientError};
-use crate::types::{SortedMap, TopicPartition};
 
 pub type Offsets = SortedMap<TopicPartition, i64>;
 

@@ -3,7 +3,10 @@
 use std::io::BufRead;
 use std::ops::Range;
 
+use ottla_client::ClientError;
+use ottla_client::producer::{NewRecord, Producer};
 use ottla_schemas::Schema;
+use ottla_types::Timestamp;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -14,8 +17,6 @@ use super::line_writer::{ItemSender, sentence};
 use super::lines::cut;
 use super::produce::{RecordOptions, warn};
 use crate::Failure;
-use crate::client::ClientError;
-use crate::client::producer::{NewRecord, Producer};
 use crate::escape::visible;
 use crate::reader::{
     Item, JsonRecord, Layout, OrderCheck, Place, Reader, Unit, container_schema, partition_above,
@@ -23,7 +24,6 @@ use crate::reader::{
 use crate::schemas::copier::Copier;
 use crate::schemas::{Encoding, Part};
 use crate::text_file::decoded;
-use crate::types::Timestamp;
 
 /// Timestamps that are in early 1970, but would be after 2001 if they counted seconds.
 pub const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;

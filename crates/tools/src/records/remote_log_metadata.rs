@@ -2,14 +2,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_protocol::Message as _;
+use ottla_protocol::messages::remote_log_segment_metadata_record::RemoteLogSegmentMetadataRecord as Segment;
+use ottla_protocol::messages::remote_log_segment_metadata_snapshot_record::RemoteLogSegmentMetadataSnapshotRecord as Snapshot;
+use ottla_protocol::messages::remote_log_segment_metadata_update_record::RemoteLogSegmentMetadataUpdateRecord as Update;
+use ottla_protocol::messages::remote_partition_delete_metadata_record::RemotePartitionDeleteMetadataRecord as Deletion;
+use ottla_types::SortedMap;
 
 use super::internal_records::unframe;
-use crate::protocol::Message as _;
-use crate::protocol::messages::remote_log_segment_metadata_record::RemoteLogSegmentMetadataRecord as Segment;
-use crate::protocol::messages::remote_log_segment_metadata_snapshot_record::RemoteLogSegmentMetadataSnapshotRecord as Snapshot;
-use crate::protocol::messages::remote_log_segment_metadata_update_record::RemoteLogSegmentMetadataUpdateRecord as Update;
-use crate::protocol::messages::remote_partition_delete_metadata_record::RemotePartitionDeleteMetadataRecord as Deletion;
-use crate::types::SortedMap;
 
 const SEGMENT_STATES: &[&str] = &[
     "COPY_SEGMENT_STARTED",

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _, Write};
 
 use ottla_records::record::Record;
 use ottla_schemas::{Format, Notation};
+use ottla_system::sys::clock::SystemClock;
 
 use super::console_schemas::{registry, warn_of_unread};
 use super::formatter::{RecordFormat, untrimmed};
@@ -12,7 +13,6 @@ use crate::client_config::{ClientConfig, simple_name};
 use crate::escape::append_json;
 use crate::schemas::given_schema::explained;
 use crate::schemas::{Decoder, Part};
-use crate::sys::clock::SystemClock;
 use crate::{Failure, Properties};
 
 const KEY_CLASS: &str = "key.deserializer";

@@ -1,9 +1,9 @@
 //! Encodes the keys and values of lines, as Confluent's message readers do.
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::Format;
 
 use crate::Failure;
-use crate::client::producer::NewRecord;
 use crate::client_config::{ClientConfig, simple_name};
 use crate::schemas::Part;
 use crate::schemas::options::Registry;

@@ -2,9 +2,10 @@
 
 use std::io::Write as _;
 
-use crate::escape::{append_visible, visible};
-use crate::types::TopicPartition;
 use ottla_records::record::Record;
+use ottla_types::TopicPartition;
+
+use crate::escape::{append_visible, visible};
 
 /// Appends a format string of kcat's `-f`; `field` appends what a letter after `%` stands for.
 fn expand(mut rest: &[u8], out: &mut Vec<u8>, field: impl Fn(u8, &mut Vec<u8>)) -> Option<()> {
@@ -106,10 +107,10 @@ impl TextFormat {
 #[cfg(test)]
 mod tests {
     use ottla_records::record::Headers;
+    use ottla_system::testing::fuzz::fuzz;
+    use ottla_types::{Offset, Timestamp};
 
     use super::*;
-    use crate::testing::fuzz::fuzz;
-    use crate::types::{Offset, Timestamp};
 
     fn on_terminal(text: &str, value: &[u8]) -> Option<Vec<u8>> {
         let template = Some(template(text).ok()?);

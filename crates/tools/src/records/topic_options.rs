@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::ErrorCode;
 
-use crate::client::{Client, ClientError, check};
 use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret};
 use crate::escape::visible;
-use crate::protocol::ErrorCode;
 use crate::{
     Failure, Properties, Servers, lookup, pairs, read_properties, set, variables, with_mapped,
 };

@@ -5,15 +5,15 @@
 
 use std::rc::Rc;
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::{DoubtKind, Patterns};
+use ottla_system::sys::clock::SystemClock;
 
 use super::client::{context_of, invalid};
 use super::decoder::WriterSchema;
 use super::wire::{MAGIC_ID, take_id};
 use super::{Decoder, Part, RegistryClient, RegistryError, SchemaId};
-use crate::client::producer::NewRecord;
 use crate::reader::{JsonRecord, SchemaField};
-use crate::sys::clock::SystemClock;
 
 /// Kafka Streams appends to a key its window's start, and a sequence number or the session's end.
 const WINDOW_BYTES: [usize; 3] = [8, 12, 16];

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use ottla_schemas::{Format, Reference, Schema};
+use ottla_types::SortedSet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{RemoteRegistry, SchemaId};
-use crate::types::SortedSet;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// A registry's message can quote whole schemas.

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::limits::MAX_DEPTH;
+use ottla_types::SortedMap;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -10,9 +12,7 @@ use super::client::{context_of, invalid, segment};
 use super::options::Registry;
 use super::wire::{MAGIC_GUID, MAGIC_ID, take_id};
 use super::{Part, RegistryError, SchemaId, SchemaVersion};
-use crate::client::producer::NewRecord;
 use crate::escape::visible;
-use crate::types::SortedMap;
 
 /// Of one copy; references and other versions of their subjects count.
 const MAX_SCHEMAS: usize = 10_000;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ottla_records::record::Record;
 use ottla_schemas::{Notation, Schema};
+use ottla_system::sys::clock::Clock;
+use ottla_types::SortedMap;
 
 use super::client::invalid;
 use super::{Part, RegistryClient, RegistryError, SchemaId, wire};
-use crate::sys::clock::Clock;
-use crate::types::SortedMap;
 
 /// The cache keeps so many ids, unknown ones included, and schemas with so much text.
 pub const MAX_CACHED_IDS: usize = 1000;

@@ -2,13 +2,13 @@
 
 use std::cell::RefCell;
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::{DoubtKind, Format, Notation, Schema};
 
 use super::client::invalid;
 use super::file::outermost_message;
 use super::wire::MAGIC_ID;
 use super::{Part, RegistryClient, RegistryError, SchemaFile};
-use crate::client::producer::NewRecord;
 
 /// In place of a message: the one that is no part of another, and an error if there are several.
 pub const OUTERMOST: &str = "*";

@@ -1,10 +1,10 @@
 //! Encodes records on their way into a topic, and warns of those that its consumers cannot read.
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::json::Node;
 use ottla_schemas::{Format, Schema};
 
 use super::{Encoder, Part, RegistryClient, SchemaId};
-use crate::client::producer::NewRecord;
 
 /// Binary data can look like a new id in each record.
 const MAX_QUESTIONS: usize = 10;

@@ -1,11 +1,11 @@
 //! Whole lists of subjects and versions. Registries cut their lists, and do not say so.
 
 use ottla_schemas::Format;
+use ottla_types::{SortedMap, SortedSet};
 use serde_json::Value;
 
 use super::client::{APICURIO_ARTIFACTS, malformed, parse};
 use super::{RegistryClient, RegistryError};
-use crate::types::{SortedMap, SortedSet};
 
 /// The lowest limit that a known registry has by default.
 const PAGE: usize = 1000;

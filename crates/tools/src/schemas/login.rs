@@ -4,13 +4,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Builder;
+use ottla_config::java_options;
+use ottla_network::TokenRefresher;
 use ottla_security::sasl::{ClientLogin, Mechanism};
+use ottla_system::sys::clock::wall_now;
 
 use crate::Failure;
 use crate::client_config::ClientConfig;
-use crate::config::java_options;
-use crate::network::TokenRefresher;
-use crate::sys::clock::wall_now;
 
 /// Settings of TLS need it, since those without it are for Kafka. Others can have it.
 pub(super) const PREFIX: &str = "schema.registry.";

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use ottla_schemas::project::{Unit, is_builtin_import, outline};
 use ottla_schemas::{Budget, Format, Policy, Reference, Schema, SchemaError};
+use ottla_types::SortedSet;
 
 use super::client::{SchemaReference, context_of, invalid};
 use super::namesakes::longer_subject;
 use super::{Loader, Project, RegistryClient, RegistryError, SchemaVersion};
-use crate::types::SortedSet;
 
 pub struct Registration {
     format: Format,

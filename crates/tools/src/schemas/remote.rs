@@ -10,7 +10,11 @@ use futures_util::{StreamExt as _, stream};
 use http_body_util::Full;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER};
 use hyper::{Request, Response, Uri};
+use ottla_network::{
+    HttpError, HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy, read_response,
+};
 use ottla_security::tls::ClientTls;
+use ottla_system::sys::clock::{SystemClock, sleep, wall_now, within};
 use percent_encoding::percent_decode_str;
 use tokio::runtime::{Builder, Runtime};
 
@@ -18,10 +22,6 @@ use super::client::{APICURIO_ARTIFACTS, RawResponse};
 use super::login::{Login, PREFIX, basic, setting};
 use super::retries::{Attempt, Retries, retry_after};
 use crate::client_config::ClientConfig;
-use crate::network::{
-    HttpError, HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy, read_response,
-};
-use crate::sys::clock::{SystemClock, sleep, wall_now, within};
 use crate::{Failure, read_properties};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -348,7 +348,7 @@ mod tests {
         {
             assert!(Server::parse(url).is_none(), "{url}");
         }
-        crate::testing::fuzz::fuzz(500, &[url.into()], |bytes| {
+        ottla_system::testing::fuzz::fuzz(500, &[url.into()], |bytes| {
             let server = Server::parse(&String::from_utf8_lossy(bytes));
             assert!(server.is_none_or(|server| !server.authority.contains('@')));
         });

@@ -3,6 +3,7 @@
 
 use std::cell::OnceCell;
 
+use ottla_client::producer::NewRecord;
 use ottla_schemas::{Budget, Format, Notation, Policy};
 use serde::Deserialize as _;
 use uuid::Uuid;
@@ -14,7 +15,6 @@ use super::options::Registry;
 use super::wire::{MAGIC_GUID, take_id};
 use super::{Encoder, Part, RegistryError};
 use crate::Failure;
-use crate::client::producer::NewRecord;
 use crate::client_config::{ClientConfig, simple_name};
 
 /// Other properties without effect get a warning, but these choose the schema.

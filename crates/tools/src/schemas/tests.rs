@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use ottla_records::record::{Headers, Record};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::testing::fuzz::fuzz;
+use ottla_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use super::decoder::{MAX_CACHED_IDS, RETRY_AFTER};
 use super::*;
-use crate::sys::clock::ManualClock;
-use crate::testing::fuzz::fuzz;
-use crate::types::{Offset, Timestamp};
 
 /// Counts its requests.
 fn registry<'t>(

@@ -3,9 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use ottla_client::producer::NewRecord;
 use uuid::Uuid;
-
-use crate::client::producer::NewRecord;
 
 /// The first byte says which kind of id follows.
 pub const MAGIC_ID: u8 = 0;

@@ -1,18 +1,17 @@
 //! `kafka-acls`: lists, adds and removes access control lists.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use clap::Parser;
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_protocol::messages::create_acls_response::CreateAclsResponse;
+use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_protocol::messages::delete_acls_response::DeleteAclsResponse;
+use ottla_protocol::messages::describe_acls_request::DescribeAclsRequest;
+use ottla_protocol::messages::describe_acls_response::DescribeAclsResponse;
+use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
 
-use crate::client::{Client, ClientError, check};
-use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use crate::protocol::messages::create_acls_response::CreateAclsResponse;
-use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use crate::protocol::messages::delete_acls_response::DeleteAclsResponse;
-use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
-use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
-use crate::types::{JavaTrim as _, SortedMap, SortedSet};
 use crate::{ConnectToAny, Console, Failure, Given, Tool};
 
 /// Lists, adds and removes ACLs, which say who may do what with a topic or another resource.

@@ -5,25 +5,25 @@ use std::io::Write;
 use base64::Engine as _;
 use bytes::Bytes;
 use clap::Parser;
-
-use crate::client::{Client, check};
-use crate::dates::DateFormat;
-use crate::protocol::Request;
-use crate::protocol::messages::create_delegation_token_request::{
+use ottla_client::{Client, check};
+use ottla_protocol::Request;
+use ottla_protocol::messages::create_delegation_token_request::{
     CreatableRenewers, CreateDelegationTokenRequest,
 };
-use crate::protocol::messages::describe_delegation_token_request::{
+use ottla_protocol::messages::describe_delegation_token_request::{
     DescribeDelegationTokenOwner, DescribeDelegationTokenRequest,
 };
-use crate::protocol::messages::describe_delegation_token_response::{
+use ottla_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
-use crate::protocol::messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use crate::protocol::messages::renew_delegation_token_request::RenewDelegationTokenRequest;
-use crate::types::JavaTrim as _;
-use crate::{Connect, Console, Failure, Given, Tool};
+use ottla_protocol::messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_protocol::messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use ottla_security::Principal;
 use ottla_security::credentials::BASE64;
+use ottla_types::JavaTrim as _;
+
+use crate::dates::DateFormat;
+use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Issues and manages delegation tokens, with which a client logs in for a user for a limited time.
 #[derive(Debug, Parser)]

@@ -1,17 +1,18 @@
 //! Quotas of users, clients and addresses, for `kafka-configs`.
 
-use crate::client::{Client, ClientError, check};
-use crate::protocol::messages::alter_client_quotas_request::{
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
 };
-use crate::protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
-use crate::protocol::messages::describe_client_quotas_request::{
+use ottla_protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_protocol::messages::describe_client_quotas_request::{
     ComponentData, DescribeClientQuotasRequest,
 };
-use crate::protocol::messages::describe_client_quotas_response::{
+use ottla_protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntryData as Described,
 };
-use crate::types::SortedMap;
+use ottla_types::SortedMap;
+
 use crate::{Console, Failure};
 
 /// Keys of quotas for users and clients.

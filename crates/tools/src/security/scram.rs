@@ -1,19 +1,20 @@
 //! SCRAM credentials of users, for `kafka-configs`.
 
-use crate::client::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_user_scram_credentials_request::{
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use crate::protocol::messages::describe_user_scram_credentials_request::{
+use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_protocol::messages::describe_user_scram_credentials_request::{
     DescribeUserScramCredentialsRequest, UserName,
 };
-use crate::protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
-use crate::types::SortedMap;
-use crate::{Console, Failure};
+use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
 use ottla_security::credentials::parse_password;
 use ottla_security::sasl::{ScramHash, random_salt};
+use ottla_types::SortedMap;
+
+use crate::{Console, Failure};
 
 /// True if the key is the name of a SCRAM mechanism.
 pub fn is_mechanism(key: &str) -> bool {

@@ -5,21 +5,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
+use ottla_config::flags::Flags;
+use ottla_config::{Config, Sources, images};
+use ottla_metadata::raft;
+use ottla_storage::log::file_names::{DirectoryState, PartitionDirectory};
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_storage::log_manager::verify::verify;
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::real_disk::RealDisk;
+use ottla_types::uuid_text;
 
 use super::format::{self, Platform, directories};
 use super::set_aside;
 use crate::cluster::features::{print_dependencies, print_mapping};
-use crate::config::flags::Flags;
-use crate::config::{Config, Sources, images};
-use crate::log::file_names::{DirectoryState, PartitionDirectory};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::log_manager::verify::verify;
-use crate::raft;
-use crate::sys::clock::SystemClock;
-use crate::sys::disk::Disk;
-use crate::sys::random::Random;
-use crate::sys::real_disk::RealDisk;
-use crate::types::uuid_text;
 use crate::{Console, Failure, Given, Syntax, Tool};
 
 /// The Kafka storage tool.
@@ -131,7 +131,7 @@ fn load_without_lookup(sources: &Sources) -> Result<Config, Failure> {
 fn load_for_format(sources: Sources) -> Result<Config, Failure> {
     let config = load_without_lookup(&sources)?;
     let controller = config.node().advertised_controller_listeners.first();
-    if controller.is_some_and(|endpoint| endpoint.host == Some(crate::config::host_name())) {
+    if controller.is_some_and(|endpoint| endpoint.host == Some(ottla_config::host_name())) {
         return Config::load(sources).map_err(|error| Failure::Told(error.to_string()));
     }
     Ok(config)

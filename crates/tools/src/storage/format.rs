@@ -6,19 +6,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use ottla_config::Config;
+use ottla_metadata::cluster::METADATA_VERSION;
+use ottla_metadata::controller::bootstrap;
+use ottla_metadata::controller::bootstrap::Levels;
+use ottla_metadata::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_security::credentials;
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId, SortedSet, Timestamp, parse_uuid};
 
 use crate::Failure;
 use crate::cluster::release::{level_of_release, name_of_level};
-use crate::config::Config;
-use crate::controller::bootstrap::{self, Levels};
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
-use crate::sys::disk::Disk;
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, SortedSet, Timestamp, parse_uuid};
-use ottla_metadata::cluster::METADATA_VERSION;
-use ottla_security::credentials;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -322,8 +323,9 @@ pub fn format_storage(
 
 #[cfg(test)]
 mod tests {
+    use ottla_system::sys::memory_disk::MemoryDisk;
+
     use super::*;
-    use crate::sys::memory_disk::MemoryDisk;
 
     const VOTERS: &str = "controller.quorum.voters";
 

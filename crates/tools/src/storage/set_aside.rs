@@ -4,13 +4,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ottla_config::Config;
+use ottla_storage::log_manager::set_aside::{SetAside, list};
+use ottla_system::sys::disk::Disk;
+use ottla_system::sys::random::Random;
 
 use super::format::directories;
 use crate::Failure;
-use crate::config::Config;
-use crate::log_manager::set_aside::{SetAside, list};
-use crate::sys::disk::Disk;
-use crate::sys::random::Random;
 
 #[derive(Debug, Args)]
 pub struct Arguments {

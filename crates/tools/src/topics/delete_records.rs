@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use ottla_client::offsets::delete_records;
+use ottla_types::{SortedMap, TopicPartition};
 use serde::Deserialize;
 
-use crate::client::offsets::delete_records;
 use crate::json::{read_list, repeated};
-use crate::types::{SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Deletes the oldest records of partitions: all before the offsets in a file.

@@ -1,22 +1,22 @@
 //! What `kafka-topics --describe` prints.
 
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_protocol::messages::describe_topic_partitions_request::{
+    Cursor, DescribeTopicPartitionsRequest, TopicRequest,
+};
+use ottla_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
+use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::list_partition_reassignments_response::{
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
+};
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{self, Resource};
 use crate::json_output::{self, object};
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use crate::protocol::messages::describe_topic_partitions_request::{
-    Cursor, DescribeTopicPartitionsRequest, TopicRequest,
-};
-use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
-use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use crate::protocol::messages::list_partition_reassignments_response::{
-    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
-};
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use crate::{Console, Failure, joined};
 
 /// `config_source` of defaults.

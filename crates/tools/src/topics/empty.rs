@@ -1,10 +1,11 @@
 //! `ottla topics empty`: deletes all records of topics, and keeps the topics.
 
-use crate::client::offsets::{LATEST, delete_records};
-use crate::client::{Client, ClientError};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::types::{SortedMap, TopicPartition};
+use ottla_client::offsets::{LATEST, delete_records};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_types::{SortedMap, TopicPartition};
+
 use crate::{Console, Failure};
 
 /// Deletes the records below each partition's high watermark. A topic that refuses does not keep

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use clap::Parser;
+use ottla_client::offsets::list_offsets;
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
-use crate::client::offsets::list_offsets;
 use crate::pattern::Pattern;
-use crate::types::{Sort as _, SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Syntax, Tool};
 
 /// Prints an offset for each partition: its end, its start, or the first from a time on.

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use ottla_client::leaders::by_topic;
+use ottla_client::{ClientError, check};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_types::{SortedSet, TopicPartition};
 
 use super::visibility::wait_for_partitions;
-use crate::client::leaders::by_topic;
-use crate::client::{ClientError, check};
 use crate::json::{Partition, read_list, repeated};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
-use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_properties};
 
 /// Timeout of the command, in milliseconds.

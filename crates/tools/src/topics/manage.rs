@@ -1,27 +1,27 @@
 //! `kafka-topics`: creates, lists, describes, extends, empties and deletes topics.
 
 use clap::Parser;
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedSet, parse_uuid};
 use uuid::Uuid;
 
 use super::describe::{self, Filter};
 use super::empty::empty_topics;
 use super::visibility::{wait_for_creation, wait_for_deletion};
-use crate::client::{Client, ClientError, check};
 use crate::pattern::Pattern;
-use crate::protocol::messages::create_partitions_request::{
-    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
-use crate::protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::{ErrorCode, Str};
 use crate::spelling::EXACT_NAME;
-use crate::types::{SortedSet, parse_uuid};
 use crate::{Connect, Console, Failure, Given, Spelling, Tool, json_output};
 
 /// Timeout for changes.

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::client::leaders::by_topic;
-use crate::client::{Client, ClientError, check};
-use crate::cluster::log_dirs;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_replica_log_dirs_request::{
+use ottla_client::leaders::by_topic;
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use crate::protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use ottla_protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
+
+use crate::cluster::log_dirs;
 use crate::{Console, Failure};
 
 /// Pause between attempts to start moves.

@@ -5,25 +5,25 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::leaders::{Results, by_topic};
+use ottla_client::{Client, ClientError, check};
+use ottla_metadata::controller::placement::{UsableBroker, place};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::list_partition_reassignments_response::{
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
+};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::reassign_directories::{self as directories, Directories, Replica};
 use super::visibility::wait_for_partitions;
-use crate::client::leaders::{Results, by_topic};
-use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{self, Resource};
-use crate::controller::placement::{UsableBroker, place};
 use crate::json::{read_list, repeated};
-use crate::protocol::messages::alter_partition_reassignments_request::{
-    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
-};
-use crate::protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use crate::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use crate::protocol::messages::list_partition_reassignments_response::{
-    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
-};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, joined, numbers};
 
 /// Plans, starts, checks and cancels moves of replicas to other brokers or log directories.

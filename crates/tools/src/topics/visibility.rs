@@ -1,13 +1,13 @@
 //! Waits until the brokers' metadata show a change of topics.
 
-use crate::client::leaders::by_topic;
-use crate::client::{Client, metadata_request};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::metadata_response::{
+use ottla_client::leaders::by_topic;
+use ottla_client::{Client, metadata_request};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use crate::types::{SortedMap, SortedSet, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 /// Waits until the topics exist with at least so many partitions.
 pub fn wait_for_creation(client: &mut Client, names: &[&str], partitions: usize) {

@@ -1,8 +1,7 @@
 //! The client's side of SASL DIGEST-MD5 (RFC 2831), with which brokers log in at ZooKeeper. `[P]`
 
 use md5::{Digest as _, Md5};
-
-use crate::security::sasl::jaas;
+use ottla_security::sasl::jaas;
 
 /// The name by which every ZooKeeper knows itself.
 pub const URI: &str = "zookeeper/zk-sasl-md5";

@@ -9,15 +9,16 @@ pub(crate) mod wire;
 use std::io;
 use std::time::Duration;
 
+use ottla_config::java_options::JAAS_FILE;
+use ottla_config::listeners::parse_address;
+use ottla_network::client::{Channel, Transport};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::random::Random;
+use ottla_types::SortedMap;
+
 use self::digest::Login;
 use self::wire::{Reader, Writer};
 use crate::Address;
-use crate::config::java_options::JAAS_FILE;
-use crate::config::listeners::parse_address;
-use crate::network::client::{Channel, Transport};
-use crate::sys::clock::within;
-use crate::sys::random::Random;
-use crate::types::SortedMap;
 
 const DEFAULT_PORT: u16 = 2181;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

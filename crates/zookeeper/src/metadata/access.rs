@@ -2,15 +2,15 @@
 
 use std::fmt::Display;
 
+use ottla_protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use ottla_security::sasl::ScramHash;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use super::{Import, derived_id, descendants, entries, invalid, json};
 use crate::client::Tree;
-use crate::protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
-use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-use crate::security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
-use crate::security::sasl::ScramHash;
 use crate::users;
 
 /// Stands in for the principals of ACLs that were lost.

@@ -3,16 +3,16 @@
 //! It adds only what nobody has decided since: a topic whose settings are still the stand-ins gets its
 //! old ones, and users, quotas and brokers' settings are added unless they have existed meanwhile.
 
+use ottla_metadata::cluster::records::MetadataRecord as Record;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType, quota_entity};
+use ottla_metadata::controller::Amendment;
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use ottla_security::acl::Acl;
+use ottla_types::{SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Import, access, derived_id, settings};
-use crate::cluster::records::MetadataRecord as Record;
-use crate::cluster::{ClusterImage, ConfigResource, ResourceType, quota_entity};
-use crate::controller::Amendment;
-use crate::protocol::messages::config_record::ConfigRecord;
-use crate::protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
-use crate::security::acl::Acl;
-use crate::types::{SortedMap, SortedSet};
 use crate::volume::{OldData, UsedLog};
 
 /// A note with more keys than this is given up, and with it the completion.

@@ -12,17 +12,17 @@ mod settings;
 mod topics;
 
 use md5::{Digest as _, Md5};
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::records::MetadataRecord;
+use ottla_protocol::messages::producer_ids_record::ProducerIdsRecord;
+use ottla_types::{SortedMap, TopicId};
 use serde_json::Value;
 use uuid::Uuid;
 
 pub use self::completion::{Completion, Provisional};
 pub use self::topics::{broker_ids, check_all_known};
 use crate::client::Tree;
-use crate::cluster::records::MetadataRecord;
-use crate::config::{Config, keys};
-use crate::protocol::messages::producer_ids_record::ProducerIdsRecord;
 use crate::roster::Standing;
-use crate::types::{SortedMap, TopicId};
 use crate::volume::OldData;
 
 pub const TOPICS: &str = "/brokers/topics";

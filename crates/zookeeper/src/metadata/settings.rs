@@ -1,11 +1,12 @@
 //! Settings of topics and brokers. `[P]`
 
+use ottla_config::listener_config::definition_of;
+use ottla_config::{Config, Scope, UpdateMode, keys, table};
+use ottla_metadata::cluster::{ResourceType, is_internal_topic};
+use ottla_protocol::messages::config_record::ConfigRecord;
+
 use super::{Import, children, entries};
 use crate::client::Tree;
-use crate::cluster::{ResourceType, is_internal_topic};
-use crate::config::listener_config::definition_of;
-use crate::config::{Config, Scope, UpdateMode, keys, table};
-use crate::protocol::messages::config_record::ConfigRecord;
 
 /// With these, a topic loses no record. The limits are 10,000 years and an exabyte in place of -1, so
 /// that a -1 from an operator shows as a change.

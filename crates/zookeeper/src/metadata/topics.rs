@@ -1,5 +1,13 @@
 //! Topics, their assignments and their brokers. `[P]`
 
+use ottla_config::{Config, keys};
+use ottla_metadata::cluster::{
+    BrokerRegistration, METADATA_VERSIONS, PartitionRegistration, features,
+};
+use ottla_protocol::messages::topic_record::TopicRecord;
+use ottla_types::{
+    BrokerId, LeaderEpoch, SortedMap, SortedSet, TopicPartition, directory, parse_uuid,
+};
 use serde_json::Value;
 
 use super::{
@@ -7,13 +15,7 @@ use super::{
     invalid, json,
 };
 use crate::client::Tree;
-use crate::cluster::{BrokerRegistration, METADATA_VERSIONS, PartitionRegistration, features};
-use crate::config::{Config, keys};
-use crate::protocol::messages::topic_record::TopicRecord;
 use crate::roster::Standing;
-use crate::types::{
-    BrokerId, LeaderEpoch, SortedMap, SortedSet, TopicPartition, directory, parse_uuid,
-};
 use crate::volume::{OldData, UsedLog};
 
 /// Without ZooKeeper, leader epochs go on this far above the highest one in any folder. Clients and

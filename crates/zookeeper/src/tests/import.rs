@@ -1,8 +1,9 @@
 //! The copy of old data.
 
+use ottla_storage::log_manager::meta_properties::MetaProperties;
+use ottla_system::sys::memory_disk::{Fault, WindowsRules};
+
 use super::*;
-use crate::log_manager::meta_properties::MetaProperties;
-use crate::sys::memory_disk::{Fault, WindowsRules};
 
 #[tokio::test(start_paused = true)]
 async fn a_power_failure_at_any_step_loses_nothing() {

@@ -1,14 +1,15 @@
 //! A ZooKeeper or a broker of Kafka that comes late, and a ZooKeeper with older data.
 
+use ottla_protocol::messages::config_record::ConfigRecord;
+use ottla_protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
+use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_security::acl::ResourceType;
+use ottla_system::sys::clock::sleep;
+
 use super::meeting::settle;
 use super::metadata::{KEEP_ALL, is_open, settings};
 use super::*;
 use crate::metadata::from_folders;
-use crate::protocol::messages::config_record::ConfigRecord;
-use crate::protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
-use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-use crate::security::acl::ResourceType;
-use crate::sys::clock::sleep;
 use crate::volume::{self, OldData};
 
 impl Host {

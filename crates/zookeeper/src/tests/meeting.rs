@@ -1,11 +1,11 @@
 //! Several brokers at one ZooKeeper.
 
+use ottla_system::sys::clock::sleep;
+use ottla_types::SortedSet;
 use tokio::task::JoinHandle;
 
 use super::*;
 use crate::roster::Standing;
-use crate::sys::clock::sleep;
-use crate::types::SortedSet;
 use crate::volume;
 
 fn broker(zookeeper: &ZooKeeper, random: &Random, number: usize, replicas: &str) -> Host {

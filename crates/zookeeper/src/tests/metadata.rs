@@ -1,14 +1,15 @@
 //! From ZooKeeper's nodes to the image of a cluster.
 
+use ottla_metadata::cluster::ConfigResource;
+use ottla_security::Principal;
+use ottla_security::acl::{Action, CLUSTER_NAME, Operation, Policy, ResourceType};
+use ottla_types::BrokerId;
+
 use super::*;
 use crate::client::wire::Reader;
 use crate::client::{Ensemble, Tree};
-use crate::cluster::ConfigResource;
 use crate::metadata::{Import, from_folders, from_zookeeper};
 use crate::roster::Standing;
-use crate::security::Principal;
-use crate::security::acl::{Action, CLUSTER_NAME, Operation, Policy, ResourceType};
-use crate::types::BrokerId;
 use crate::volume::{self, OldData};
 
 const NODES: &str = r#"/brokers/topics/a {"topic_id":"aXitNv55Qve14n3xiDPHgQ","partitions":{"0":[1,2,3]},"adding_replicas":{"0":[3]}}

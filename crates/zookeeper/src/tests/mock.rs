@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_network::client::{Channel, Pending, Transport};
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::client::Error;
 use crate::client::wire::{self, Reader, Writer};
-use crate::network::client::{Channel, Pending, Transport};
-use crate::types::SortedMap;
 
 #[derive(Clone, Debug, Default)]
 pub struct ZooKeeper(Arc<Mutex<State>>);
@@ -150,7 +150,7 @@ impl Channel for Connection {
         Box::pin(async move {
             let response = self.respond(frame.slice(4..))?;
             // Others get their turn, and the caller can be killed before it knows the result.
-            crate::sys::clock::sleep(std::time::Duration::from_millis(1)).await;
+            ottla_system::sys::clock::sleep(std::time::Duration::from_millis(1)).await;
             Ok(response.0.into())
         })
     }

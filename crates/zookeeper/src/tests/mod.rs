@@ -10,20 +10,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::records::MetadataRecord;
+use ottla_metadata::controller::bootstrap::Levels;
+use ottla_metadata::controller::{Amend, bootstrap};
+use ottla_network::client::Pending;
+use ottla_system::sys::clock::{TimerClock, within};
+use ottla_system::sys::disk::{Disk as _, replace_file};
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::random::Random;
+use ottla_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 
-use crate::cluster::ClusterImage;
-use crate::cluster::records::MetadataRecord;
-use crate::config::Config;
-use crate::controller::Amend;
-use crate::controller::bootstrap::{self, Levels};
 use crate::mock::ZooKeeper;
-use crate::network::client::Pending;
-use crate::sys::clock::{TimerClock, within};
-use crate::sys::disk::{Disk as _, replace_file};
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::random::Random;
-use crate::types::{Offset, Timestamp};
 use crate::{Environment, Node, Presence, prepare};
 
 const SEGMENT: &str = "00000000000000000000.log";

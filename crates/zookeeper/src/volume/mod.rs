@@ -16,20 +16,22 @@ mod staging;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use self::old::{OldData, UsedLog};
-pub use self::staging::Staging;
-use crate::config::Config;
-use crate::config::zookeeper::{IMPORT_PREFIX, IMPORTED_DATA, STANDING_FILE, is_import_folder};
-use crate::log::file_names::{
+use ottla_config::Config;
+use ottla_config::zookeeper::{IMPORT_PREFIX, IMPORTED_DATA, STANDING_FILE, is_import_folder};
+use ottla_storage::log::file_names::{
     LOCK, META_PROPERTIES, METADATA_LOG, PartitionDirectory, QUORUM_STATE,
 };
-use crate::log_manager::unused::is_log;
+use ottla_storage::log_manager::unused::is_log;
+use ottla_system::properties;
+use ottla_system::sys::disk::{Disk, DiskLock, read_small_file, replace_file};
+use ottla_system::sys::removal::Order;
+use ottla_types::SortedMap;
+
+pub use self::old::{OldData, UsedLog};
+pub use self::staging::Staging;
 use crate::metadata::Provisional;
 use crate::roster::Standing;
-use crate::sys::disk::{Disk, DiskLock, read_small_file, replace_file};
-use crate::sys::removal::Order;
-use crate::types::SortedMap;
-use crate::{properties, settings};
+use crate::settings;
 
 /// Limits the text files that are read whole.
 const MAX_TEXT_BYTES: usize = 64 << 20;

@@ -3,21 +3,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_config::Config;
+use ottla_config::zookeeper::IMPORT_PREFIX;
+use ottla_metadata::cluster::is_internal_topic;
+use ottla_storage::log::checkpoint_text::{decode_epochs, decode_partition_metadata};
+use ottla_storage::log::file_names::{
+    DirectoryState, FileKind, LEADER_EPOCH_CHECKPOINT, META_PROPERTIES, PARTITION_METADATA, Phase,
+    SegmentFile,
+};
+use ottla_system::sys::disk::{Disk, Entry};
+use ottla_types::{SortedMap, TopicId, TopicPartition, uuid_text};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{cannot, check_id, import_folder, old_partition, read_identity, read_text};
 use crate::START_AFRESH;
-use crate::cluster::is_internal_topic;
-use crate::config::Config;
-use crate::config::zookeeper::IMPORT_PREFIX;
-use crate::log::checkpoint_text::{decode_epochs, decode_partition_metadata};
-use crate::log::file_names::{
-    DirectoryState, FileKind, LEADER_EPOCH_CHECKPOINT, META_PROPERTIES, PARTITION_METADATA, Phase,
-    SegmentFile,
-};
-use crate::sys::disk::{Disk, Entry};
-use crate::types::{SortedMap, TopicId, TopicPartition, uuid_text};
 
 /// A folder with a higher number is not taken for a partition, such as `backup-20240131`.
 const MAX_PARTITIONS: i32 = 100_000;

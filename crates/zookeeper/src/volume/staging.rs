@@ -4,21 +4,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use ottla_config::zookeeper::IMPORT_PREFIX;
+use ottla_storage::log::checkpoint_text::encode_partition_metadata;
+use ottla_storage::log::file_names::{
+    CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, FileKind, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
+    PARTITION_METADATA, Phase, RECOVERY_POINT_CHECKPOINT, SegmentFile,
+};
+use ottla_system::sys::disk::{Disk, Entry, Open};
+use ottla_system::sys::removal::Order;
+use ottla_system::sys::tasks::blocking;
+use ottla_types::SortedMap;
 use tracing::info;
 
 use super::old::{OldData, ends_file, unusable};
 use super::{cannot, find_import_folder, import_folder, imported_dir, write};
-use crate::config::zookeeper::IMPORT_PREFIX;
-use crate::log::checkpoint_text::encode_partition_metadata;
-use crate::log::file_names::{
-    CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, FileKind, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
-    PARTITION_METADATA, Phase, RECOVERY_POINT_CHECKPOINT, SegmentFile,
-};
 use crate::metadata::{IMPORTED_BROKER_EPOCH, ImportedId};
-use crate::sys::disk::{Disk, Entry, Open};
-use crate::sys::removal::Order;
-use crate::sys::tasks::blocking;
-use crate::types::SortedMap;
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// Space that must be left after the copy, for the metadata log and the first records.

@@ -5,16 +5,16 @@ pub mod secured;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client::Client;
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::compression::{Codec, Compression};
+use ottla_system::testing::attempts;
+use ottla_types::Timestamp;
 use serde_json::Value;
 
 use super::{ask, ask_with, produce, use_topic, with_share_group};
-use crate::client::Client;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::compression::{Codec, Compression};
-use crate::testing::attempts;
 use crate::testing::node::Node;
-use crate::types::Timestamp;
 
 const OWN: &str = "Host: localhost:9404\r\nottla-view: 1";
 
@@ -160,7 +160,7 @@ fn a_batch_that_needs_too_much_memory_is_named() {
 fn data_are_only_for_the_page_itself() {
     let key = "ottla.http.allowed.hosts";
     for invalid in ["https://ui.example.com", "ui.example.com:443", "*"] {
-        assert!(crate::config::Config::from_overrides(&[(key, invalid)]).is_err(), "{invalid}");
+        assert!(ottla_config::Config::from_overrides(&[(key, invalid)]).is_err(), "{invalid}");
     }
     let node = node_with(&[(key, "a.example.com, UI.example.com")]);
     let status = |headers: &str| {

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_types::Timestamp;
 use serde_json::Value;
 
 use super::secured::plain;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::testing::secured::SecuredCluster;
-use crate::types::Timestamp;
 
 const REGISTRY: (&str, &str) = ("ottla.schema.registry.listener", "127.0.0.1:0");
 const URL: &str = "ottla.http.view.schema.registry.url";

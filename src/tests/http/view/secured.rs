@@ -5,18 +5,18 @@ use std::net::{SocketAddr, TcpStream};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_diagnostics::charts::TAG;
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_security::tls::{ClientTls, server_name};
+use ottla_system::testing::attempts;
+use ottla_system::testing::certificates::{Authority, lookup};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::Value;
 
-use crate::diagnostics::charts::TAG;
-use crate::protocol::RawTaggedField;
-use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
-use crate::security::tls::{ClientTls, server_name};
-use crate::testing::attempts;
-use crate::testing::certificates::{Authority, lookup};
 use crate::testing::node::Node;
 use crate::testing::secured::SecuredCluster;
 

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::command::{ExpireMembers, List, ListMembers, Rebalance};
+use ottla_coordinator::group::share::ListSharePartitions;
+use ottla_coordinator::transaction::command as transaction;
+use ottla_coordinator::transaction::command::{Describe, Filter, TimeOut};
+use ottla_coordinator::transaction::state::NO_TIMEOUT;
+use ottla_coordinator::{Coordinator, ShardMachine, shard_of};
 use ottla_groups::share::sessions::{FINAL_EPOCH, SessionKey};
 use ottla_groups::{Expiry, MemberIdentity, Quoted};
+use ottla_metadata::replicated::TypedCommand;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::requests::ShareAcknowledge;
+use ottla_system::sys::clock::{sleep, within};
 use tracing::info;
 
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
 use crate::BrokerParts;
-use crate::coordinator::group::command::{ExpireMembers, List, ListMembers, Rebalance};
-use crate::coordinator::group::share::ListSharePartitions;
-use crate::coordinator::transaction::command::{self as transaction, Describe, Filter, TimeOut};
-use crate::coordinator::transaction::state::NO_TIMEOUT;
-use crate::coordinator::{Coordinator, ShardMachine, shard_of};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::requests::ShareAcknowledge;
-use crate::replicated::TypedCommand;
-use crate::sys::clock::{sleep, within};
 
 const NO_COORDINATOR: &str = "the coordinator has no leader or too few replicas in sync";
 

@@ -6,6 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_network::client::NodeClients;
+use ottla_protocol::RawTaggedField;
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::{BrokerId, Offset, SortedSet};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tracing::info;
@@ -13,14 +19,8 @@ use tracing::info;
 use super::topics::restore_topics_at_start;
 use super::{FaultError, TIMEOUT, applied, in_time, leftovers, logs};
 use crate::BrokerParts;
-use crate::config::topics_at_start::TopicAtStart;
 use crate::faults::{emptied, readers};
-use crate::log_manager::LogStore;
-use crate::network::client::NodeClients;
-use crate::protocol::RawTaggedField;
 use crate::steps::{self, StepError, StepResult, keeps_leaders};
-use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, Offset, SortedSet};
 
 /// The tagged field of DescribeCluster with an `Order` or its `StepResult` as JSON.
 pub const RESET_TAG: u32 = 10_010;

@@ -2,28 +2,27 @@
 
 use std::sync::Arc;
 
+use ottla_client::offsets::EARLIEST;
+use ottla_coordinator::group::command::{
+    Delete, ExpireMembers, FetchOffsets, List, ListMembers, RaiseOffsets,
+};
+use ottla_coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
+use ottla_coordinator::transaction::command as transaction;
+use ottla_coordinator::transaction::command::{Describe, Filter, InitProducerId, TimeOut};
+use ottla_coordinator::transaction::state::NO_TIMEOUT;
+use ottla_coordinator::transaction::state::TransactionState::{
+    Ongoing, PrepareAbort, PrepareCommit,
+};
 use ottla_groups::{Expiry, Kind};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::sleep;
+use ottla_types::TopicPartition;
 
 use super::RETRY_DELAY;
 use super::coordinators::end_share_sessions;
-use crate::client::offsets::EARLIEST;
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{
-    Delete, ExpireMembers, FetchOffsets, List, ListMembers, RaiseOffsets,
-};
-use crate::coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
-use crate::coordinator::transaction::command::{
-    self as transaction, Describe, Filter, InitProducerId, TimeOut,
-};
-use crate::coordinator::transaction::state::NO_TIMEOUT;
-use crate::coordinator::transaction::state::TransactionState::{
-    Ongoing, PrepareAbort, PrepareCommit,
-};
 use crate::ends::ends;
-use crate::protocol::ErrorCode;
 use crate::steps::{StepError, StepResult};
-use crate::sys::clock::sleep;
-use crate::types::TopicPartition;
 use crate::{Broadcast, BrokerParts};
 
 /// A transaction gets so long from its start to end by itself, because an abort fences its producer.

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::topic::{cleaner_limits, log_config};
 use ottla_groups::Quoted;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_storage::log_manager::LogStore;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::tasks::blocking;
+use ottla_types::{Offset, Sort as _, SortedSet, TopicPartition};
 use serde::Serialize;
 
 use super::topics::{find_topic, is_internal, survives_reset};
 use super::{FaultError, PEER_TIMEOUT, catch_up, in_time};
 use crate::BrokerParts;
-use crate::cluster::{ClusterImage, ConfigResource};
-use crate::config::topic::{cleaner_limits, log_config};
-use crate::log_manager::LogStore;
 use crate::other_replicas::OtherReplicas;
 use crate::steps::{StepError, StepResult, committed};
-use crate::sys::clock::{sleep, within};
-use crate::sys::tasks::blocking;
-use crate::types::{Offset, Sort as _, SortedSet, TopicPartition};
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
 const MIN_AGE: Duration = Duration::from_millis(2);

@@ -13,20 +13,21 @@ pub(crate) mod topics;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_metadata::controller::METADATA_TOPIC;
+use ottla_protocol::messages::describe_quorum_request::{
+    DescribeQuorumRequest, PartitionData, TopicData,
+};
+use ottla_system::sys::clock::within;
+use ottla_types::{BrokerId, Offset, Sort as _, SortedSet};
+
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
 pub use self::keep_topics::{RESET_TAG, respond_to_reset};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
 pub use self::topics::{TOPICS_PER_CREATION, TOPICS_PER_DELETION, move_leader};
 use super::FaultError;
 use crate::BrokerParts;
-use crate::config::topics_at_start::TopicAtStart;
-use crate::controller::METADATA_TOPIC;
-use crate::protocol::messages::describe_quorum_request::{
-    DescribeQuorumRequest, PartitionData, TopicData,
-};
 use crate::steps::applied;
-use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset, Sort as _, SortedSet};
 
 /// Maximum duration of an action. The HTTP server gives up later, with a less helpful error.
 const TIMEOUT: Duration = Duration::from_secs(20);

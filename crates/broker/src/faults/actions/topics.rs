@@ -5,31 +5,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_config::{Config, keys};
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_coordinator::share::SHARE_STATE_TOPIC;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
 use ottla_groups::Quoted;
+use ottla_metadata::cluster::{ClusterImage, PartitionRegistration, Topic};
+use ottla_metadata::controller::{
+    AlterReassignments, CreateTopic, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
+    PartitionRef, Reassignment, Results, TopicRef, is_moving,
+};
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::hash::HashSet;
+use ottla_system::sys::tasks::blocking;
+use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
+use ottla_types::{BrokerId, Sort as _, SortedSet, TopicId};
 use tokio::task::JoinSet;
 use tracing::info;
 
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, ResetKind, applied, choices, in_time};
 use crate::BrokerParts;
-use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
-use crate::config::topics_at_start::TopicAtStart;
-use crate::config::{Config, keys};
-use crate::controller::{
-    AlterReassignments, CreateTopic, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
-    PartitionRef, Reassignment, Results, TopicRef, is_moving,
-};
-use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::share::SHARE_STATE_TOPIC;
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::protocol::{ApiError, ErrorCode};
 use crate::seed::is_seeded_controller;
-use crate::sys::clock::{sleep, within};
-use crate::sys::hash::HashSet;
-use crate::sys::tasks::blocking;
-use crate::types::{BrokerId, Sort as _, SortedSet, TopicId};
-use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
 
 const NO_QUORUM: &str = "the controllers have no majority";
 
@@ -39,7 +39,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of topics in one deletion; the controller limits the records of a command.
 pub const TOPICS_PER_DELETION: usize = 5000;
 /// The same for a creation, which has a record for each partition and setting.
-pub const TOPICS_PER_CREATION: usize = crate::controller::RehearseSeed::TOPICS_PER_CREATION;
+pub const TOPICS_PER_CREATION: usize =
+    ottla_metadata::controller::RehearseSeed::TOPICS_PER_CREATION;
 
 /// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";

@@ -9,27 +9,27 @@ mod remote;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::ignored::PERSISTERS;
+use ottla_config::{Config, RuntimeConfig, keys};
+use ottla_coordinator::share::{
+    SHARE_STATE_TOPIC, ShareCoordinator, ShareStateConfig, shard_of_share_partition,
+};
 use ottla_groups::share::state::{
     Operation, Outcome, PartitionState, Reply, SharePartitionKey, StateError, StateWrite,
 };
+use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::controller::{Controller, CreateTopic};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::clock::{Clock, sleep, within};
+use ottla_system::sys::watch;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::warn;
 
 pub use self::remote::StateEntry;
 use crate::OtherBrokers;
-use crate::cluster::ClusterImage;
-use crate::config::ignored::PERSISTERS;
-use crate::config::{Config, RuntimeConfig, keys};
-use crate::controller::{Controller, CreateTopic};
-use crate::coordinator::share::{
-    SHARE_STATE_TOPIC, ShareCoordinator, ShareStateConfig, shard_of_share_partition,
-};
 use crate::other_brokers::while_leading;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::{Clock, sleep, within};
-use crate::sys::watch;
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 /// No attempt starts later than this after the first. Kafka's five attempts take as long.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);

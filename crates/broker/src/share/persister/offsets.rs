@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::group::share::ListSharePartitions;
 use ottla_groups::share::state::{Operation, SharePartitionKey, StateSummary};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_system::sys::clock::within;
+use ottla_types::{BrokerId, Offset, SortedMap, TopicPartition};
 use tokio::task::JoinSet;
 
 use crate::BrokerParts;
-use crate::cluster::ClusterImage;
-use crate::coordinator::group::share::ListSharePartitions;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset, SortedMap, TopicPartition};
 
 /// The replica id and the timestamp that get the high watermark.
 const CONSUMER: i32 = -1;

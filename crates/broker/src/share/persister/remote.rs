@@ -3,12 +3,12 @@
 use std::mem::discriminant;
 
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey, StateRequest};
+use ottla_network::client::{CallError, NodeClients};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::requests;
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use crate::batcher::Entry;
-use crate::network::client::{CallError, NodeClients};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::requests;
-use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 /// Upper estimates for an entry without batches, and for a batch.
 const ENTRY_BYTES: usize = 48;

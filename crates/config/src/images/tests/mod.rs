@@ -268,8 +268,8 @@ fn an_empty_host_is_the_canonical_name() {
     assert_eq!(canonical_name("kafka-0", hosts), "kafka-0.kafka.shop.svc");
     assert_eq!(canonical_name("a", hosts), "a");
     let config = Config::from_overrides(&[(ADVERTISED, "PLAINTEXT://:9092")]).unwrap();
-    let own =
-        Some(crate::host_name()).filter(|name| crate::sys::resolver::resolve(name, 0).is_ok());
+    let own = Some(crate::host_name())
+        .filter(|name| ottla_system::sys::resolver::resolve(name, 0).is_ok());
     let advertised = config.node().advertised_listeners[0].host.as_deref();
     assert_eq!(advertised, own.as_deref().or(Some("localhost")));
 }

@@ -1,9 +1,10 @@
 //! The variables of each image family for TLS and SASL.
 
+use ottla_security::sasl::jaas;
+
 use super::{Setup, container};
 use crate::Config;
 use crate::java_options::JAAS_FILE;
-use crate::security::sasl::jaas;
 
 const STORES: [&str; 4] = [
     "KAFKA_SSL_KEYSTORE_FILENAME=store.jks",

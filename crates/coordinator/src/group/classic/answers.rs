@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
+use ottla_protocol::{ErrorCode, Str};
 
 use super::ClassicGroup;
 use super::member::Member;
 use crate::group::command::{Answer, Joined, JoinedMember, Synced};
 use crate::group::records::GroupRecord;
-use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
-use crate::protocol::{ErrorCode, Str};
-use crate::replicated::{Now, Ticket};
 
 impl ClassicGroup {
     /// The answer to a member that has joined this generation.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::member::Protocols;
 use crate::group::command::Identity;
-use crate::protocol::ErrorCode;
 
 /// A request to join.
 #[derive(Clone, Debug)]

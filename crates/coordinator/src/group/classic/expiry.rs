@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_groups::{Expiry, Keeps, MemberIdentity, RETRY_DELAY, SilentMember};
+use ottla_metadata::replicated::Now;
+use ottla_protocol::ErrorCode;
 
 use super::answers::refuse_join;
 use super::member::Member;
 use super::notices::{Cause, Reason};
 use super::{ClassicConfig, ClassicGroup, ClassicGroupState, JoinTimer, Out};
-use crate::protocol::ErrorCode;
-use crate::replicated::Now;
 
 impl ClassicGroup {
     /// Removes members whose session has expired, and ends phases whose time is over.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::replicated::Ticket;
+use ottla_metadata::replicated::Ticket;
 
 /// The protocols of a member in the order of its preference, each with the member's metadata.
 pub type Protocols = Vec<(Arc<str>, Bytes)>;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use ottla_groups::{ClassicMember, ClassicState, Client, Downgrade};
+use ottla_metadata::replicated::Now;
+use ottla_protocol::ErrorCode;
 
 use super::answers::{refuse_join, refuse_sync};
 use super::member::Member;
 use super::notices::Reason;
 use super::{ClassicConfig, ClassicGroup, ClassicGroupState, Out};
-use crate::protocol::ErrorCode;
-use crate::replicated::Now;
 
 impl ClassicGroup {
     /// What a consumer group takes over.

@@ -19,6 +19,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use indexmap::IndexMap;
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::group_metadata_value::GroupMetadataValue;
+use ottla_system::sys::hash::{HashMap, HashSet};
+use ottla_types::{Offset, SortedSet, Timestamp};
 
 use self::answers::load_member;
 pub use self::answers::{refuse_join, refuse_sync};
@@ -27,11 +32,6 @@ use self::notices::{Cause, Reason};
 pub use self::shard::{LoadingGroups, empty_record};
 use super::Out;
 use super::command::{Answer, Join};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Now, Ticket};
-use crate::sys::hash::{HashMap, HashSet};
-use crate::types::{Offset, SortedSet, Timestamp};
 
 /// How long a new member can wait for its first answer. Its client may have disconnected and joined
 /// again under another id.

@@ -3,11 +3,11 @@
 use std::fmt;
 
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
+use ottla_metadata::replicated::Notice;
+use ottla_protocol::ErrorCode;
 
 use super::{ClassicGroup, Out};
 use crate::group::command::{Effect, GroupEvent};
-use crate::protocol::ErrorCode;
-use crate::replicated::Notice;
 
 /// The length of what follows the client id in a member id: a dash and a UUID.
 const ID_SUFFIX_LEN: usize = 37;

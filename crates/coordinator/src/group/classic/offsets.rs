@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_metadata::replicated::Now;
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::{ErrorCode, Message as _, Reader};
+use ottla_types::{SortedSet, Timestamp};
 
 use super::{CONSUMER, ClassicGroup, ClassicGroupState};
 use crate::group::command::Identity;
 use crate::group::kind::SubscribedTopics;
-use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::protocol::{ErrorCode, Message as _, Reader};
-use crate::replicated::Now;
-use crate::types::{SortedSet, Timestamp};
 
 impl ClassicGroup {
     /// Whether the client can commit offsets. A commit also counts as a heartbeat.

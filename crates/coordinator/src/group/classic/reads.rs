@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_groups::Kind;
+use ottla_metadata::replicated::{Decision, Ticket};
+use ottla_types::Offset;
 
 use super::command::{DescribedMember, Description};
 use super::{ClassicGroup, ClassicGroupState};
 use crate::group::command::Answer;
 use crate::group::kind::Group;
 use crate::group::{GroupMachine, Out};
-use crate::replicated::{Decision, Ticket};
-use crate::types::Offset;
 
 impl GroupMachine {
     pub fn describe_classic(&self, ticket: Ticket, id: &Arc<str>) -> Out {

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use ottla_groups::Kind;
+use ottla_metadata::replicated::{Decision, Now, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::group_metadata_value::GroupMetadataValue;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, Timestamp};
 
 use super::{ClassicGroup, ClassicGroupState, answers};
 use crate::group::command::{Answer, Identity, Join, Leaver, Listing, Sync};
 use crate::group::kind::Group;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupMachine, Out, Slot};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Decision, Now, Ticket};
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, Timestamp};
 
 /// The last record of each classic group, with its offset, while the shard loads.
 ///

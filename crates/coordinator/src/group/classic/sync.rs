@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_metadata::replicated::{Now, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::hash::HashMap;
 
 use super::answers::refuse_sync;
 use super::{ClassicGroup, ClassicGroupState, Out};
 use crate::group::command::{Answer, Sync, Synced};
-use crate::protocol::ErrorCode;
-use crate::replicated::{Now, Ticket};
-use crate::sys::hash::HashMap;
 
 impl ClassicGroup {
     /// A SyncGroup; that of the leader ends the rebalance.

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::{Key, Kind, Part, Quoted};
+use ottla_metadata::replicated::{Decision, Notice, Now};
+use ottla_protocol::messages::group_metadata_value::GroupMetadataValue;
+use ottla_types::{Offset, Sort as _, SortedMap, SortedSet};
 
 use super::{Modern, tombstones};
 use crate::group::classic::empty_record;
@@ -16,9 +19,6 @@ use crate::group::command::Listing;
 use crate::group::kind::Group;
 use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Decision, Notice, Now};
-use crate::types::{Offset, Sort as _, SortedMap, SortedSet};
 
 /// Pause before a repair that was refused or postponed is tried again.
 const REPAIR_RETRY_DELAY: Duration = Duration::from_secs(10);

@@ -10,11 +10,11 @@ mod tests;
 
 use std::sync::Arc;
 
-use crate::types::SortedSet;
 use ottla_groups::consumer::ConsumerGroup;
 use ottla_groups::share::ShareGroup;
 use ottla_groups::streams::StreamsGroup;
 use ottla_groups::{Entry, Key, Kind, ModernGroup, Part};
+use ottla_types::SortedSet;
 
 pub use self::history::Histories;
 pub use self::shard::Access;

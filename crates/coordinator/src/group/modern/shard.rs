@@ -3,23 +3,22 @@
 //! A group that a decision creates is staged, and takes its place when its first record is replayed.
 //! So a refused append leaves the id as it was.
 
-use crate::group::command::GroupEvent;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::consumer::ConsumerGroup;
 use ottla_groups::{Context, Kind, ModernGroup, Outcome, Part, Quoted};
+use ottla_metadata::replicated::{Decision, Notice, Now, Ticket};
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_types::{Offset, Timestamp, TopicId};
 
 use super::{Modern, OfKind};
 use crate::group::classic::ClassicGroup;
-use crate::group::command::{Answer, Effect, JobDone, RunJob};
+use crate::group::command::{Answer, Effect, GroupEvent, JobDone, RunJob};
 use crate::group::kind::Group;
 use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
-use crate::protocol::{ApiError, ErrorCode};
-use crate::replicated::{Decision, Notice, Now, Ticket};
-use crate::types::{Offset, Timestamp, TopicId};
 
 /// How long a request waits for the jobs of its group.
 const MAX_JOB_WAIT: Duration = Duration::from_secs(2);

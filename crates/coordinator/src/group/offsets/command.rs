@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::VerificationGuard;
+use ottla_types::{LeaderEpoch, Offset};
 use uuid::Uuid;
 
 use crate::Producer;
 use crate::group::command::Identity;
-use crate::log::VerificationGuard;
-use crate::protocol::ErrorCode;
-use crate::records::control::EndTransactionMarker;
-use crate::types::{LeaderEpoch, Offset};
 
 /// TxnOffsetCommit: the offsets count once the producer's transaction is committed.
 #[derive(Clone, Debug)]

@@ -7,6 +7,10 @@ mod store;
 
 use std::sync::Arc;
 
+use ottla_metadata::replicated::{Decision, Now, Ticket};
+use ottla_protocol::ErrorCode;
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
+
 use self::command::{
     Commit, FetchedOffset, OffsetErrors, PartitionCommit, Transaction, ValidateFetch, WantedOffset,
 };
@@ -16,9 +20,6 @@ use super::command::Answer;
 use super::kind::Group;
 use super::records::{CommittedOffset, GroupRecord};
 use super::{GroupMachine, Out, Slot};
-use crate::protocol::ErrorCode;
-use crate::replicated::{Decision, Now, Ticket};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// First version of OffsetCommit whose clients expect the errors of KIP-848.
 const COMMIT_ERRORS_FROM: i16 = 9;

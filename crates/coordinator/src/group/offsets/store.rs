@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_types::{Offset, ProducerId, SortedMap, SortedSet, Timestamp};
 use uuid::Uuid;
 
 use crate::group::records::{CommittedOffset, GroupRecord};
-use crate::types::{Offset, ProducerId, SortedMap, SortedSet, Timestamp};
 use crate::undo_log::UndoLog;
 
 /// The committed offsets of the groups of one shard, as replayed from its records.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
+use ottla_types::{LeaderEpoch, Offset, SortedMap};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -15,8 +17,6 @@ use crate::group::command::{
 };
 use crate::group::records::GroupRecord;
 use crate::group::{ClassicConfig, GroupConfig, Out};
-use crate::protocol::ErrorCode;
-use crate::types::{LeaderEpoch, Offset, SortedMap};
 
 /// Number of members, and of partitions.
 const CLIENTS: usize = 4;

@@ -7,6 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::replicated::{Decision, Machine as _, Now, Ticket};
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::{Message as _, Writer};
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::VerificationGuard;
+use ottla_system::testing::script;
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp};
 use uuid::Uuid;
 
 use super::command::{
@@ -16,15 +23,8 @@ use super::command::{
 };
 use super::records::GroupRecord;
 use super::{ClassicConfig, GroupConfig, GroupMachine, Out};
-use crate::log::VerificationGuard;
-use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::protocol::{Message as _, Writer};
-use crate::records::control::EndTransactionMarker;
-use crate::replicated::{Decision, Machine as _, Now, Ticket};
 use crate::tests::environment;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp};
 use crate::{Producer, ShardMachine as _};
-use ottla_system::testing::script;
 
 const ZEROS: &str = "-00000000-0000-0000-0000-00000000000";
 

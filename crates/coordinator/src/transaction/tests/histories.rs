@@ -4,6 +4,15 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::{AppendOrigin, BatchFacts};
+use ottla_records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
+use ottla_records::compression::Codec;
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::producers::{Prepared, ProducerContext, Producers, VerificationGuard};
+use ottla_types::{
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition,
+};
 use proptest::prelude::*;
 
 use super::super::command::{
@@ -12,15 +21,6 @@ use super::super::command::{
 };
 use super::super::state::ProducerIdAndEpoch;
 use super::Rig;
-use crate::log::producers::{Prepared, ProducerContext, Producers, VerificationGuard};
-use crate::protocol::ErrorCode;
-use crate::records::append_plan::{AppendOrigin, BatchFacts};
-use crate::records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
-use crate::records::compression::Codec;
-use crate::records::control::EndTransactionMarker;
-use crate::types::{
-    LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition,
-};
 
 const PARTITIONS: usize = 3;
 const CLIENTS: usize = 4;

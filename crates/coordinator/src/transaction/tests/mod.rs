@@ -9,7 +9,13 @@ use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use crate::sys::watch;
+use ottla_metadata::replicated::{
+    Appended, Decision, DecisionOf, Journal, Machine as _, Now, Observer, Refusal, Runtime, Ticket,
+};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::watch;
+use ottla_system::testing::script;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition};
 
 use super::command::{
     AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Markers,
@@ -18,13 +24,7 @@ use super::command::{
 use super::records::TransactionRecord;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
 use super::{Cluster, TransactionConfig, TransactionMachine};
-use crate::replicated::{
-    Appended, Decision, DecisionOf, Journal, Machine as _, Now, Observer, Refusal, Runtime, Ticket,
-};
-use crate::sys::clock::ManualClock;
-use crate::types::{Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition};
 use crate::{ShardMachine as _, ShardRecord as _};
-use ottla_system::testing::script;
 
 /// A cluster that allocates producer ids from 1000 on, unless that is disabled.
 #[derive(Debug)]

@@ -6,15 +6,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::faults::actions::catch_up;
 use ottla_groups::Quoted;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_security::acl::ResourceType;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::{TopicId, parse_uuid, uuid_text};
 
-use crate::broker::authorizer::ResourceType;
-use crate::broker::faults::actions::catch_up;
-use crate::cluster::ClusterImage;
 use crate::report::counts::Counter;
 use crate::report::{Inspector, WaitFailure, partitions};
-use crate::sys::clock::{sleep, within};
-use crate::types::{TopicId, parse_uuid, uuid_text};
 
 /// Between two queries for the partitions whose leaders have not responded.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -4,7 +4,10 @@ mod mark;
 
 use std::fmt;
 
+use ottla_broker::seed::end_of_seed;
 use ottla_groups::Quoted;
+use ottla_metadata::cluster::ClusterImage;
+use ottla_types::SortedSet;
 
 pub use self::mark::Mark;
 use super::condition::{no_leader, pending};
@@ -13,9 +16,6 @@ use super::state::PartitionName;
 use super::text::plural;
 use super::wait::Unmet;
 use super::{Inspector, partitions};
-use crate::broker::seed::end_of_seed;
-use crate::cluster::ClusterImage;
-use crate::types::SortedSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {

@@ -1,12 +1,13 @@
 //! A whole node with ACLs. The tests connect as `User:ANONYMOUS`, who is also allowed to manage them.
 
+use ottla_protocol::Request;
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::requests;
+use ottla_security::acl::Operation::*;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_system::testing::attempts;
+
 use super::{add, errors, request};
-use crate::broker::authorizer::Operation::{self, *};
-use crate::broker::authorizer::{CLUSTER_NAME, ResourceType};
-use crate::protocol::Request;
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::requests;
-use crate::testing::attempts;
 use crate::testing::node::Node;
 use crate::tests::data::create;
 

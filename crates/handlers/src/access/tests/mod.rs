@@ -8,24 +8,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::authorizer::{Authorizer, Purpose};
+use ottla_network::test_client::{Client, decode, encode};
+use ottla_protocol::apis::Api;
+use ottla_protocol::apis::ListenerKind::{Broker, Controller};
+use ottla_protocol::messages::requests;
+use ottla_protocol::{Records, Request};
+use ottla_records::batch_builder::BatchOptions;
+use ottla_security::Principal;
+use ottla_security::acl::Operation::*;
+use ottla_security::acl::{Action, Operation, ResourceType};
+use ottla_system::testing::attempts;
+use ottla_types::{ProducerEpoch, ProducerId, SortedSet, TopicId};
 use parking_lot::Mutex;
 
-use crate::broker::authorizer::Operation::{self, *};
-use crate::broker::authorizer::{Action, Authorizer, Purpose, ResourceType};
 use crate::forwarding::write_principal;
 use crate::is_served;
-use crate::network::Principal;
-use crate::protocol::apis::Api;
-use crate::protocol::apis::ListenerKind::{Broker, Controller};
-use crate::protocol::messages::requests;
-use crate::protocol::{Records, Request};
-use crate::records::batch_builder::BatchOptions;
 use crate::table::{Forwarding, served};
-use crate::testing::attempts;
-use crate::testing::client::{Client, decode, encode};
 use crate::testing::node::Node;
 use crate::tests::data::{batch_of, create};
-use crate::types::{ProducerEpoch, ProducerId, SortedSet, TopicId};
 
 const TOPIC_DENIED: i16 = 29;
 const GROUP_DENIED: i16 = 30;

@@ -3,16 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_broker::down_conversions::ConversionPermit;
+use ottla_broker::error_code::down_conversion_error;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::{ErrorCode, Records, Region, Str};
+use ottla_records::down_conversion::{Converted, DownConversionError, DownConverter};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::Offset;
 use tracing::{debug, warn};
-
-use crate::broker::down_conversions::ConversionPermit;
-use crate::broker::error_code::down_conversion_error;
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::{ErrorCode, Records, Region, Str};
-use crate::records::down_conversion::{Converted, DownConversionError, DownConverter};
-use crate::sys::hash::HashMap;
-use crate::types::Offset;
 
 /// Maximum size of the messages in a response while memory is short: as much as every connection
 /// may use to send a file.

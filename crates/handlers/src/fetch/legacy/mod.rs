@@ -19,15 +19,16 @@ mod tests;
 use std::pin::Pin;
 use std::time::Duration;
 
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_system::sys::random::Random;
+
 use self::convert::{Conversion, Positions, Progress};
 use super::CONSUMER;
 use crate::RequestContext;
 use crate::duplicates::merge_topics;
-use crate::protocol::messages::fetch_request::FetchRequest;
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::sys::clock::sleep;
-use crate::sys::page_cache::run_blocking;
-use crate::sys::random::Random;
 
 /// First version whose clients read format 2.
 pub const FORMAT_2_FROM: i16 = 4;

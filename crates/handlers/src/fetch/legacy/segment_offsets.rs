@@ -4,10 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::log::OffsetSpec;
-use crate::partition::{LookupError, OffsetQuestion, Partition};
-use crate::sys::page_cache::run_blocking;
-use crate::types::{Offset, Timestamp};
+use ottla_partition::{LookupError, OffsetQuestion, Partition};
+use ottla_storage::log::OffsetSpec;
+use ottla_system::sys::page_cache::run_blocking;
+use ottla_types::{Offset, Timestamp};
 
 /// At most `max_count` offsets in descending order: the end of the log if the time is not before
 /// `now`, and the start of each segment from the last one that was not modified after that time.

@@ -3,33 +3,33 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::down_conversions::MAX_UNSENT_BYTES;
+use ottla_network::test_client::Client;
+use ottla_partition::Acks;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
+use ottla_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::compression::{Codec, Compression};
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::ProducerContext;
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::runtime::Builder;
 
 use super::MAX_RESPONSE_BYTES;
 use super::convert::SMALL_RESPONSE_BYTES;
-use crate::broker::down_conversions::MAX_UNSENT_BYTES;
-use crate::log::ProducerContext;
-use crate::partition::Acks;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ErrorCode, Records};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch::batches;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::compression::{Codec, Compression};
-use crate::records::control::EndTransactionMarker;
-use crate::testing::client::Client;
 use crate::testing::node::Node;
 use crate::tests::data::{batch_of, create};
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const MIB: i32 = 1 << 20;
 
@@ -224,7 +224,7 @@ fn list_offsets_0_lists_segments() {
     assert_eq!(bench.list_offsets(-1, -1), [0; 0]);
     assert_eq!(bench.list_offsets(1000, 9), [0; 0]);
     let partition = bench.node.parts().partitions.get("t", 0).unwrap();
-    crate::log_manager::LogHolder::with_log(&*partition, &mut |log| {
+    ottla_storage::log_manager::LogHolder::with_log(&*partition, &mut |log| {
         for (segment, time) in log.segments().zip([1000, 2000]) {
             segment.file().unwrap().set_modified(time).unwrap();
         }

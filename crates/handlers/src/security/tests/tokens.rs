@@ -1,16 +1,17 @@
 //! Delegation tokens, with a whole node.
 
-use crate::forwarding::write_principal;
-use crate::network::Principal;
-use crate::protocol::messages::create_delegation_token_request::CreatableRenewers;
-use crate::protocol::messages::requests::{
+use ottla_network::test_client::{Client, decode, encode};
+use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;
+use ottla_protocol::messages::requests::{
     CreateDelegationToken, Envelope, ExpireDelegationToken, RenewDelegationToken,
 };
-use crate::protocol::{ErrorCode, Request};
-use crate::testing::attempts;
-use crate::testing::client::{Client, decode, encode};
-use crate::testing::node::Node;
+use ottla_protocol::{ErrorCode, Request};
+use ottla_security::Principal;
 use ottla_security::sasl::token_hmac;
+use ottla_system::testing::attempts;
+
+use crate::forwarding::write_principal;
+use crate::testing::node::Node;
 
 const SECRET: (&str, &str) = ("delegation.token.secret.key", "secret");
 

@@ -1,8 +1,9 @@
 //! Members and offsets of share groups, with a whole node.
 
-use crate::protocol::messages::requests;
-use crate::protocol::{ErrorCode, Request};
-use crate::testing::attempts;
+use ottla_protocol::messages::requests;
+use ottla_protocol::{ErrorCode, Request};
+use ottla_system::testing::attempts;
+
 use crate::testing::node::Node;
 use crate::tests::data::create;
 

@@ -6,30 +6,28 @@ use bytes::Bytes;
 use ottla_groups::share::state::{
     Operation, SharePartitionKey, StateBatch, StateRequest, StateWrite,
 };
-
-use crate::partition::Leadership;
-use crate::partition::replicas::Assignment;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_network::test_client::Client;
+use ottla_partition::Leadership;
+use ottla_partition::replicas::Assignment;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::requests;
-use crate::protocol::messages::share_acknowledge_request::{
-    self, AcknowledgePartition, AcknowledgeTopic,
-};
-use crate::protocol::messages::share_fetch_request::{
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
+use ottla_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic,
 };
-use crate::protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
-use crate::protocol::{ErrorCode, Records, Request};
-use crate::records::batch::batches;
-use crate::records::batch_builder::BatchOptions;
-use crate::testing::attempts;
-use crate::testing::client::Client;
+use ottla_protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use ottla_protocol::messages::{requests, share_acknowledge_request};
+use ottla_protocol::{ErrorCode, Records, Request};
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::BatchOptions;
+use ottla_system::testing::attempts;
+use ottla_types::{LeaderEpoch, Offset, TopicId};
+
 use crate::testing::node::Node;
 use crate::tests::data::{batch_of, create};
-use crate::types::{LeaderEpoch, Offset, TopicId};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "1"),
@@ -585,7 +583,7 @@ fn rejected_records_are_copied_to_the_dead_letter_topic() {
 }
 
 fn read_all(node: &Node, topic: &str) -> Bytes {
-    use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+    use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
     let request = requests::Fetch { replica_id: -1, topics, ..Default::default() };

@@ -1,16 +1,16 @@
 //! The share coordinator and the persister, with a whole node.
 
+use ottla_coordinator::share::SHARE_STATE_TOPIC;
 use ottla_groups::share::state::{
     Operation, Outcome, SharePartitionKey, StateBatch, StateRequest, StateWrite,
 };
+use ottla_protocol::messages::requests;
+use ottla_protocol::{ErrorCode, Request};
+use ottla_system::testing::attempts;
+use ottla_types::{LeaderEpoch, Offset};
 
-use crate::coordinator::share::SHARE_STATE_TOPIC;
-use crate::protocol::messages::requests;
-use crate::protocol::{ErrorCode, Request};
-use crate::testing::attempts;
 use crate::testing::node::Node;
 use crate::tests::data::create;
-use crate::types::{LeaderEpoch, Offset};
 
 fn send<Q: Request>(node: &Node, version: i16, request: &Q) -> Q::Response {
     node.client().call(version, request)

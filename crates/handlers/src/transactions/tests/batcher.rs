@@ -3,25 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::batcher::{Batcher, Entry};
+use ottla_broker::entries::{MarkerEntry, VerificationEntry};
+use ottla_broker::markers::Marker;
+use ottla_metadata::cluster::{Endpoint, SecurityProtocol};
+use ottla_network::client::NodeClients;
+use ottla_network::client::mock::MockNode;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
+use ottla_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
+};
+use ottla_protocol::messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_records::control::EndTransactionMarker;
+use ottla_system::sys::clock::{sleep, within};
+use ottla_types::TopicPartition;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::super::gather::{MAX_STALL, gather};
 use super::super::{add_partitions_to_txn, producer, write_txn_markers};
-use crate::broker::batcher::{Batcher, Entry};
-use crate::broker::entries::{MarkerEntry, VerificationEntry};
-use crate::broker::markers::Marker;
-use crate::network::client::NodeClients;
-use crate::network::client::mock::MockNode;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
-use crate::protocol::messages::add_partitions_to_txn_response::{
-    AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
-};
-use crate::protocol::messages::write_txn_markers_request::WriteTxnMarkersRequest;
-use crate::records::control::EndTransactionMarker;
-use crate::sys::clock::{sleep, within};
-use crate::types::TopicPartition;
-use ottla_metadata::cluster::{Endpoint, SecurityProtocol};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const REPLICATION: Duration = Duration::from_millis(10);

@@ -3,53 +3,53 @@
 pub mod batcher;
 
 use bytes::Bytes;
-
-use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::transaction::records::TransactionRecord;
-use crate::coordinator::transaction::state::Transaction;
-use crate::coordinator::{GROUP_TOPIC, ShardRecord as _, shard_of};
-use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
-use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_coordinator::transaction::records::TransactionRecord;
+use ottla_coordinator::transaction::state::Transaction;
+use ottla_coordinator::{GROUP_TOPIC, ShardRecord as _, shard_of};
+use ottla_network::test_client::Client;
+use ottla_protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use ottla_protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
-use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
-use crate::protocol::messages::describe_transactions_response::DescribeTransactionsResponse;
-use crate::protocol::messages::end_txn_request::EndTxnRequest;
-use crate::protocol::messages::end_txn_response::EndTxnResponse;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
-use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::protocol::messages::list_transactions_response::ListTransactionsResponse;
-use crate::protocol::messages::offset_fetch_request::{
+use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_protocol::messages::describe_transactions_response::DescribeTransactionsResponse;
+use ottla_protocol::messages::end_txn_request::EndTxnRequest;
+use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
+use ottla_protocol::messages::list_transactions_response::ListTransactionsResponse;
+use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::messages::produce_request::{
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::txn_offset_commit_request::{
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
-use crate::protocol::messages::write_txn_markers_request::{
+use ottla_protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
-use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::attempts;
-use crate::testing::client::Client;
+use ottla_protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::testing::attempts;
+use ottla_types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+
 use crate::testing::node::Node;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 /// The last version of Produce whose clients add partitions themselves, and the first whose clients
 /// do not.

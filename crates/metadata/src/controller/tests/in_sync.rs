@@ -1,8 +1,9 @@
 //! AlterPartition: the order of its checks, and what it changes.
 
+use ottla_types::LeaderEpoch;
+
 use super::*;
 use crate::cluster::LeaderRecoveryState;
-use crate::types::LeaderEpoch;
 
 fn brokers(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
@@ -258,7 +259,7 @@ fn with_lost_leader() -> Rig {
     for id in [2, 3] {
         rig.beat(id, rig.epoch(id), |beat| beat.want_fence = true);
     }
-    let (topic_id, directory) = (rig.change(&[]).topic_id, crate::cluster::directory::LOST);
+    let (topic_id, directory) = (rig.change(&[]).topic_id, ottla_types::directory::LOST);
     let lost = DirectoryAssignment { topic_id, partition: 0, directory };
     rig.ask(AssignReplicas { broker: BrokerId(1), epoch: rig.epoch(1), assignments: vec![lost] });
     rig

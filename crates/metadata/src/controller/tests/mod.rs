@@ -15,18 +15,17 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, Offset, SortedMap, Timestamp};
 use uuid::Uuid;
 
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, feature_level, features};
 use crate::controller::command::*;
-use crate::controller::machine::ControllerMachine;
-use crate::controller::machine::config_record;
+use crate::controller::machine::{ControllerMachine, config_record};
 use crate::controller::{ConfigRules, ControllerOptions};
-use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Ticket};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset, SortedMap, Timestamp};
 
 /// Knows three keys of topics. `retention.ms` must be a number.
 #[derive(Debug)]
@@ -50,7 +49,7 @@ impl ConfigRules for FewRules {
             let good = match &**key {
                 "retention.ms" => value.parse::<i64>().is_ok(),
                 "cleanup.policy" | "min.insync.replicas" | "unclean.leader.election.enable" => true,
-                _ if crate::config::seed::is_loader_key(key) => true,
+                _ if ottla_config::seed::is_loader_key(key) => true,
                 _ => {
                     return Err(ApiError::new(
                         ErrorCode::InvalidConfig,
@@ -255,7 +254,7 @@ fn an_empty_log_is_bootstrapped_in_a_transaction() {
 fn an_open_transaction_is_aborted_by_the_next_controller() {
     let mut rig = Rig::new();
     let begin = MetadataRecord::from(
-        crate::protocol::messages::begin_transaction_record::BeginTransactionRecord::default(),
+        ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord::default(),
     );
     rig.machine.replay(Offset(10), &begin).unwrap();
     let decision = rig.machine.activate(rig.at(), &[]);

@@ -1,7 +1,8 @@
 //! Elections on request, and reassignments.
 
+use ottla_types::TopicId;
+
 use super::*;
-use crate::types::TopicId;
 
 /// Three brokers, and topic `a` with one partition on the first two.
 fn three_brokers() -> Rig {
@@ -63,7 +64,7 @@ impl Rig {
 
     /// Adds brokers to the ISR, as their leader would report.
     fn in_sync(&mut self, isr: &[i32]) {
-        use crate::protocol::messages::partition_change_record::PartitionChangeRecord;
+        use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
         let topic_id = self.topic_id();
         let isr = Some(isr.to_vec());
         let record = PartitionChangeRecord { topic_id, partition_id: 0, isr, ..Default::default() };

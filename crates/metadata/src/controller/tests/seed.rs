@@ -1,7 +1,8 @@
 //! The replacement of all topics by those of a seed.
 
+use ottla_config::seed::LOADING;
+
 use super::*;
-use crate::config::seed::LOADING;
 use crate::controller::PartitionLimits;
 use crate::controller::seed::vote_setting;
 

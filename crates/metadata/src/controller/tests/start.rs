@@ -5,6 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_network::client::Tcp;
+use ottla_protocol::ApiError;
+use ottla_system::sys::clock::SystemClock;
+use ottla_system::sys::disk::Disk as _;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId, Timestamp};
 use uuid::Uuid;
 
 use super::super::bootstrap::{Levels, format_metadata, levels};
@@ -13,16 +20,9 @@ use super::super::{
     CreateTopic, CreateTopics, RegisterBroker, SnapshotRules,
 };
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, features};
-use crate::network::client::Tcp;
-use crate::protocol::ApiError;
 use crate::raft::{
     MetadataLogOptions, PeerSettings, ReplicaKey, Timeouts, Voter, VoterEndpoint, VoterSet,
 };
-use crate::sys::clock::SystemClock;
-use crate::sys::disk::Disk as _;
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, Timestamp};
 
 const DIR: &str = "/data";
 const ME: ReplicaKey =
@@ -273,7 +273,7 @@ async fn requests_fail_after_a_disk_error_of_the_controller() {
     node.broker().await.unwrap();
     disk.break_with(Fault::full(0));
     let refused = node.create("a", 1).await.unwrap_err();
-    assert_eq!(refused.code, crate::protocol::ErrorCode::NotController);
+    assert_eq!(refused.code, ottla_protocol::ErrorCode::NotController);
     assert!(node.serving.await.unwrap().is_err());
     assert!(node.controller.image().topic("a").is_none());
 }

@@ -1,10 +1,11 @@
 //! SCRAM credentials and delegation tokens.
 
+use ottla_protocol::messages::delegation_token_record::DelegationTokenRecord;
+
 use super::*;
 use crate::controller::credentials::MAX_CREDENTIALS;
 use crate::controller::tokens::{MAX_TOKENS, MAX_TOKENS_OF_REQUESTER};
 use crate::controller::{AlterCredential, Hmac, SaltedPassword, TokenChange, TokenSettings};
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 
 fn set(user: &str, mechanism: i8, iterations: i32) -> AlterCredential {
     let password = SaltedPassword { iterations, salt: "salt".into(), hashed: "hunter2".into() };

@@ -21,6 +21,13 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_storage::log::checkpoint_text::decode_partition_metadata;
+use ottla_storage::log::file_names::{
+    METADATA_LOG, MetadataSnapshot, PARTITION_METADATA, QUORUM_STATE, SnapshotPhase,
+};
+use ottla_system::sys::disk::{Disk, Entry, read_small_file};
+use ottla_types::{LeaderEpoch, Offset, Sort as _};
+
 pub(super) use self::running::{Suspicion, sound_prefix};
 use self::segments::{Gap, Place, Survey};
 pub(super) use self::set_aside::{begin_repair, end_repair, repair_in_progress};
@@ -30,12 +37,6 @@ use super::snapshot_file::{SnapshotError, read_snapshot};
 use super::snapshots::{SnapshotFacts, SnapshotId, Snapshots};
 use super::sync_mark::SyncMark;
 use super::{METADATA_TOPIC_ID, VoterSet, vote_file};
-use crate::log::checkpoint_text::decode_partition_metadata;
-use crate::log::file_names::{
-    METADATA_LOG, MetadataSnapshot, PARTITION_METADATA, QUORUM_STATE, SnapshotPhase,
-};
-use crate::sys::disk::{Disk, Entry, read_small_file};
-use crate::types::{LeaderEpoch, Offset, Sort as _};
 
 /// The former position of a log whose end is lost. No candidate reaches it.
 const UNKNOWN: Position = (LeaderEpoch(i32::MAX), Offset(i64::MAX));

@@ -7,19 +7,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_records::batch::MAGIC_V2;
+use ottla_storage::log::damage::check;
+use ottla_storage::log::damage::check::are_sound;
+use ottla_storage::log::{Log, LogError, ReadError};
+use ottla_types::Offset;
 use tracing::{error, warn};
 
 use super::Examination;
 use super::segments::{begins_with_data, controls, late_leader_change, may_follow};
-use crate::log::damage::check::{self, are_sound};
-use crate::log::{Log, LogError, ReadError};
 use crate::raft::metadata_log::{OpenError, newest_snapshot, open_log};
 use crate::raft::node::{LogView as _, Position};
 use crate::raft::replica::{Raft, Shared, State};
 use crate::raft::sync_mark::SyncMark;
 use crate::raft::{SnapshotError, SnapshotId};
-use crate::records::batch::MAGIC_V2;
-use crate::types::Offset;
 
 /// Minimum time between examinations, which read all files.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -8,16 +8,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_records::batch::{BatchHeader, BatchView, batches};
+use ottla_storage::log::damage::walk::{SegmentWalk, WalkedBatch};
+use ottla_storage::log::epochs::Epochs;
+use ottla_storage::log::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, segment_file};
+use ottla_system::sys::disk::{Disk, DiskFile, Entry, Open};
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::{read_text, tear};
-use crate::log::damage::walk::{SegmentWalk, WalkedBatch};
-use crate::log::epochs::Epochs;
-use crate::log::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, segment_file};
 use crate::raft::VoterSet;
 use crate::raft::control::Control;
 use crate::raft::sync_mark::live_files;
-use crate::records::batch::{BatchHeader, BatchView, batches};
-use crate::sys::disk::{Disk, DiskFile, Entry, Open};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// How far a [`late_leader_change`] is looked for: what a controller writes in a moment.
 const LATE_WITHIN_BYTES: usize = 8 << 20;

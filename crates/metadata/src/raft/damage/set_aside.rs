@@ -7,16 +7,16 @@
 use std::io;
 use std::path::Path;
 
+use ottla_storage::log::file_names::FileKind;
+use ottla_system::sys::disk::{Disk, Entry, Open};
+use ottla_system::sys::removal::{Finding, Order, copy, copy_aside, damaged_name, set_aside};
+use ottla_types::{LeaderEpoch, Offset};
 use tracing::error;
 
 use super::segments::{self, Place};
 use super::{Examination, NewStart, WITHOUT_LEADER};
-use crate::log::file_names::FileKind;
 use crate::raft::node::Position;
 use crate::raft::sync_mark::{SyncMark, live_files};
-use crate::sys::disk::{Disk, Entry, Open};
-use crate::sys::removal::{Finding, Order, copy, copy_aside, damaged_name, set_aside};
-use crate::types::{LeaderEpoch, Offset};
 
 const REPAIR: &str = ".repair";
 

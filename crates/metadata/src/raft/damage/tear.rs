@@ -7,11 +7,12 @@
 use std::io;
 use std::ops::Range;
 
-use crate::log::damage::walk::LENGTH;
+use ottla_records::batch::{BatchView, HEADER_LEN, LOG_OVERHEAD};
+use ottla_storage::log::damage::walk::LENGTH;
+use ottla_system::sys::disk::DiskFile;
+use ottla_types::Offset;
+
 use crate::raft::MAX_BATCH_BYTES;
-use crate::records::batch::{BatchView, HEADER_LEN, LOG_OVERHEAD};
-use crate::sys::disk::DiskFile;
-use crate::types::Offset;
 
 /// The smallest unit that a disk writes.
 const SECTOR: usize = 512;

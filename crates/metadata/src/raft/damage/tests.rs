@@ -3,11 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::validate::AppendRules;
+use ottla_storage::log::LogConfig;
+use ottla_storage::log::file_names::FileKind;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::disk::Open;
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, SortedMap, Timestamp};
 
 use super::*;
-use crate::log::LogConfig;
-use crate::log::file_names::FileKind;
-use crate::protocol::ErrorCode;
 use crate::raft::control::{Control, control_batch, data_batch};
 use crate::raft::driver::Input;
 use crate::raft::node::{Body, FetchRequest, Found, Response};
@@ -17,13 +24,6 @@ use crate::raft::tests::{
     voter,
 };
 use crate::raft::{Loaded, MetadataLog, Raft, ReplicaKey, wire};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::validate::AppendRules;
-use crate::sys::clock::sleep;
-use crate::sys::disk::Open;
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, SortedMap, Timestamp};
 
 type Files = SortedMap<String, Vec<u8>>;
 
@@ -191,7 +191,7 @@ async fn the_epoch_of_a_last_leader_without_records_is_checked() {
     committed(&raft, 30).await;
     drop(raft);
     let (name, bytes) = rig.files().into_iter().rfind(|it| it.0.ends_with(".log")).unwrap();
-    let last = crate::records::batch::batches(&bytes).flatten().last().unwrap().bytes().len();
+    let last = ottla_records::batch::batches(&bytes).flatten().last().unwrap().bytes().len();
     rig.flip(&name, bytes.len() - last + 15);
     let findings = verify(&rig.disk, Path::new(DIR)).unwrap();
     assert!(findings[0].contains("offsets from 29 on: the epoch differs"), "{findings:?}");

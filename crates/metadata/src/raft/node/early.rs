@@ -11,8 +11,9 @@
 
 use std::time::Duration;
 
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::{Node, Role, Turn, VoteRequest};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The state for early elections.
 #[derive(Clone, Copy, Debug, Default)]

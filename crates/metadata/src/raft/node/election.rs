@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{BrokerId, LeaderEpoch, SortedMap};
+
 use super::leader::Leader;
 use super::{Node, Output, Role, Turn, VoteRequest};
-use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, VoterSet};
-use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// The votes that were received in an election.
 #[derive(Clone, Debug, PartialEq, Eq)]

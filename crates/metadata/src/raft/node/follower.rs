@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use ottla_types::{BrokerId, Offset};
+
 use super::{Fault, FetchRequest, Found, Node, Output, Request, Role, Turn};
 use crate::raft::{ReplicaKey, SnapshotId};
-use crate::types::{BrokerId, Offset};
 
 /// The state of a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]

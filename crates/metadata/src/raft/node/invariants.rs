@@ -1,8 +1,9 @@
 //! What holds after each event, whatever other nodes send and whatever was stored. `[P]`
 
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::{Node, Role};
 use crate::raft::ReplicaKey;
-use crate::types::{LeaderEpoch, Offset};
 
 /// What others may have heard from a node, and rely on.
 #[derive(Clone, Copy, Debug)]

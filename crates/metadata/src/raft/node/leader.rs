@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Sort as _, SortedMap};
+
 use super::{Body, FetchRequest, Found, LogView, Node, Request, Role, Ticket, Timeouts, Turn};
-use crate::protocol::ErrorCode;
 use crate::raft::quorum::majority_end;
 use crate::raft::{ReplicaKey, SnapshotId, Voter};
-use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _, SortedMap};
 
 /// Maximum number of replicas that a leader tracks; more than any cluster has.
 const MOST_REPLICAS: usize = 10_000;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::protocol::ErrorCode;
+use ottla_protocol::ErrorCode;
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use crate::raft::{ReplicaKey, SnapshotId};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// A request from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,6 +20,9 @@ mod tests;
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap};
+
 use self::early::Early;
 use self::election::Ballot;
 use self::follower::Follower;
@@ -27,9 +30,7 @@ pub use self::leader::{Leader, Progress, VotersFixed};
 pub use self::messages::{Body, FetchRequest, Found, Request, Response, VoteRequest};
 use self::recovery::Recovery;
 use self::repair::Repair;
-use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, SnapshotId, VoterSet};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
 
 /// The state that must survive a restart, stored in `quorum-state`.
 #[derive(Clone, Debug, PartialEq, Eq)]

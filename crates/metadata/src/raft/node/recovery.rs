@@ -12,8 +12,9 @@
 //! The part of the log that it has fetched by then can end at a time with fewer voters, even with
 //! this node as the only one. So it also waits for as many others as its settings name.
 
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap};
+
 use super::{LogView, Node, Output, Position, Turn, VoteRequest};
-use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
 
 /// Maximum number of candidates whose logs are remembered; more than any quorum has voters.
 const MAX_CANDIDATES: usize = 100;

@@ -5,9 +5,10 @@
 //! log that is at least as good as its own was. Unlike a node that has lost all its files
 //! (`recovery.rs`), it remembers its epoch and vote.
 
+use ottla_types::Offset;
+
 use super::follower::Follower;
 use super::{Node, Position, Role, Turn};
-use crate::types::Offset;
 
 /// What a damaged node knows about the log that it must get back.
 #[derive(Clone, Copy, Debug)]

@@ -103,7 +103,7 @@ fn a_sole_voter_leads_at_once_in_an_epoch_that_nobody_had() {
 
 #[test]
 fn a_node_that_has_fetched_part_of_its_lost_log_does_not_trust_its_voters() {
-    let me = ReplicaKey { directory: Some(crate::types::DirectoryId::from_u128(1000)), ..key(1) };
+    let me = ReplicaKey { directory: Some(ottla_types::DirectoryId::from_u128(1000)), ..key(1) };
     let leads = |records: usize, configured: usize, stored: ElectionState| {
         let only = Voter { key: me, endpoints: Vec::new(), kraft_versions: (0, 1) };
         let mut log = SimulatedLog::new(VoterSet::new([only]));

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, Offset, SortedMap};
+
 use super::log::{Entry, SimulatedLog, Snapshot, Value};
 use super::{Message, Planted};
-use crate::protocol::ErrorCode;
 use crate::raft::node::{
     Body, ElectionState, Event, Found, LogView, Moment, Node, Output, Position, Response, Role,
     Ticket, Timeouts,
 };
 use crate::raft::quorum::majority_end;
 use crate::raft::{ReplicaKey, Voter, VoterSet};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset, SortedMap};
 
 /// Maximum number of records in a response.
 const MOST_RECORDS: usize = 5;

@@ -1,8 +1,9 @@
 //! The log of a simulated node: its durable part, and its snapshot.
 
+use ottla_types::{LeaderEpoch, Offset};
+
 use crate::raft::node::LogView;
 use crate::raft::{SnapshotId, VoterSet};
-use crate::types::{LeaderEpoch, Offset};
 
 /// A record.
 #[derive(Clone, Debug, PartialEq, Eq)]

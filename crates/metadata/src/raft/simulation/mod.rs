@@ -10,12 +10,13 @@ pub mod log;
 
 use std::time::Duration;
 
+use ottla_system::sys::random::Random;
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, SortedMap};
+
 use self::host::{Attachment, Done, Host, Return};
 use self::log::{Entry, Value};
 use super::node::{ElectionState, Event, LogView as _, Request, Response};
 use super::{ReplicaKey, Voter, VoterSet};
-use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, SortedMap};
 
 /// Number of nodes; not all of them vote.
 const HOSTS: i32 = 6;

@@ -1,13 +1,14 @@
 //! DescribeQuorum, with which a node asks a leader for its voters. `[P]`
 
-use super::{directory, error, first_error};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::describe_quorum_request::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,
 };
-use crate::protocol::messages::describe_quorum_response::{DescribeQuorumResponse, ReplicaState};
+use ottla_protocol::messages::describe_quorum_response::{DescribeQuorumResponse, ReplicaState};
+use ottla_types::BrokerId;
+
+use super::{directory, error, first_error};
 use crate::raft::{METADATA_TOPIC, ReplicaKey};
-use crate::types::BrokerId;
 
 /// Encodes the request.
 pub fn describe_request() -> DescribeQuorumRequest {

@@ -1,14 +1,15 @@
 //! BeginQuorumEpoch and EndQuorumEpoch. `[P]`
 
-use super::{Address, Answer, check_cluster, directory, error, first_error, node, only};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::{
     begin_quorum_epoch_request as begin, begin_quorum_epoch_response as begun,
     end_quorum_epoch_request as end, end_quorum_epoch_response as ended,
 };
+use ottla_types::{BrokerId, LeaderEpoch};
+
+use super::{Address, Answer, check_cluster, directory, error, first_error, node, only};
 use crate::raft::node::{Body, Request, Response};
 use crate::raft::{METADATA_TOPIC, ReplicaKey, VoterEndpoint};
-use crate::types::{BrokerId, LeaderEpoch};
 
 /// Encodes the beginning of a leadership, with the leader's controller listeners.
 pub fn begin_request(

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::{Answer, check_cluster, directory, error, first_error, node, only};
-use crate::protocol::messages::{
+use ottla_protocol::messages::{
     fetch_request, fetch_response, fetch_snapshot_request as part, fetch_snapshot_response as sent,
 };
-use crate::protocol::{ErrorCode, Records};
+use ottla_protocol::{ErrorCode, Records};
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
+use super::{Answer, check_cluster, directory, error, first_error, node, only};
 use crate::raft::node::{Body, FetchRequest, Found, Request, Response};
 use crate::raft::{METADATA_TOPIC, METADATA_TOPIC_ID, ReplicaKey, SnapshotId};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Encodes a request for records; the response has at most `max_bytes`, unless a batch is larger.
 pub fn fetch_request(

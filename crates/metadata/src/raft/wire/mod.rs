@@ -12,11 +12,8 @@ mod vote;
 mod voters;
 
 use bytes::Bytes;
-
-use super::METADATA_TOPIC;
-use super::node::{Body, Response};
-use crate::protocol::{ErrorCode, Str};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch};
 
 pub use self::describe::{describe_request, read_voters};
 pub use self::epochs::{
@@ -32,6 +29,8 @@ pub use self::voters::{
     add_voter_request, read_add_voter, read_remove_voter, read_update_voter, remove_voter_request,
     update_voter_request, update_voter_response,
 };
+use super::METADATA_TOPIC;
+use super::node::{Body, Response};
 
 /// Host and port of a node.
 pub type Address = (String, u16);

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_types::Offset;
+
 use super::*;
 use crate::raft::node::{FetchRequest, Found, Request, VoteRequest};
 use crate::raft::{ReplicaKey, SnapshotId, VoterEndpoint};
-use crate::types::Offset;
 
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 

@@ -1,11 +1,12 @@
 //! Vote. `[P]`
 
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::{vote_request as request, vote_response as response};
+use ottla_types::{BrokerId, LeaderEpoch, Offset};
+
 use super::{Answer, check_cluster, directory, error, first_error, node, only};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::{vote_request as request, vote_response as response};
 use crate::raft::node::{Body, Request, Response, VoteRequest};
 use crate::raft::{METADATA_TOPIC, ReplicaKey};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Encodes a request for votes.
 pub fn vote_request(cluster_id: &str, vote: &VoteRequest) -> request::VoteRequest {

@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
-use super::{Address, directory, node};
-use crate::protocol::messages::add_raft_voter_request::{self as add, AddRaftVoterRequest};
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use crate::protocol::messages::update_raft_voter_request::{
-    self as update, KRaftVersionFeature, UpdateRaftVoterRequest,
+use ottla_protocol::messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_protocol::messages::update_raft_voter_request::{
+    KRaftVersionFeature, UpdateRaftVoterRequest,
 };
-use crate::protocol::messages::update_raft_voter_response::{
+use ottla_protocol::messages::update_raft_voter_response::{
     CurrentLeader, UpdateRaftVoterResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use ottla_protocol::messages::{
+    add_raft_voter_request as add, update_raft_voter_request as update,
+};
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch};
+
+use super::{Address, directory, node};
 use crate::raft::{ReplicaKey, Voter, VoterEndpoint};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
 
 /// Each message has a type of its own for listeners, with the same fields.
 macro_rules! listeners {

@@ -19,10 +19,11 @@
 
 use std::time::Duration;
 
+use ottla_broker::other_replicas::REQUEST_TIMEOUT;
+use ottla_metadata::cluster::PartitionRegistration;
+use ottla_types::{BrokerId, Sort as _};
+
 use super::ranking::{ComparedLog, best_logs};
-use crate::broker::other_replicas::REQUEST_TIMEOUT;
-use crate::cluster::PartitionRegistration;
-use crate::types::{BrokerId, Sort as _};
 
 /// Brokers that have waited for the controller together become active within this time.
 const ACTIVATION_TIME: Duration = Duration::from_secs(2);

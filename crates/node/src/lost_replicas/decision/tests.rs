@@ -1,9 +1,10 @@
 //! Walks all cases of three replicas, of which broker 1 decides.
 
+use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
+use ottla_types::directory::{LOST, UNASSIGNED};
+
 use super::super::ranking::tests::log;
 use super::*;
-use crate::cluster::directory::{LOST, UNASSIGNED};
-use crate::protocol::messages::partition_change_record::PartitionChangeRecord;
 
 const NODE: BrokerId = BrokerId(1);
 const MINUTE: Duration = Duration::from_secs(60);

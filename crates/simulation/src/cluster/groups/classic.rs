@@ -1,30 +1,27 @@
 //! Eager and cooperative members with the classic protocol, whose group may be a consumer group.
 
 use bytes::Bytes;
+use ottla_protocol::messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
+use ottla_protocol::messages::heartbeat_response::HeartbeatResponse;
+use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_protocol::messages::join_group_response::JoinGroupResponse;
+use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_protocol::messages::leave_group_response::LeaveGroupResponse;
+use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
+use ottla_protocol::messages::{consumer_protocol_assignment, consumer_protocol_subscription};
+use ottla_protocol::{ErrorCode, Message, Reader, Str, Writer};
+use ottla_types::LeaderEpoch;
 
 use super::client::Answered;
 use super::member::{Member, Protocol, error_of};
 use super::model::{Partitions, by_topic, partitions};
 use super::topics::{ALL, known_name};
 use crate::excuses::Excuse;
-use crate::protocol::messages::consumer_protocol_assignment::{self, ConsumerProtocolAssignment};
-use crate::protocol::messages::consumer_protocol_subscription::{
-    self, ConsumerProtocolSubscription,
-};
-use crate::protocol::messages::heartbeat_request::HeartbeatRequest;
-use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
-use crate::protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use crate::protocol::messages::join_group_response::JoinGroupResponse;
-use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use crate::protocol::messages::leave_group_response::LeaveGroupResponse;
-use crate::protocol::messages::offset_fetch_request::{
-    OffsetFetchRequest, OffsetFetchRequestGroup,
-};
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use crate::protocol::messages::sync_group_response::SyncGroupResponse;
-use crate::protocol::{ErrorCode, Message, Reader, Str, Writer};
-use crate::types::LeaderEpoch;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "by-turns";

@@ -4,6 +4,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_protocol::Message;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_types::{BrokerId, LeaderEpoch, TopicId};
 use parking_lot::Mutex;
 
 use super::deliveries::Deliveries;
@@ -15,12 +20,7 @@ use crate::cluster::brokers::Brokers;
 use crate::cluster::host::NODES;
 use crate::cluster::network::Network;
 use crate::connection::Connection;
-use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::excuses::Excuse;
-use crate::protocol::Message;
-use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-use crate::types::{BrokerId, LeaderEpoch, TopicId};
 
 #[derive(Clone)]
 pub struct Client {

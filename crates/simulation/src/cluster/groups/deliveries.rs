@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_types::{BrokerId, LeaderEpoch};
+
 use super::model::{Check, Partition};
 use crate::excuses::Excuse;
-use crate::types::{BrokerId, LeaderEpoch};
 
 /// A partition and an offset.
 pub type Place = (Partition, i64);

@@ -3,26 +3,26 @@
 
 use std::time::Duration;
 
+use ottla_protocol::messages::consumer_group_heartbeat_request::{
+    ConsumerGroupHeartbeatRequest, TopicPartitions,
+};
+use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_protocol::messages::streams_group_heartbeat_request::{
+    StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
+};
+use ottla_protocol::messages::streams_group_heartbeat_response;
+use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::TopicId;
+
 use super::client::Answered;
 use super::member::{Member, Protocol, error_of};
 use super::model::{Group, Partitions, by_topic};
 use super::settings::Planted;
 use super::topics::{LEFT, REPARTITION, known_name};
 use crate::excuses::Excuse;
-use crate::protocol::messages::consumer_group_heartbeat_request::{
-    ConsumerGroupHeartbeatRequest, TopicPartitions,
-};
-use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use crate::protocol::messages::streams_group_heartbeat_request::{
-    StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
-};
-use crate::protocol::messages::streams_group_heartbeat_response::{
-    self, StreamsGroupHeartbeatResponse,
-};
-use crate::protocol::{ErrorCode, Str};
-use crate::types::TopicId;
 
 /// What the responses of all kinds have.
 pub struct Heard {

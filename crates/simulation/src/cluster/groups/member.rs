@@ -5,24 +5,24 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_commit_response::OffsetCommitResponse;
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_system::sys::clock::sleep;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::{BrokerId, LeaderEpoch};
 
 use super::client::{Answered, Client};
 use super::model::{Belief, Group, Partition, Partitions};
 use super::settings::Planted;
 use super::share::Session;
 use super::topics::{ALL, LATE, LEFT, REPARTITION, RIGHT};
-use crate::protocol::messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use crate::protocol::messages::offset_commit_response::OffsetCommitResponse;
-use crate::protocol::messages::offset_fetch_request::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
-use crate::protocol::{ErrorCode, Str};
-use crate::sys::clock::sleep;
-use crate::testing::fuzz::pick;
-use crate::types::{BrokerId, LeaderEpoch};
 
 /// For so long, new members of [`Group::Migrating`] prefer the same protocol.
 const MIGRATION_PERIOD: Duration = Duration::from_secs(12);

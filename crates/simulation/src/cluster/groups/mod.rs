@@ -21,16 +21,17 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::delay_jobs;
+use ottla_system::testing::fuzz::expect_the_same_in_another_process;
+
 use self::client::Client;
 use self::model::Group;
 use self::settings::{Planted, Rules};
 use super::deployment::Deployment;
 use super::{RECOVERY, World};
-use crate::coordinator::GROUP_TOPIC;
 use crate::excuses::{Excuse, each_seed};
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::delay_jobs;
-use crate::testing::fuzz::expect_the_same_in_another_process;
 
 /// How long nodes, network and members are disturbed.
 const TROUBLE: Duration = Duration::from_secs(40);

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::pick;
+
 use crate::cluster::deployment::Deployment;
 use crate::cluster::host::{NODES, QUANTUM};
 use crate::cluster::planted;
 use crate::cluster::settings::Range::{self, Between, OneOf};
 use crate::cluster::settings::{SWITCH, Settings, draw_from};
-use crate::sys::random::Random;
-use crate::testing::fuzz::pick;
 
 /// Longer than all that faults add to the clocks.
 pub const DELETE_RETENTION: Duration = Duration::from_hours(2);

@@ -3,6 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_network::client::Channel;
+use ottla_network::test_client::{decode, encode};
+use ottla_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
+use ottla_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use ottla_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
+};
+use ottla_protocol::messages::share_acknowledge_response::ShareAcknowledgeResponse;
+use ottla_protocol::messages::share_fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
+};
+use ottla_protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use ottla_protocol::messages::{share_acknowledge_request, share_fetch_request};
+use ottla_protocol::{ErrorCode, Message, Records};
+use ottla_records::batch::batches;
+use ottla_system::sys::clock::within;
+use ottla_system::testing::fuzz::pick;
+
 use super::client::{Answered, Client};
 use super::deliveries::{Lock, Place, SessionKey};
 use super::member::{Member, error_of};
@@ -11,24 +31,6 @@ use super::settings::Planted;
 use super::topics::known_name;
 use crate::cluster::brokers::PATIENCE;
 use crate::excuses::Excuse;
-use crate::network::client::Channel;
-use crate::network::test_client::{decode, encode};
-use crate::protocol::messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
-use crate::protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use crate::protocol::messages::share_acknowledge_request::{
-    self, AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest,
-};
-use crate::protocol::messages::share_acknowledge_response::ShareAcknowledgeResponse;
-use crate::protocol::messages::share_fetch_request::{
-    self, FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
-};
-use crate::protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
-use crate::protocol::{ErrorCode, Message, Records};
-use crate::records::batch::batches;
-use crate::sys::clock::within;
-use crate::testing::fuzz::pick;
 
 const VERSION: i16 = 2;
 const FINAL_EPOCH: i32 = -1;

@@ -1,24 +1,25 @@
 //! The topics of the groups: their creation, their growth and their records.
 
-use super::client::Client;
-use super::model::{Group, Partition, partitions};
-use crate::protocol::messages::create_partitions_request::{
+use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::protocol::messages::produce_request::{
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ErrorCode, Records};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::fuzz::pick;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::testing::fuzz::pick;
+
+use super::client::Client;
+use super::model::{Group, Partition, partitions};
 
 pub const LEFT: &str = "left";
 pub const RIGHT: &str = "right";

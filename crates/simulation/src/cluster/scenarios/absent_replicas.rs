@@ -1,11 +1,12 @@
 //! Crashes after which a broker stays away.
 
+use ottla_records::batch::batches;
+use ottla_storage::log_manager::set_aside;
+use ottla_system::sys::disk::replace_file;
+
 use super::crashes::{RULES, SEGMENT, TIMEOUT, accept_losses, cluster, with_three_lengths};
 use super::warnings::warnings_of;
 use super::*;
-use crate::log_manager::set_aside;
-use crate::records::batch::batches;
-use crate::sys::disk::replace_file;
 
 /// The session timeout, and time to elect a controller and to become active.
 const SHORT_WAIT_MS: u64 = 14_000;

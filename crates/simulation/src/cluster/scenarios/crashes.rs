@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_metadata::controller::{IncrementalAlterConfigs, UnregisterBroker};
+use ottla_system::sys::disk::Open;
+use ottla_types::Offset;
+
 use super::replicas::TOPIC;
 use super::*;
-use crate::controller::{IncrementalAlterConfigs, UnregisterBroker};
 use crate::host::End;
-use crate::sys::disk::Open;
-use crate::types::Offset;
 
 const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 /// `min.insync.replicas`, and whether eligible leader replicas are enabled.

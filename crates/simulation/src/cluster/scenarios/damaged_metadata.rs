@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use ottla_system::sys::disk::Disk as _;
+
 use super::replicas::TOPIC;
 use super::*;
-use crate::sys::disk::Disk as _;
 
 const FOLDER: &str = "/data/__cluster_metadata-0";
 const FIRST_SEGMENT: &str = "00000000000000000000.log";

@@ -1,15 +1,16 @@
 //! Comparisons of logs after leaders that have written nothing. Such a leader can still have committed
 //! the records of an earlier one.
 
+use ottla_partition::Acks;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log::ProducerContext;
+use ottla_system::sys::clock::Clock as _;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::crashes::cluster;
 use super::replicas::TOPIC;
 use super::*;
-use crate::log::ProducerContext;
-use crate::partition::Acks;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::Clock as _;
-use crate::types::{LeaderEpoch, Offset};
 
 const FOREVER: Duration = Duration::from_hours(1);
 

@@ -1,11 +1,12 @@
 //! A broker holds a client's change while no controller is active.
 
-use super::*;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, IncrementalAlterConfigsRequest,
 };
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+
+use super::*;
 
 impl World {
     /// Runs a task on a node whose two peers have ended. After 20 s, one of them starts again.

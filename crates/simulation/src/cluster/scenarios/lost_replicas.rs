@@ -1,12 +1,13 @@
 //! Nodes that return without the log of a partition.
 
+use ottla_metadata::controller::{AssignReplicas, DirectoryAssignment};
+use ottla_storage::log_manager::set_aside;
+use ottla_types::Offset;
+use ottla_types::directory::LOST;
+
 use super::crashes::{SEGMENT, accept_losses};
 use super::replicas::TOPIC;
 use super::*;
-use crate::controller::{AssignReplicas, DirectoryAssignment};
-use crate::log_manager::set_aside;
-use crate::types::Offset;
-use ottla_metadata::cluster::directory::LOST;
 
 /// Nodes 1 and 3 have ten committed records, and node 2, which is down, has five.
 fn with_one_behind(minimum: usize) -> World {

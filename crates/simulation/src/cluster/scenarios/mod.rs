@@ -16,20 +16,21 @@ mod tombstones;
 mod waits;
 mod warnings;
 
-use super::host::{NODES, QUANTUM};
-use super::*;
-use crate::clients::{Batch, Member, consume, fetch_offset};
-use crate::controller::{
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_coordinator::transaction::Cluster as _;
+use ottla_metadata::cluster::ConfigResource;
+use ottla_metadata::controller::{
     AlterReassignments, AlterSettings, Controller, CreatePartitions, CreateTopic, CreateTopics,
     DeleteTopics, ElectLeaders, ElectionKind, FenceBroker, IncrementalAlterConfigs, NewPartitions,
     PartitionRef, Reassignment, RegisterBroker, SettingChange, TopicRef,
 };
-use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::transaction::Cluster as _;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+
+use super::host::{NODES, QUANTUM};
+use super::*;
+use crate::clients::{Batch, Member, consume, fetch_offset};
 use crate::model::{Kind, Record};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_metadata::cluster::ConfigResource;
 
 impl World {
     /// Three nodes with topics and without clients.

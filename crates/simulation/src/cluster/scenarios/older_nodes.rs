@@ -1,17 +1,18 @@
 //! Nodes that take each other for older releases of Kafka, as during an upgrade.
 
+use ottla_protocol::apis::Api;
+use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_protocol::messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_protocol::{ErrorCode, Message};
+
 use super::super::deployment::Quorum;
 use super::super::releases::{KAFKA_3_3, KAFKA_3_9, Release};
 use super::warnings::warnings_of;
 use super::*;
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
-use crate::protocol::messages::describe_quorum_request::DescribeQuorumRequest;
-use crate::protocol::messages::describe_quorum_response::DescribeQuorumResponse;
-use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
-use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
-use crate::protocol::{ErrorCode, Message};
 
 impl World {
     /// Three nodes with topics, and the features of a release. Each has two log directories.

@@ -1,13 +1,14 @@
 //! A topic whose replicas the scenarios about disks and throttles fill and watch.
 
-use super::*;
-use crate::controller::CreateTopics;
-use crate::log::ProducerContext;
-use crate::partition::Acks;
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::types::LeaderEpoch;
 use ottla_metadata::cluster::PartitionRegistration;
+use ottla_metadata::controller::CreateTopics;
+use ottla_partition::Acks;
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log::ProducerContext;
+use ottla_types::LeaderEpoch;
+
+use super::*;
 
 pub const TOPIC: &str = "copied";
 

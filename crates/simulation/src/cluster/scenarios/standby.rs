@@ -1,17 +1,18 @@
 //! Requests that arrive at a controller which is not the active one.
 
+use ottla_protocol::apis::ListenerKind;
+use ottla_protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
+use ottla_protocol::messages::alter_partition_request::AlterPartitionRequest;
+use ottla_protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_protocol::messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_protocol::messages::controller_registration_request::ControllerRegistrationRequest;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::incremental_alter_configs_request as incremental;
+use ottla_protocol::{ErrorCode, Request};
+
 use super::*;
-use crate::protocol::apis::ListenerKind;
-use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
-use crate::protocol::messages::alter_partition_request::AlterPartitionRequest;
-use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
-use crate::protocol::messages::broker_registration_request::BrokerRegistrationRequest;
-use crate::protocol::messages::controller_registration_request::ControllerRegistrationRequest;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use crate::protocol::messages::incremental_alter_configs_request as incremental;
-use crate::protocol::{ErrorCode, Request};
 
 impl World {
     pub(super) fn ask_standby<Q>(&mut self, version: i16, request: Q) -> Q::Response

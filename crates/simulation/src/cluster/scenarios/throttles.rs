@@ -1,8 +1,9 @@
 //! Throttled reassignments reach their rate. Idle partitions share the fetchers with them.
 
+use ottla_metadata::controller::{AlterReassignments, IncrementalAlterConfigs};
+
 use super::replicas::TOPIC;
 use super::*;
-use crate::controller::{AlterReassignments, IncrementalAlterConfigs};
 
 const RATE: usize = 1_000_000;
 const BATCH: usize = 10_000;

@@ -1,18 +1,18 @@
 //! Replicas of a compacted topic that lack records for longer than `delete.retention.ms`.
 
 use bytes::Bytes;
+use ottla_partition::{Acks, Partition};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::control::EndTransactionMarker;
+use ottla_storage::log::ProducerContext;
+use ottla_storage::log_manager::LogHolder;
+use ottla_system::sys::clock::Clock as _;
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap};
 
 use super::replicas::TOPIC;
 use super::*;
-use crate::log::ProducerContext;
-use crate::log_manager::LogHolder;
-use crate::partition::{Acks, Partition};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch::batches;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::control::EndTransactionMarker;
-use crate::sys::clock::Clock as _;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap};
 
 const PRODUCER: ProducerId = ProducerId(7);
 const EPOCH: ProducerEpoch = ProducerEpoch(0);
@@ -284,7 +284,7 @@ fn compaction_on_demand_asks_the_other_replicas() {
     let delete_and_compact = |world: &mut World| {
         world.put(b'a', None);
         for _ in 0..2 {
-            let faults = crate::broker::faults::faults_of(&world.parts(1)).unwrap();
+            let faults = ottla_broker::faults::faults_of(&world.parts(1)).unwrap();
             world.on(1, async move { faults.run_compaction(Some(TOPIC)).await }).unwrap();
             world.run(Duration::from_millis(1100));
         }

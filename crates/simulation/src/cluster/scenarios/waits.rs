@@ -1,16 +1,17 @@
 //! Starts, failovers and new topics take a few round trips, and do not wait for timeouts. A round
 //! trip takes 10 to 20 ms here, and each step of a disk up to 3 ms.
 
-use super::*;
-use crate::cluster::network::CONTROLLER_PORT;
-use crate::controller::AllocateProducerIds;
-use crate::network::client::NodeClient;
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::broker_registration_request::{
+use ottla_metadata::cluster::BrokerRegistration;
+use ottla_metadata::controller::AllocateProducerIds;
+use ottla_network::client::NodeClient;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::broker_registration_request::{
     BrokerRegistrationRequest, Feature, Listener,
 };
-use crate::protocol::messages::broker_registration_response::BrokerRegistrationResponse;
-use ottla_metadata::cluster::BrokerRegistration;
+use ottla_protocol::messages::broker_registration_response::BrokerRegistrationResponse;
+
+use super::*;
+use crate::cluster::network::CONTROLLER_PORT;
 
 /// Numbers of nodes: with both roles, and with one each.
 const COMBINED_AND_SEPARATE: [i32; 2] = [NODES, 2 * NODES];

@@ -18,6 +18,22 @@ mod store;
 
 use std::time::Duration;
 
+use ottla_metadata::cluster::ConfigResource;
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::delete_records_response::DeleteRecordsResponse;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_storage::log_manager::set_aside;
+use ottla_storage::log_manager::set_aside::SetAside;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::tasks::simulated::delay_jobs;
+use ottla_system::testing::fuzz::pick;
+use ottla_types::{Offset, uuid_text};
+
 use self::store::Condition;
 pub use self::store::MemoryStore;
 use super::deployment::Deployment;
@@ -28,21 +44,7 @@ use super::{DISK, RECOVERY, World};
 use crate::clients::{PARTITIONS, Surroundings};
 use crate::connection::{Connection, Subject};
 use crate::excuses::each_seed;
-use crate::log_manager::set_aside::{self, SetAside};
 use crate::model::Kind;
-use crate::protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
-use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::sys::random::Random;
-use crate::sys::tasks::simulated::delay_jobs;
-use crate::testing::fuzz::pick;
-use crate::types::{Offset, uuid_text};
-use ottla_metadata::cluster::ConfigResource;
 
 const TIERED: [Kind; 3] = [Kind::Kept, Kind::Expiring, Kind::Recreated];
 const SWITCH_OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";

@@ -7,17 +7,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_storage::log::file_names::METADATA_LOG;
+use ottla_system::sys::memory_disk::Snapshot;
+use ottla_system::testing::fuzz::pick;
+
 use super::super::brokers::{Brokers, create_topics, delete};
 use super::super::invariants::History;
 use super::super::network::CLIENTS;
 use super::{SWITCH_OFF, World};
 use crate::clients::Batch;
 use crate::connection::Subject;
-use crate::log::file_names::METADATA_LOG;
 use crate::model::{Kind, Record};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::sys::memory_disk::Snapshot;
-use crate::testing::fuzz::pick;
 
 impl World {
     /// An operator works with topics, and at some time puts the metadata of an earlier time back.

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, Topic};
+use ottla_tiering::objects::Object;
+use ottla_types::uuid_text;
+
 use super::World;
 use crate::model::Kind;
-use crate::tiering::objects::Object;
-use crate::types::uuid_text;
-use ottla_metadata::cluster::{ClusterImage, ConfigResource, Topic};
 
 /// What the operator has given up, as beginnings of keys.
 #[derive(Debug, Default)]

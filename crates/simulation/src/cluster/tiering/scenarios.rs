@@ -3,6 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_metadata::cluster::ConfigResource;
+use ottla_protocol::ErrorCode;
+use ottla_system::sys::random::Random;
+use ottla_tiering::record::METADATA_TOPIC;
+use ottla_types::{BrokerId, Offset};
+
 use super::super::brokers::delete;
 use super::super::deployment::Deployment;
 use super::super::planted::Planted;
@@ -10,11 +16,6 @@ use super::orders::prefix;
 use super::store::Condition;
 use super::{SWITCH_OFF, World, try_alter};
 use crate::model::Kind::{self, Kept, Recreated};
-use crate::protocol::ErrorCode;
-use crate::sys::random::Random;
-use crate::tiering::record::METADATA_TOPIC;
-use crate::types::{BrokerId, Offset};
-use ottla_metadata::cluster::ConfigResource;
 
 const SWITCH_ON: &str = "remote.storage.enable=true local.retention.bytes=1";
 

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::object_store::{ObjectStore, StoreCall};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
 use parking_lot::Mutex;
 
 use super::orders::Orders;
 use crate::cluster::planted::Planted;
-use crate::sys::clock::sleep;
-use crate::sys::disk::DiskFile;
-use crate::sys::object_store::{ObjectStore, StoreCall};
-use crate::sys::random::Random;
-use crate::sys::removal::Order;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {

@@ -8,6 +8,14 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_records::batch::{BatchHeader, BatchView, MAGIC_V2};
+use ottla_records::compression::stored_records;
+use ottla_records::record::Records;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Timestamp};
+
 use super::filter::{Fate, Filter, FilterCounts};
 use super::job::CleaningJob;
 use super::offset_map::{BYTES_PER_KEY, OffsetMap};
@@ -17,13 +25,6 @@ use crate::log::LogError;
 use crate::log::files::Folder;
 use crate::log::scan::walk_whole;
 use crate::log::segment::{Appended, IndexRules, Segment};
-use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
-use crate::records::compression::stored_records;
-use crate::records::record::Records;
-use crate::sys::clock::Clock;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::types::{Offset, Timestamp};
 
 /// Positions in a segment's file have 31 bits.
 const MAX_SEGMENT: u64 = i32::MAX as u64;

@@ -12,17 +12,18 @@
 
 use std::borrow::Cow;
 
+use ottla_records::batch::{
+    Attributes, BatchHeader, BatchView, HEADER_LEN, MAGIC_V2, TimestampType,
+};
+use ottla_records::compression::{Codec, Compression, compress, stored_records};
+use ottla_records::control::ControlType;
+use ottla_records::record::{Record, Records, write_record};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::log::txn_index::AbortedTransaction;
-use crate::records::batch::{
-    Attributes, BatchHeader, BatchView, HEADER_LEN, MAGIC_V2, TimestampType,
-};
-use crate::records::compression::{Codec, Compression, compress, stored_records};
-use crate::records::control::ControlType;
-use crate::records::record::{Record, Records, write_record};
-use crate::sys::hash::HashMap;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// The last record of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,9 +261,10 @@ fn rebuild<'r>(
 
 #[cfg(test)]
 mod tests {
+    use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+    use ottla_records::down_conversion::DownConverter;
+
     use super::*;
-    use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-    use crate::records::down_conversion::DownConverter;
 
     #[test]
     fn a_tombstone_stays_after_a_message_of_an_old_format() {

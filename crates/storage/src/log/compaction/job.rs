@@ -6,6 +6,11 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{Offset, ProducerId, Timestamp};
+
 use super::filter::LastOfProducer;
 use super::plan::{Candidate, LogOffsets, first_too_young, is_overdue};
 use crate::log::damage::Trust;
@@ -14,10 +19,6 @@ use crate::log::files::Folder;
 use crate::log::segment::Segment;
 use crate::log::truncation::DeletedSegment;
 use crate::log::{Log, LogConfig, LogError, Ticket};
-use crate::sys::hash::HashMap;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::{Finding, Order};
-use crate::types::{Offset, ProducerId, Timestamp};
 
 /// The state of a log when its compaction begins.
 #[derive(Debug)]

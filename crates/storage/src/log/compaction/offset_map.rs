@@ -5,7 +5,7 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 
-use crate::types::Offset;
+use ottla_types::Offset;
 
 /// Two halves of the hash, and the offset plus one; 0 marks an empty slot.
 type Slot = [u64; 3];
@@ -92,7 +92,7 @@ fn hash(key: &[u8]) -> [u64; 2] {
 
 #[cfg(test)]
 mod tests {
-    use crate::sys::hash::HashMap;
+    use ottla_system::sys::hash::HashMap;
 
     use super::*;
 

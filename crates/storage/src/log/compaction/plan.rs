@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 /// Sizes of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

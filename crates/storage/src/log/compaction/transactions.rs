@@ -3,11 +3,12 @@
 //! Records of aborted transactions are removed. A marker is removed when no record of its
 //! transaction is left, and its delete horizon has passed (see `filter.rs`).
 
+use ottla_records::batch::BatchHeader;
+use ottla_records::control::ControlType;
+use ottla_system::sys::hash::{HashMap, HashSet};
+use ottla_types::{ProducerId, Sort as _};
+
 use crate::log::txn_index::AbortedTransaction;
-use crate::records::batch::BatchHeader;
-use crate::records::control::ControlType;
-use crate::sys::hash::{HashMap, HashSet};
-use crate::types::{ProducerId, Sort as _};
 
 /// The transactions at the present position in the log.
 #[derive(Debug, Default)]

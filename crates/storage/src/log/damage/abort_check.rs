@@ -6,9 +6,10 @@
 
 use std::collections::VecDeque;
 
+use ottla_records::append_plan::BatchFacts;
+use ottla_types::{Offset, ProducerId, SortedMap};
+
 use crate::log::AbortedTransaction;
-use crate::records::append_plan::BatchFacts;
-use crate::types::{Offset, ProducerId, SortedMap};
 
 /// The comparison, which sees each batch in order.
 #[derive(Debug)]

@@ -6,6 +6,10 @@
 use std::collections::VecDeque;
 use std::io;
 
+use ottla_records::batch::{BatchHeader, BatchView, batches};
+use ottla_system::sys::disk::is_transient;
+use ottla_types::{Offset, ProducerId, SortedMap, Timestamp};
+
 use super::abort_check::AbortCheck;
 use super::epochs::{dispute, is_disputed};
 use super::gaps::KnownGaps;
@@ -18,9 +22,6 @@ use crate::log::producer_files::read_snapshot;
 use crate::log::segment::Segment;
 use crate::log::time_index::TimestampOffset;
 use crate::log::{Log, LogError, Ticket};
-use crate::records::batch::{BatchHeader, BatchView, batches};
-use crate::sys::disk::is_transient;
-use crate::types::{Offset, ProducerId, SortedMap, Timestamp};
 
 /// Calls its argument with a log, while holding the log's lock.
 pub type WithLog<'w> = dyn Fn(&mut dyn FnMut(&mut Log)) + 'w;

@@ -7,15 +7,16 @@
 use std::io;
 use std::ops::ControlFlow;
 
+use ottla_records::batch::{BatchHeader, LOG_OVERHEAD, MAGIC_V2};
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::check::unless_damaged;
 use super::{Damage, DamageKind, Trust};
 use crate::log::epochs::{EpochEntry, Epochs};
 use crate::log::scan::BatchAt;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
-use crate::records::batch::{BatchHeader, LOG_OVERHEAD, MAGIC_V2};
-use crate::sys::page_cache::OnMiss;
-use crate::types::{LeaderEpoch, Offset};
 
 /// Maximum number of batches that are corrected under the lock. The next check finds the others.
 const MAX_CORRECTIONS: usize = 10_000;

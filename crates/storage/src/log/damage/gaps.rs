@@ -5,6 +5,9 @@
 use std::io;
 use std::ops::Range;
 
+use ottla_system::sys::disk::{replace_file, replace_file_unsynced};
+use ottla_types::Offset;
+
 use super::Damage;
 use super::check::unless_damaged;
 use crate::log::file_names::{FileKind, Phase, SegmentFile};
@@ -12,8 +15,6 @@ use crate::log::files::Folder;
 use crate::log::loading::segment_files;
 use crate::log::side_files::read_text;
 use crate::log::{Log, LogError};
-use crate::sys::disk::{replace_file, replace_file_unsynced};
-use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
 pub(crate) const GAP_CHECKPOINT: &str = "gap-checkpoint";

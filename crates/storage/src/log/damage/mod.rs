@@ -29,14 +29,14 @@ pub mod rewrite;
 pub mod search;
 pub mod walk;
 
-use std::fmt;
-use std::io;
 use std::ops::Range;
+use std::{fmt, io};
+
+use ottla_types::Offset;
 
 use crate::log::file_names::{FileKind, segment_file};
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError, LogSlice};
-use crate::types::Offset;
 
 /// What is wrong with a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_system::sys::removal::Finding;
+use ottla_types::{Offset, Timestamp};
+
 use super::check::{Findings, SegmentCheck, Surroundings};
 use super::gaps::KnownGaps;
 use super::rebuild::RepairMarker;
@@ -14,8 +17,6 @@ use crate::log::files::{Folder, OpenFiles};
 use crate::log::loading::{group_files, missing_segments, segment_files};
 use crate::log::segment::{Segment, SegmentFiles};
 use crate::log::side_files::EpochFile;
-use crate::sys::removal::Finding;
-use crate::types::{Offset, Timestamp};
 
 /// What the checkpoints of its directory say about a log.
 #[derive(Clone, Copy, Debug)]

@@ -6,6 +6,9 @@
 use std::io;
 use std::ops::Range;
 
+use ottla_system::sys::disk::replace_file;
+use ottla_types::Offset;
+
 use super::Damage;
 use super::check::unless_damaged;
 use crate::log::Log;
@@ -13,8 +16,6 @@ use crate::log::files::Folder;
 use crate::log::producer_files::ProducerFiles;
 use crate::log::recovery::{Rebuild, replay_segment};
 use crate::log::side_files::read_text;
-use crate::sys::disk::replace_file;
-use crate::types::Offset;
 
 /// The name of the marker's file, which Kafka ignores.
 pub(crate) const REPAIR_MARKER: &str = "repair-checkpoint";

@@ -10,6 +10,9 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_records::batch::BatchView;
+use ottla_system::sys::removal::{Finding, Order};
+use ottla_types::{Offset, Timestamp};
 use tracing::{error, warn};
 
 use super::check::SegmentCheck;
@@ -20,9 +23,6 @@ use crate::log::files::Folder;
 use crate::log::segment::Segment;
 use crate::log::side_files::write_topic_id;
 use crate::log::{Log, LogError, Ticket};
-use crate::records::batch::BatchView;
-use crate::sys::removal::{Finding, Order};
-use crate::types::{Offset, Timestamp};
 
 /// A rewrite may take one of so many parts of the free space on its disk.
 const SHARE_OF_SPACE: u64 = 2;

@@ -11,12 +11,12 @@
 use std::io;
 
 use bytes::Bytes;
+use ottla_records::batch::{BatchHeader, BatchView, LOG_OVERHEAD, MAGIC_V2, batches};
+use ottla_types::{LeaderEpoch, Offset};
 
 use super::rewrite::Rewrite;
 use super::{Damage, DamageKind};
 use crate::log::scan::Checksum;
-use crate::records::batch::{BatchHeader, BatchView, LOG_OVERHEAD, MAGIC_V2, batches};
-use crate::types::{LeaderEpoch, Offset};
 
 /// Damage up to this size is compared with the batches of another replica.
 const MAX_COMPARED_BYTES: u64 = 16 << 20;

@@ -7,15 +7,14 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_records::append_plan::BatchFacts;
+use ottla_records::batch::{BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_END, MAGIC_V2};
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache;
+use ottla_types::Offset;
+
 use super::{Damage, DamageKind};
 use crate::log::scan::Checksum;
-use crate::records::append_plan::BatchFacts;
-use crate::records::batch::{
-    BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_END, MAGIC_V2,
-};
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache;
-use crate::types::Offset;
 
 /// Number of bytes per read.
 pub const PAGE: usize = 1 << 20;

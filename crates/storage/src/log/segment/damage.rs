@@ -6,6 +6,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::{Finding, copy_aside, damaged_name, set_aside};
+use ottla_types::{Offset, Sort as _, Timestamp};
+
 use super::{Segment, SegmentFiles};
 use crate::log::damage::walk::{PAGE, SegmentWalk};
 use crate::log::damage::{Damage, DamageKind, Trust};
@@ -13,9 +17,6 @@ use crate::log::files::Folder;
 use crate::log::offset_index::OffsetPosition;
 use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::{Finding, copy_aside, damaged_name, set_aside};
-use crate::types::{Offset, Sort as _, Timestamp};
 
 impl Segment {
     /// How far it is known to be sound.

@@ -9,6 +9,12 @@ use std::io::{self, IoSlice};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
+use ottla_records::batch::BatchHeader;
+use ottla_system::sys::disk::DiskFile;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_types::{Offset, Timestamp};
+
 use super::FileSlice;
 use super::compaction::plan::SegmentSizes;
 use super::damage::{Damage, Trust};
@@ -18,11 +24,6 @@ use super::offset_index::{self, OffsetIndex, OffsetPosition};
 use super::scan::{BatchAt, HeaderScan};
 use super::time_index::{self, TimeIndex, TimestampOffset};
 use super::txn_index::TransactionIndex;
-use crate::records::batch::BatchHeader;
-use crate::sys::disk::DiskFile;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::types::{Offset, Timestamp};
 
 /// Sizes of a segment's files in the directory; `None` if a file is missing.
 #[derive(Clone, Copy, Debug, Default)]
@@ -139,7 +140,7 @@ impl Segment {
     pub fn open(folder: &Arc<Folder>, base: Offset, files: &SegmentFiles, now: Timestamp) -> Self {
         let index_len = files.index.unwrap_or(0);
         let time_len = files.time_index.unwrap_or(0);
-        let most = files.log / crate::records::batch::MAGIC_END as u64 + 1;
+        let most = files.log / ottla_records::batch::MAGIC_END as u64 + 1;
         Self {
             base,
             generation: folder.next_generation(),

@@ -1,10 +1,11 @@
 //! Append, read, roll, truncate.
 
+use ottla_records::control::EndTransactionMarker;
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::page_cache::OnMiss;
+
 use super::*;
 use crate::log::producers::ProducerError;
-use crate::records::control::EndTransactionMarker;
-use crate::sys::memory_disk::Fault;
-use crate::sys::page_cache::OnMiss;
 
 #[test]
 fn reads_continue_across_segments() {
@@ -447,7 +448,7 @@ fn the_real_disk_behaves_like_the_one_in_memory() {
     let bench = Bench::small();
     let open = |recovery_point| {
         let options = LogOptions {
-            files: OpenFiles::new(crate::sys::real_disk::RealDisk::shared(), 2),
+            files: OpenFiles::new(ottla_system::sys::real_disk::RealDisk::shared(), 2),
             recovery_point,
             ..bench.options()
         };

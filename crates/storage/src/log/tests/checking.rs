@@ -2,12 +2,13 @@
 
 use std::cell::RefCell;
 
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::random::Random;
+
 use super::transactions::{Producer, end, produce};
 use super::*;
 use crate::log::damage::check::check_segment;
 use crate::log::damage::offline::{Checkpointed, check_folder};
-use crate::sys::memory_disk::Fault;
-use crate::sys::random::Random;
 
 /// A closed log of some segments with growing timestamps, two epochs and interleaved transactions.
 fn written(seed: u64) -> Bench {
@@ -513,7 +514,7 @@ fn a_log_with_the_note_of_an_inherited_commit_from_an_earlier_release_opens() {
     let bench = Bench::small();
     fill(&mut bench.open().0, 3);
     let note = bench.path("inherited-commit");
-    crate::sys::disk::replace_file(&*bench.disk.shared(), &note, b"5 2 0\n").unwrap();
+    ottla_system::sys::disk::replace_file(&*bench.disk.shared(), &note, b"5 2 0\n").unwrap();
     let log = checked(bench.open().0);
     assert_eq!(log.health().damage_found(), 0);
     assert_eq!(read_all(&log), values(0..3));

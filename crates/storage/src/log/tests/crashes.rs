@@ -3,9 +3,10 @@
 //! Whatever the crash takes, the rest is the beginning of the log, without a hole: a power failure
 //! can take the end of a segment that has just been rolled, and leave the next one complete.
 
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::random::Random;
+
 use super::*;
-use crate::sys::memory_disk::Fault;
-use crate::sys::random::Random;
 
 /// What the log has guaranteed during a run.
 #[derive(Debug, Default)]

@@ -1,8 +1,9 @@
 //! Damage anywhere in a segment: the log opens, and the batches before it can be read.
 
+use ottla_records::batch::MAGIC_V2;
+
 use super::*;
 use crate::log::producers::ProducerContext;
-use crate::records::batch::MAGIC_V2;
 
 /// A log of some segments with batches of one and two records.
 fn filled() -> (Bench, Vec<(i64, String)>) {
@@ -46,7 +47,7 @@ fn restore(bench: &Bench, files: &[(String, Vec<u8>)]) {
 }
 
 fn put(bench: &Bench, name: &str, contents: &[u8]) {
-    bench.disk.shared().open(&bench.path(name), crate::sys::disk::Open::Create).unwrap();
+    bench.disk.shared().open(&bench.path(name), ottla_system::sys::disk::Open::Create).unwrap();
     bench.disk.tamper(&bench.path(name), |bytes| *bytes = contents.to_vec());
 }
 
@@ -152,7 +153,7 @@ fn a_segment_with_too_many_offsets_is_split() {
     let mut point = 0;
     loop {
         restore(&bench, &files);
-        bench.disk.break_with(crate::sys::memory_disk::Fault::stop(point));
+        bench.disk.break_with(ottla_system::sys::memory_disk::Fault::stop(point));
         let opened = bench.open_with(bench.options());
         bench.disk.process_killed();
         let log = log_of(&bench, false);

@@ -5,29 +5,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_records::append_plan::{AppendOrigin, AppendPlan};
+use ottla_records::batch::{BatchView, batches};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_records::compression::{Codec, Compression, decompress};
+use ottla_records::control::EndTransactionMarker;
+use ottla_records::crc::crc32c;
+use ottla_records::validate::{AppendRules, ProducedBatch, check_given, validate};
+use ottla_records::{compression, record};
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::disk::Disk as _;
+use ottla_system::sys::hash::HashMap;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
+use ottla_system::testing::fuzz::{damage, fuzz, pick, times};
+use ottla_types::{ProducerEpoch, ProducerId, Sort as _, TopicPartition};
 
 use super::super::compaction::filter::{Fate, Filter, FilterCounts};
 use super::super::compaction::offset_map::OffsetMap;
 use super::super::compaction::transactions::CleanedTransactions;
 use super::super::files::OpenFiles;
 use super::super::*;
-use crate::records::append_plan::{AppendOrigin, AppendPlan};
-use crate::records::batch::{BatchView, batches};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::records::compression::{Codec, Compression, decompress};
-use crate::records::control::EndTransactionMarker;
-use crate::records::crc::crc32c;
-use crate::records::validate::{AppendRules, ProducedBatch, check_given, validate};
-use crate::records::{compression, record};
-use crate::sys::clock::ManualClock;
-use crate::sys::disk::Disk as _;
-use crate::sys::hash::HashMap;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::random::Random;
-use crate::sys::removal::Order;
-use crate::testing::fuzz::{damage, fuzz, pick, times};
-use crate::types::{ProducerEpoch, ProducerId, Sort as _, TopicPartition};
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
@@ -188,9 +188,9 @@ fn damaged_texts_and_snapshots() {
         let _ = Epochs::decode(&text);
         let _ = checkpoint_text::decode_offsets(&text);
         let _ = checkpoint_text::decode_partition_metadata(&text);
-        for property in crate::properties::parse(&text) {
-            let again = crate::properties::write([(&*property.key, &*property.value)]);
-            let found = crate::properties::parse(&again);
+        for property in ottla_system::properties::parse(&text) {
+            let again = ottla_system::properties::write([(&*property.key, &*property.value)]);
+            let found = ottla_system::properties::parse(&again);
             assert_eq!((&found[0].key, &found[0].value), (&property.key, &property.value));
         }
         let _ = snapshot::decode(bytes);
@@ -330,7 +330,10 @@ fn damaged_directories() {
                 }
                 damage(&random, &mut bytes, &corpus);
             }
-            disk.open(path, crate::sys::disk::Open::Create).unwrap().write_at(&bytes, 0).unwrap();
+            disk.open(path, ottla_system::sys::disk::Open::Create)
+                .unwrap()
+                .write_at(&bytes, 0)
+                .unwrap();
         }
         let clean = random.below(3) == 0;
         let opened = Log::open(Path::new(DIR), options(&disk, clean));

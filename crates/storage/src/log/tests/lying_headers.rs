@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use ottla_records::batch::{BatchView, HEADER_LEN};
+use ottla_records::compression::{Codec, Compression};
+
 use super::*;
-use crate::records::batch::{BatchView, HEADER_LEN};
-use crate::records::compression::{Codec, Compression};
 
 const DAY: Duration = Duration::from_hours(24);
 

@@ -20,19 +20,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
+pub use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::{BatchHeader, batches};
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+pub use ottla_records::validate;
+pub use ottla_records::validate::AppendRules;
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::memory_disk::MemoryDisk;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::removal::Order;
+use ottla_types::{ProducerEpoch, ProducerId};
 
 use super::files::OpenFiles;
 pub(crate) use super::*;
-pub use crate::records::append_plan::AppendOrigin;
-pub use crate::records::validate::{self, AppendRules};
-
-use crate::records::batch::{BatchHeader, batches};
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::ManualClock;
-use crate::sys::memory_disk::MemoryDisk;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
-use crate::types::{ProducerEpoch, ProducerId};
 
 pub const START: Timestamp = Timestamp(1_700_000_000_000);
 

@@ -1,10 +1,11 @@
 //! Producers of one partition: sequences, epochs, transactions and markers.
 
+use ottla_records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
+use ottla_records::compression::Codec;
+use ottla_records::control::EndTransactionMarker;
+use ottla_types::LeaderEpoch;
+
 use super::*;
-use crate::records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
-use crate::records::compression::Codec;
-use crate::records::control::EndTransactionMarker;
-use crate::types::LeaderEpoch;
 
 const PID: ProducerId = ProducerId(1);
 const OTHER: ProducerId = ProducerId(2);

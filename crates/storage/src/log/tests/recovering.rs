@@ -1,7 +1,8 @@
 //! Opening a log after a clean or unclean shutdown.
 
+use ottla_system::sys::disk::{Disk as _, Open};
+
 use super::*;
-use crate::sys::disk::{Disk as _, Open};
 
 #[test]
 fn after_a_clean_stop_nothing_is_checked() {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_system::sys::memory_disk::{Capacity, Fault};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Finding;
+
 use super::*;
-use crate::sys::memory_disk::{Capacity, Fault};
-use crate::sys::random::Random;
-use crate::sys::removal::Finding;
 
 const RECORDS: i64 = 40;
 

@@ -1,9 +1,10 @@
 //! The local part of a tiered log, also with a power failure at each step.
 
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::random::Random;
+
 use super::*;
 use crate::log::damage::DamageKind;
-use crate::sys::memory_disk::Fault;
-use crate::sys::random::Random;
 
 const END: Offset = Offset(40);
 

@@ -1,9 +1,10 @@
 //! Lookups by time, compared with a search through all records.
 
+use ottla_records::batch::TimestampType;
+use ottla_records::compression::{Codec, Compression};
+use ottla_system::sys::page_cache::OnMiss;
+
 use super::*;
-use crate::records::batch::TimestampType;
-use crate::records::compression::{Codec, Compression};
-use crate::sys::page_cache::OnMiss;
 
 fn found(log: &Log, spec: OffsetSpec) -> Option<(i64, i64)> {
     offset_for(log, spec).map(|found| (found.timestamp.0, found.offset.0))

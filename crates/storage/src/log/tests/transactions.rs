@@ -1,11 +1,12 @@
 //! Transactions through every kind of shutdown: the log's producer state and aborted transactions
 //! always match its batches.
 
+use ottla_records::append_plan::BatchFacts;
+use ottla_records::control::EndTransactionMarker;
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::random::Random;
+
 use super::*;
-use crate::records::append_plan::BatchFacts;
-use crate::records::control::EndTransactionMarker;
-use crate::sys::memory_disk::Fault;
-use crate::sys::random::Random;
 
 /// A producer with transactions.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,10 +3,11 @@
 
 use std::cell::RefCell;
 
+use ottla_system::sys::random::Random;
+
 use super::transactions::{Producer, check, end, produce};
 use super::*;
 use crate::log::damage::check::check_segment;
-use crate::sys::random::Random;
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 

@@ -3,16 +3,17 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::BatchOptions;
+use ottla_records::control::EndTransactionMarker;
+use ottla_system::sys::disk::{Disk as _, Open};
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_types::{ProducerEpoch, ProducerId, Timestamp};
+
 use super::*;
 use crate::log::epochs::EpochEntry;
 use crate::log::snapshot::SnapshotEntry;
-use crate::records::batch::batches;
-use crate::records::batch_builder::BatchOptions;
-use crate::records::control::EndTransactionMarker;
-use crate::sys::disk::{Disk as _, Open};
-use crate::sys::page_cache::OnMiss;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
-use bytes::Bytes;
 
 /// Records in the log.
 const END: i64 = 60;

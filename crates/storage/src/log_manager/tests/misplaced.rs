@@ -31,7 +31,7 @@ fn move_files(site: &Site, files: impl IntoIterator<Item = String>, to: &str) {
     site.disk.create_dir_all(Path::new(to)).unwrap();
     for file in files {
         let (from, to) = (Path::new("/a/t-0").join(&file), Path::new(to).join(&file));
-        crate::sys::disk::replace_file(&site.disk, &to, &site.disk.bytes(&from)).unwrap();
+        ottla_system::sys::disk::replace_file(&site.disk, &to, &site.disk.bytes(&from)).unwrap();
         site.disk.remove_file(&from).unwrap();
     }
 }
@@ -53,7 +53,7 @@ fn a_folder_without_a_topic_id_does_not_replace_an_empty_log() {
     let _held = take(&store, 0);
     site.disk.process_killed();
     site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();
-    let unassigned = |_: &TopicPartition| Some(crate::types::directory::UNASSIGNED);
+    let unassigned = |_: &TopicPartition| Some(ottla_types::directory::UNASSIGNED);
     site.open().unwrap().load(&|_| small(), &topic_of, &unassigned).unwrap();
     assert!(site.entries("/a").contains(&"t-0".to_owned()), "{:?}", site.entries("/a"));
 }
@@ -115,13 +115,13 @@ fn a_new_log_has_no_hole_after_a_power_failure() {
         fill(&mut take(&store, 0).0.lock(), 30);
         site.disk.process_killed();
         let first = Path::new("/b/t-0").join(&segments(&site, "/b/t-0")[0]);
-        crate::sys::disk::replace_file(&site.disk, &first, &[]).unwrap();
+        ottla_system::sys::disk::replace_file(&site.disk, &first, &[]).unwrap();
         assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(0), "{is_new_disk}");
     }
 }
 
 fn write(site: &Site, path: &str, text: &str) {
-    crate::sys::disk::replace_file(&site.disk, Path::new(path), text.as_bytes()).unwrap();
+    ottla_system::sys::disk::replace_file(&site.disk, Path::new(path), text.as_bytes()).unwrap();
 }
 
 /// Moves `/a/t-0` to `/b`, as after a kill.
@@ -178,7 +178,8 @@ fn a_log_with_a_torn_segment_and_no_recovery_point_is_incomplete() {
             site.disk.remove_file(&Path::new("/a").join(file)).unwrap();
         }
         let path = Path::new("/a/t-0").join(&segments(&site, "/a/t-0")[torn]);
-        crate::sys::disk::replace_file(&site.disk, &path, &site.disk.bytes(&path)[..20]).unwrap();
+        ottla_system::sys::disk::replace_file(&site.disk, &path, &site.disk.bytes(&path)[..20])
+            .unwrap();
         assert_eq!(reload(&site).may_be_incomplete(&name(0)), is_incomplete, "{torn}");
     }
 }

@@ -17,6 +17,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_system::sys::clock::ManualClock;
+use ottla_system::sys::disk::{Disk, Open};
+use ottla_system::sys::memory_disk::{Fault, MemoryDisk};
+use ottla_system::sys::random::Random;
+use ottla_system::sys::removal::Order;
+use ottla_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, SortedSet, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
 use super::loading::LoadReport;
@@ -24,14 +30,6 @@ use super::meta_properties::MetaProperties;
 use super::{DirectoryChoice, LogHolder, LogStore, StoreError, StoreOptions};
 use crate::log::compaction::cleaner::{CleanerLimits, Pace};
 use crate::log::tests::*;
-use crate::sys::clock::ManualClock;
-use crate::sys::disk::{Disk, Open};
-use crate::sys::memory_disk::{Fault, MemoryDisk};
-use crate::sys::random::Random;
-use crate::sys::removal::Order;
-use crate::types::{
-    BrokerId, DirectoryId, LeaderEpoch, Offset, SortedSet, TopicId, TopicPartition,
-};
 
 /// The owner of a log, in place of a partition.
 #[derive(Debug)]

@@ -1,13 +1,14 @@
 //! Random operations on a log with clean stops, kills and power failures, compared with a list of
 //! the written records.
 
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_system::testing::fuzz::each_seed;
+use ottla_types::{ProducerEpoch, ProducerId, SortedMap};
+
 use super::*;
 use crate::log::epochs::Epochs;
 use crate::log::snapshot::SnapshotEntry;
-use crate::records::batch::batches;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::testing::fuzz::each_seed;
-use crate::types::{ProducerEpoch, ProducerId, SortedMap};
 
 const PRODUCER: ProducerId = ProducerId(5);
 

@@ -85,7 +85,7 @@ fn a_copy_replaces_its_log() {
 
 #[test]
 fn a_transaction_that_is_being_verified_goes_on_in_the_copy() {
-    use crate::types::{ProducerEpoch, ProducerId};
+    use ottla_types::{ProducerEpoch, ProducerId};
     let site = Site::new(&[A, B]);
     let (store, _) = site.loaded();
     let (held, future) = copied(&store);
@@ -275,7 +275,7 @@ fn two_logs_of_one_partition_stop_the_start() {
 
 #[test]
 fn two_empty_folders_of_a_new_or_removed_replica_do_not_stop_the_start() {
-    for assigned in [None, Some(crate::types::directory::UNASSIGNED)] {
+    for assigned in [None, Some(ottla_types::directory::UNASSIGNED)] {
         let site = Site::new(&[A, B]);
         site.disk.create_dir_all(Path::new("/a/t-0")).unwrap();
         site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();

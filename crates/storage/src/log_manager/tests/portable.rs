@@ -1,9 +1,10 @@
 //! Logs on a disk like those of macOS and Windows: names ignore case, a volume cannot be synced as a
 //! whole, and a folder with open files cannot be renamed.
 
+use ottla_system::sys::disk::{DiskFile, DiskLock, Entry};
+use ottla_system::sys::removal::Order;
+
 use super::*;
-use crate::sys::disk::{DiskFile, DiskLock, Entry};
-use crate::sys::removal::Order;
 
 const EACCES: i32 = if cfg!(windows) { 5 } else { 13 };
 const NEW_TOPIC: TopicId = TopicId::from_u128(9999);

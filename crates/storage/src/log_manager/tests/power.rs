@@ -32,7 +32,7 @@ fn torn_segments_are_not_reported_as_damage() {
         let held = take(&store, 0);
         let mut epoch = LeaderEpoch(0);
         for step in 0..100 {
-            let records = batch_at(crate::types::Timestamp(START.0 + step), &["value"]);
+            let records = batch_at(ottla_types::Timestamp(START.0 + step), &["value"]);
             append_in(&mut held.0.lock(), records, epoch).unwrap();
             match random.below(30) {
                 0 => store.run_flush(),

@@ -1,11 +1,12 @@
 //! Logs under Windows' rules: files that stay held, kills, and data from other systems.
 
+use ottla_system::sys::disk::replace_file;
+use ottla_system::sys::memory_disk::WindowsRules;
+use ottla_system::sys::windows_disk::is_unlinked;
+
 use super::*;
 use crate::log::damage::offline::{Checkpointed, check_folder};
 use crate::log::files::OpenFiles;
-use crate::sys::disk::replace_file;
-use crate::sys::memory_disk::WindowsRules;
-use crate::sys::windows_disk::is_unlinked;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const FIRST_SEGMENT: &str = "/a/t-0/00000000000000000000.log";

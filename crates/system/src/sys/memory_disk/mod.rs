@@ -22,6 +22,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_types::{SortedMap, SortedSet};
 use parking_lot::{Condvar, Mutex};
 
 pub use self::faults::{Capacity, Fault};
@@ -29,7 +30,6 @@ pub use self::windows::{Refusal, WindowsRules};
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::random::Random;
 use super::removal::Order;
-use crate::types::{SortedMap, SortedSet};
 
 const SECTOR: usize = 512;
 /// The unit of caching.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_types::SortedMap;
 use parking_lot::Mutex;
 
 use super::MemoryDisk;
@@ -18,7 +19,6 @@ use crate::sys::os;
 use crate::sys::random::Random;
 use crate::sys::removal::Order;
 use crate::sys::windows_disk::WindowsDisk;
-use crate::types::SortedMap;
 
 /// The scanner holds a file for less than so many milliseconds.
 const MAX_SCAN_MS: u64 = 200;

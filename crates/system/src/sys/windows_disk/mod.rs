@@ -16,19 +16,18 @@
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use ottla_types::SortedSet;
 use parking_lot::Mutex;
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open, is_busy};
 use super::file_rules::FileRules;
 use super::random::Random;
 use super::removal::Order;
-use crate::types::SortedSet;
 
 /// How long a call waits for a file.
 const PATIENCE: Duration = Duration::from_secs(2);

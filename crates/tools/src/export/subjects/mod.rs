@@ -4,14 +4,15 @@ mod reader;
 
 use std::sync::atomic::Ordering;
 
+use ottla_client::offsets::log_offsets;
+use ottla_client::partitioner::partition_of;
+use ottla_types::{SortedSet, TopicPartition};
 use serde_json::{Map, Value};
 
 use self::reader::{Lines, items};
 use super::Export;
 use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
-use crate::client::offsets::log_offsets;
-use crate::client::partitioner::partition_of;
 use crate::folder::names::FileNames;
 use crate::folder::subjects::{Line, as_file};
 use crate::folder::{SCHEMAS, SUBJECTS};
@@ -19,7 +20,6 @@ use crate::schemas::client::context_of;
 use crate::schemas::listing::{Listing, Versions};
 use crate::schemas::options::Registry;
 use crate::schemas::{Format, RegistryError};
-use crate::types::{SortedSet, TopicPartition};
 
 /// Its settings apply to all contexts.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";

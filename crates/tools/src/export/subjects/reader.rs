@@ -1,5 +1,6 @@
 //! Reads the settings and versions of many subjects together.
 
+use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -7,7 +8,6 @@ use crate::folder::subjects::Line;
 use crate::schemas::client::{APICURIO_ARTIFACTS, segment};
 use crate::schemas::listing::Listing;
 use crate::schemas::{Format, RegistryError, SchemaVersion};
-use crate::types::{SortedMap, SortedSet};
 
 pub(super) type Lines = Result<Vec<Line>, RegistryError>;
 type Response = Result<Value, RegistryError>;

@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use ottla_schemas::Format;
 use ottla_schemas::project::{is_builtin_import, is_name_of};
+use ottla_types::SortedSet;
 
 use super::source::{Source, short_name};
 use super::{Loader, listed};
-use crate::types::SortedSet;
 
 /// A file, and the full name of a type in it if one was asked for.
 pub type Choice = (Rc<Source>, Option<String>);

@@ -17,6 +17,7 @@ use std::rc::Rc;
 
 use ottla_schemas::Format;
 use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES};
+use ottla_types::SortedSet;
 
 use self::choice::{Choice, choices};
 use self::project::Member;
@@ -25,7 +26,6 @@ pub(super) use self::project::subject_of_path;
 use self::source::{Source, ending, format_of, is_descriptor_set, short_name};
 pub(super) use self::source::{declares_json_schema, text_of};
 use self::store::Store;
-use crate::types::SortedSet;
 
 /// Names in one message.
 const MAX_LISTED: usize = 20;

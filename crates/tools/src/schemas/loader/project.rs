@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use ottla_schemas::project::{Unit, is_builtin_import, join_uri, outline};
 use ottla_schemas::{Format, Reference, Schema};
+use ottla_types::SortedMap;
 
 use super::source::Source;
 use super::store::simplified;
-use crate::types::SortedMap;
 
 /// A longer `$id` is not copied into the name of each reference.
 const MAX_URI_BYTES: usize = 1000;

@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use ottla_schemas::Format;
 use ottla_schemas::project::{is_builtin_import, is_name_of, join_uri, without_docs};
+use ottla_types::Sort as _;
 use percent_encoding::percent_decode_str;
 
 use super::source::{Source, ending, format_of, short_name};
 use super::{Loader, listed};
-use crate::types::Sort as _;
 
 /// `None` if no file is needed.
 type Found = Result<Option<Rc<Source>>, String>;

@@ -7,10 +7,10 @@ use std::rc::Rc;
 
 use ottla_schemas::project::descriptor_set;
 use ottla_schemas::{Budget, Format};
+use ottla_types::{Sort as _, SortedMap};
 
 use super::source::{Source, ending, format_of, is_descriptor_set};
 use crate::reader::{MAX_CONTAINER_HEADER_BYTES, container_schema};
-use crate::types::{Sort as _, SortedMap};
 
 /// Of all files that are read for one schema, also those that are only searched.
 const MAX_READ_BYTES: u64 = 64 << 20;

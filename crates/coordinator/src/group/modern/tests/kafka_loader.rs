@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::types::{SortedMap, SortedSet};
 use ottla_groups::{Key, Kind, Part};
+use ottla_types::{SortedMap, SortedSet};
 
 use crate::ShardRecord as _;
 use crate::group::records::GroupRecord;

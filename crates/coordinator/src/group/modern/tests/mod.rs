@@ -6,6 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_groups::{Entry, Kind};
+use ottla_metadata::replicated::{Machine as _, Now, Refusal, Ticket, TypedCommand};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
+use ottla_protocol::messages::group_metadata_value::GroupMetadataValue;
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::each_seed;
+use ottla_types::{Offset, Timestamp};
 use uuid::Uuid;
 
 use self::kafka_loader::{compact, load};
@@ -15,15 +22,8 @@ use crate::group::command::{
 };
 use crate::group::records::GroupRecord;
 use crate::group::{GroupMachine, Out};
-use crate::protocol::ErrorCode;
-use crate::protocol::messages::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Machine as _, Now, Refusal, Ticket, TypedCommand};
-use crate::sys::random::Random;
 use crate::tests::{commit_of, consumer_heartbeat, environment, outsider};
-use crate::types::{Offset, Timestamp};
 use crate::{ShardMachine as _, ShardRecord as _};
-use ottla_system::testing::fuzz::each_seed;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -1,12 +1,13 @@
 //! Repairs from replicas that have compacted their logs differently.
 
+use ottla_broker::other_replicas::OtherReplicas;
+use ottla_storage::log::compaction::cleaner::CleanerLimits;
+use ottla_storage::log::{CleanupPolicy, LogConfig};
+use ottla_storage::log_manager::set_aside;
+use ottla_system::sys::disk::replace_file;
+use ottla_system::sys::memory_disk::Capacity;
+
 use super::*;
-use crate::broker::other_replicas::OtherReplicas;
-use crate::log::compaction::cleaner::CleanerLimits;
-use crate::log::{CleanupPolicy, LogConfig};
-use crate::log_manager::set_aside;
-use crate::sys::disk::replace_file;
-use crate::sys::memory_disk::Capacity;
 
 /// The keys in the closed segments of a replica, each with whether it has a value.
 fn keys(world: &mut World, id: i32) -> Vec<(u8, bool)> {

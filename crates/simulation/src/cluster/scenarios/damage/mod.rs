@@ -5,18 +5,19 @@ mod reminders;
 
 use std::path::PathBuf;
 
+use ottla_metadata::controller::AlterReassignments;
+use ottla_partition::waiters::Isolation;
+use ottla_partition::{Acks, Limits, Position, Reader};
+use ottla_records::append_plan::AppendOrigin;
+use ottla_records::batch::batches;
+use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
+use ottla_storage::log::ProducerContext;
+use ottla_storage::log_manager::LogHolder;
+use ottla_system::sys::clock::Clock as _;
+use ottla_types::{LeaderEpoch, Offset};
+
 use super::replicas::TOPIC;
 use super::*;
-use crate::controller::AlterReassignments;
-use crate::log::ProducerContext;
-use crate::log_manager::LogHolder;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Acks, Limits, Position, Reader};
-use crate::records::append_plan::AppendOrigin;
-use crate::records::batch::batches;
-use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::Clock as _;
-use crate::types::{LeaderEpoch, Offset};
 
 const RECORDS: i64 = 70;
 const ALL: [i32; 3] = [1, 2, 3];

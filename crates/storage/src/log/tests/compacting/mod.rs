@@ -5,19 +5,20 @@ mod repairs;
 
 use std::time::Duration;
 
+use ottla_records::batch_builder::BatchOptions;
+use ottla_records::compression::{Codec, Compression, stored_records};
+use ottla_records::control::EndTransactionMarker;
+use ottla_records::record::Records;
+use ottla_system::sys::disk::Disk as _;
+use ottla_system::sys::memory_disk::Fault;
+use ottla_system::sys::page_cache::OnMiss;
+use ottla_system::sys::random::Random;
+use ottla_types::SortedMap;
+
 use super::*;
 use crate::log::CleanupPolicy;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
 use crate::log::producers::ProducerContext;
-use crate::records::batch_builder::BatchOptions;
-use crate::records::compression::{Codec, Compression, stored_records};
-use crate::records::control::EndTransactionMarker;
-use crate::records::record::Records;
-use crate::sys::disk::Disk as _;
-use crate::sys::memory_disk::Fault;
-use crate::sys::page_cache::OnMiss;
-use crate::sys::random::Random;
-use crate::types::SortedMap;
 
 const LIMITS: CleanerLimits =
     CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 300 };

@@ -1,9 +1,10 @@
 //! Checks and repairs of a log that is compacted meanwhile.
 
+use ottla_system::sys::memory_disk::Capacity;
+
 use super::*;
 use crate::log::damage::rewrite::Rewrite;
 use crate::log::damage::search::{self, Search};
-use crate::sys::memory_disk::Capacity;
 
 /// Each round leaves one closed segment with the same name and size.
 fn overwrite_all_keys(bench: &Bench, log: &mut Log) {
