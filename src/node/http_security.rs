@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ottla_broker::tls::Tls;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_config::{Config, keys};
+#[cfg(feature = "program")]
+use ottla_formats::schemas::RemoteRegistry;
 use ottla_http::{Http, HttpSecurity};
 use ottla_network::Listener;
-#[cfg(feature = "program")]
-use ottla_tools::schemas::RemoteRegistry;
 use tracing::warn;
 
 use super::StartError;
@@ -94,7 +94,8 @@ fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError>
         }
         [Some(url), file] => {
             let (registry, warnings) =
-                RemoteRegistry::from_file(&url, file.as_deref().map(Path::new)).map_err(invalid)?;
+                ottla_tools::registry_from_file(&url, file.as_deref().map(Path::new))
+                    .map_err(invalid)?;
             warnings.iter().for_each(|warning| warn!("{}: {warning}", file_key.name));
             Ok(Some(registry))
         }

@@ -140,7 +140,7 @@ fn text_is_a_decimal_only_if_it_is_a_plain_number() {
 #[test]
 fn an_avro_container_needs_a_schema_and_has_one() {
     let tools = Tools::start(&[]);
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/tools/src/reader");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/formats/src/reader");
     let run = |line| finish(tools.command(line).current_dir(folder), "");
     run("produce t -i strings.avro").fails(1, "is an Avro container");
     run("produce t -i strings.avro --schema-file strings.avro").ok();

@@ -1,7 +1,8 @@
 //! Schemas that are spread over files. The check `schema-projects` has real programs for the bytes.
 
+use ottla_formats::schemas::{Encoder, Loader, Part, Registration, SchemaFile};
+use ottla_schemas::Format;
 use ottla_system::testing::fuzz::fuzz;
-use ottla_tools::schemas::{Encoder, Format, Loader, Part, Registration, SchemaFile};
 use serde_json::json;
 
 use crate::schemas::Registry;

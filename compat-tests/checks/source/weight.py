@@ -18,7 +18,8 @@ BUDGETS = {
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
-    "crates to compile": 238,
+    # One of them is ottla-formats, which lets the web UI and the feature `seed` build without the commands and clap.
+    "crates to compile": 239,
 }
 
 

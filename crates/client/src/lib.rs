@@ -31,6 +31,7 @@ pub mod producer;
 mod route;
 mod runtime;
 pub mod sample;
+pub mod scram;
 mod session;
 pub mod share_consumer;
 pub mod share_groups;

@@ -11,12 +11,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderMap};
+#[cfg(feature = "view")]
+use ottla_formats::schemas::RemoteRegistry;
 use ottla_network::Authenticator;
 use ottla_network::client::Security;
 use ottla_security::Principal;
 use ottla_security::tls::ServerTls;
-#[cfg(feature = "view")]
-use ottla_tools::schemas::RemoteRegistry;
 use ottla_types::SortedMap;
 use parking_lot::Mutex;
 

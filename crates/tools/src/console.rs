@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _, Write};
 
-use crate::escape::{append_visible, visible};
+use ottla_formats::escape::{append_visible, visible};
 
 /// How a command was written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

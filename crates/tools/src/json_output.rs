@@ -1,8 +1,8 @@
 //! `--json`, which Kafka's tools do not have: lists and descriptions as one array.
 
+use ottla_formats::escape::append_json;
 use serde_json::Value;
 
-use crate::escape::append_json;
 use crate::{Console, Failure, Given};
 
 /// Returns an error if `--json` comes with an action that has no such output.

@@ -11,18 +11,15 @@ mod cluster;
 mod console;
 mod daily_help;
 mod dates;
-mod escape;
 mod export;
-pub mod folder;
 mod groups;
 mod json;
 mod json_output;
 mod load;
 mod pattern;
 mod progress;
-pub mod reader;
 mod records;
-pub mod schemas;
+mod schemas;
 mod security;
 mod spelling;
 mod storage;
@@ -47,12 +44,10 @@ use ottla_types::{JavaTrim as _, KAFKA_VERSION};
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};
 use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
-pub use self::records::internal_records::Decoder as InternalDecoder;
-pub use self::security::scram::scram_upsertion;
+pub use self::schemas::connection::registry_from_file;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
 use self::syntax::{Entry, Given, Syntax, entry, run};
-pub use self::topics::empty::why_not_emptied;
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),

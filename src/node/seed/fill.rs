@@ -9,8 +9,8 @@ use ottla_broker::seed::{GroupOffset, SeedWriter};
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::topic::{Overrides, get, log_config};
 use ottla_config::{Config, keys};
+use ottla_formats::folder::{Chunk, Folder, Target, summary};
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
-use ottla_tools::folder::{Chunk, Folder, Target, summary};
 use ottla_types::{SortedMap, TopicPartition};
 use tokio::sync::mpsc;
 

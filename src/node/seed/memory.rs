@@ -3,9 +3,9 @@
 //! It is in the dynamic defaults of all brokers, which Kafka and earlier releases keep and ignore.
 
 use ottla_config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, VOTE_PREFIX};
+use ottla_formats::folder::Fingerprint;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_metadata::controller::seed::stored;
-use ottla_tools::folder::Fingerprint;
 use ottla_types::SortedMap;
 
 /// A setting can have 32,767 bytes.

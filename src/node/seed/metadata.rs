@@ -13,6 +13,7 @@ use ottla_config::topic::retention_ms;
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Config, keys};
 use ottla_coordinator::GROUP_TOPIC;
+use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_handlers::automatic_topic;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
 use ottla_metadata::controller::seed::{data_topics, stored};
@@ -30,7 +31,6 @@ use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlt
 use ottla_protocol::{ApiError, ErrorCode};
 use ottla_registry::TOPIC_CONFIGS;
 use ottla_system::sys::clock::within;
-use ottla_tools::folder::{Fingerprint, Folder};
 
 use super::memory::{self, Changes};
 use crate::node::StartError;

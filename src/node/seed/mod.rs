@@ -27,6 +27,7 @@ use ottla_broker::faults::apis::is_client_id_of_nodes;
 use ottla_broker::seed::{PendingReset, Seed};
 use ottla_broker::steps::applied;
 use ottla_config::{Config, keys, seed};
+use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_http::Started;
 use ottla_network::Dispatcher;
 use ottla_node::topics_at_start;
@@ -34,7 +35,6 @@ use ottla_protocol::apis::ListenerKind;
 use ottla_system::sys::tasks::blocking;
 use ottla_system::sys::thread::{Priority, run_with_stack};
 use ottla_system::sys::watch;
-use ottla_tools::folder::{Fingerprint, Folder};
 use tokio::sync::Mutex;
 use tracing::warn;
 

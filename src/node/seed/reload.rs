@@ -11,12 +11,12 @@ use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
 use ottla_config::topic::log_config;
 use ottla_config::topics_at_start::TopicAtStart;
+use ottla_formats::folder::{Chunk, Folder};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::controller::seed::{stored, vote_setting};
 use ottla_metadata::controller::{CreateTopic, RehearseSeed};
 use ottla_node::topics_at_start::{until_decided, wait_for_brokers};
 use ottla_system::sys::clock::within;
-use ottla_tools::folder::{Chunk, Folder};
 use tracing::info;
 
 use super::start::LOGGER;

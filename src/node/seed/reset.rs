@@ -12,11 +12,11 @@ use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
 use ottla_config::seed::RESETTING;
 use ottla_config::topics_at_start::TopicAtStart;
+use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_metadata::cluster::ConfigResource;
 use ottla_metadata::controller::{AlterConfigs, CreatePartitions, NewPartitions, ReplaceSettings};
 use ottla_protocol::ApiError;
 use ottla_system::sys::clock::sleep;
-use ottla_tools::folder::{Fingerprint, Folder};
 use ottla_types::{SortedMap, SortedSet};
 use tracing::{info, warn};
 

@@ -3,7 +3,7 @@
 use ottla_broker::BrokerParts;
 use ottla_broker::seed::SeedWriter;
 use ottla_broker::steps::{StepError, StepResult};
-use ottla_tools::folder::Folder;
+use ottla_formats::folder::Folder;
 
 use super::metadata;
 

@@ -9,10 +9,10 @@ use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
 use ottla_config::seed::{LOADING, RESETTING, listed};
 use ottla_config::topics_at_start::TopicAtStart;
+use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_node::topics_at_start::wait_for_brokers;
 use ottla_system::sys::clock::{sleep, within};
-use ottla_tools::folder::{Fingerprint, Folder};
 use tracing::{error, info};
 
 use super::fill::{self, Filled};

@@ -3,6 +3,7 @@
 
 use hyper::StatusCode;
 use ottla_client::offsets::delete_records;
+use ottla_client::offsets::why_not_emptied;
 use ottla_client::{Client, ClientError, check, groups};
 use ottla_config::keys;
 use ottla_metadata::cluster::ResourceType;
@@ -23,7 +24,6 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_security::acl::ResourceType::{Cluster, Group};
 use ottla_security::acl::{CLUSTER_NAME, Operation};
-use ottla_tools::why_not_emptied;
 use ottla_types::{SortedMap, uuid_text};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -5,9 +5,10 @@ use std::time::Duration;
 use hyper::StatusCode;
 use ottla_client::ClientError;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_formats::reader::JsonRecord;
+use ottla_formats::schemas::{Encoder, Encoding, Part};
+use ottla_schemas::Notation;
 use ottla_security::acl::Operation;
-use ottla_tools::reader::JsonRecord;
-use ottla_tools::schemas::{Encoder, Encoding, Notation, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -13,13 +13,14 @@ use std::time::Duration;
 use ottla_client::ClientError;
 use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
 use ottla_client::fetch::Fetched;
+use ottla_formats::schemas::Decoder;
 use ottla_protocol::ErrorCode;
 use ottla_records::batch::{BatchView, batches};
 use ottla_records::compression::{Codec, decompress};
 use ottla_records::old_batches::in_format_2;
 use ottla_records::record::{Record, Records};
+use ottla_schemas::Notation;
 use ottla_security::acl::Operation;
-use ottla_tools::schemas::{Decoder, Notation};
 use ottla_types::{SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_formats::internal_records::Decoder as InternalDecoder;
+use ottla_formats::schemas::{Decoded, Decoder, Part, SchemaFile};
 use ottla_records::batch::BatchHeader;
 use ottla_records::record::Record;
+use ottla_schemas::Notation;
 use ottla_system::sys::clock::Clock;
-use ottla_tools::InternalDecoder;
-use ottla_tools::schemas::{Decoded, Decoder, Notation, Part, SchemaFile};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{Filter, MAX_QUERY_BYTES, fields};

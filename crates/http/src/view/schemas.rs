@@ -8,10 +8,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
-use ottla_registry::{Right, Rights as _};
-use ottla_tools::schemas::{
-    Format, Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
+use ottla_formats::schemas::{
+    Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
 };
+use ottla_registry::{Right, Rights as _};
+use ottla_schemas::Format;
 use ottla_types::Sort as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::StatusCode;
 use ottla_client::producer::{NewRecord, Producer};
-use ottla_security::acl::Operation;
-use ottla_tools::reader::{
+use ottla_formats::reader::{
     Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
-use ottla_tools::schemas::Encoding;
+use ottla_formats::schemas::Encoding;
+use ottla_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

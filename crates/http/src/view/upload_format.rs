@@ -1,6 +1,6 @@
 //! What an uploaded file can consist of, and what the page suggests for one. `[P]`
 
-use ottla_tools::reader::{Item, JsonRecord, Layout, ReadError, Reader, container_schema};
+use ottla_formats::reader::{Item, JsonRecord, Layout, ReadError, Reader, container_schema};
 use serde::{Deserialize, Serialize};
 
 /// The start of a file that is searched for signs of binary data, or of an array.

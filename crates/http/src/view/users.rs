@@ -58,7 +58,7 @@ pub fn set(client: &mut Client, form: &Form) -> Result<(), Refusal> {
     if form.password.is_empty() {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, "The password is missing."));
     }
-    let upsertions = vec![ottla_tools::scram_upsertion(
+    let upsertions = vec![ottla_client::scram::scram_upsertion(
         &form.name,
         form.hash()?,
         &form.password,

@@ -9,15 +9,15 @@ use ottla_client::ClientError;
 use ottla_client::consumer::Tail;
 use ottla_client::fetch::Fetched;
 use ottla_client::producer::NewRecord;
+use ottla_formats::folder::MAX_LINE_BYTES;
+use ottla_formats::json_lines;
+use ottla_formats::schemas::Part;
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use super::plan::PartitionPlan;
 use super::staging::{StagedFile, Staging};
 use crate::Failure;
-use crate::folder::MAX_LINE_BYTES;
-use crate::records::json_lines;
-use crate::schemas::Part;
 
 /// By topic.
 pub type Copies = SortedMap<String, TopicCopy>;

@@ -7,15 +7,15 @@ use std::io::BufRead;
 use std::path::Path;
 
 use ottla_client::producer::NewRecord;
+use ottla_formats::folder::{MAX_LINE_BYTES, RECORDS, Subjects, in_file};
+use ottla_formats::json_lines;
+use ottla_formats::reader::{JsonRecord, SchemaField};
+use ottla_formats::schemas::{Part, SchemasById};
 use ottla_types::TopicPartition;
 
 use super::Export;
 use super::staging::StagedFile;
 use crate::Failure;
-use crate::folder::{MAX_LINE_BYTES, RECORDS, Subjects, in_file};
-use crate::reader::{JsonRecord, SchemaField};
-use crate::records::json_lines;
-use crate::schemas::{Part, SchemasById};
 
 /// The parts to decode, the best choice first.
 const CHOICES: [[bool; 2]; 3] = [[true, true], [false, true], [true, false]];

@@ -28,12 +28,13 @@ use std::path::PathBuf;
 use clap::Parser;
 use ottla_client::{Client, ClientError};
 use ottla_config::seed;
+use ottla_config::seed::SCHEMAS;
+use ottla_formats::escape::visible;
+use ottla_formats::folder::{INCOMPLETE, SELECTION, summary};
 
 use self::selection::Selection;
 use self::staging::Staging;
 use crate::client_config::ClientConfig;
-use crate::escape::visible;
-use crate::folder::{INCOMPLETE, SCHEMAS, SELECTION, summary};
 use crate::pattern::Pattern;
 use crate::progress::Progress;
 use crate::records::topic_options::{ClusterOptions, explain};

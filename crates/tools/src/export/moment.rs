@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_client::leaders::Results;
 use ottla_client::offsets::LogOffsets;
 use ottla_client::sample::Sample;
+use ottla_formats::folder::offset_metadata::OffsetMetadata;
 use ottla_types::{SortedSet, TopicPartition};
 
 use super::applications::{self, Applications, begins_with_id, is_stream_time};
@@ -13,7 +14,6 @@ use super::records::Extents;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::folder::offset_metadata::OffsetMetadata;
 
 /// Among many groups one is always committing, and most of them then only read a few records again.
 const USUAL_TRIES: usize = 8;

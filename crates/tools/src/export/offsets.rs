@@ -1,5 +1,8 @@
 //! Chooses the groups of an export, and writes their offsets.
 
+use ottla_formats::folder::offset_metadata::OffsetMetadata;
+use ottla_formats::folder::{OFFSET_METADATA, OFFSETS};
+use ottla_formats::offsets_file;
 use ottla_types::{SortedMap, SortedSet};
 
 use super::Export;
@@ -8,9 +11,6 @@ use super::moment::Moment;
 use super::records::Extents;
 use super::topics::Topics;
 use crate::Failure;
-use crate::folder::offset_metadata::OffsetMetadata;
-use crate::folder::{OFFSET_METADATA, OFFSETS};
-use crate::groups::offsets_file;
 use crate::records::range::Offsets;
 
 /// By group.

@@ -3,6 +3,8 @@
 use ottla_client::ClientError;
 use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
 use ottla_client::offsets::list_offsets;
+use ottla_formats::folder::RECORDS;
+use ottla_formats::folder::names::FileNames;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet};
 
@@ -14,8 +16,6 @@ use super::plan::{Extent, PartitionPlan};
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::folder::RECORDS;
-use crate::folder::names::FileNames;
 use crate::records::range::{Offsets, warn_of_open_transaction};
 
 /// The topics of which any records are wanted.

@@ -5,6 +5,7 @@
 use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _, value_parser};
+use ottla_formats::folder::{SELECTION, in_file};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -13,7 +14,6 @@ use super::plan::Extent;
 use super::records::Extents;
 use super::topics::Topics;
 use crate::Failure;
-use crate::folder::{SELECTION, in_file};
 use crate::records::consume::{MAX_LAST, time};
 use crate::text_file::read_text;
 

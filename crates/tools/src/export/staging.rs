@@ -10,11 +10,11 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write 
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
+use ottla_formats::folder::{ENTRIES, TOPICS, in_file};
 use ottla_system::sys::os::files;
 use ottla_types::SortedSet;
 
 use crate::Failure;
-use crate::folder::{ENTRIES, TOPICS, in_file};
 
 const MANIFEST: &str = ".exported";
 const WORK: &str = ".export";

@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 
 use ottla_client::{ClientError, check};
 use ottla_config::{Scope, Value, table};
+use ottla_formats::folder::TOPICS;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use super::{Export, listed, pattern};
 use crate::Failure;
 use crate::cluster::configs::{Entry, Resource, describe_each};
-use crate::folder::TOPICS;
 use crate::text_file::read_text;
 
 const HEADING: &str =

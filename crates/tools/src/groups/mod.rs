@@ -8,7 +8,6 @@ pub mod groups_reset;
 mod json_output;
 mod layout;
 pub mod list;
-pub mod offsets_file;
 pub mod share_groups;
 mod shared_lookups;
 pub mod streams_describe;

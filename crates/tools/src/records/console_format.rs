@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::producer::NewRecord;
+use ottla_formats::internal_records::Decoder;
+use ottla_formats::json_lines;
 use ottla_records::batch::BatchView;
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
@@ -13,8 +15,6 @@ use ottla_types::TopicPartition;
 use super::console_producer::replaced;
 use super::console_schemas::format_of_formatter;
 use super::formatter::RecordFormat;
-use super::internal_records::Decoder;
-use super::json_lines;
 use super::kafka3_formatters::Kafka3Formatter;
 use super::schema_formatter::record_format;
 use super::text_format::TextFormat;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_formats::escape::visible;
+use ottla_formats::reader::{Layout, MAX_EXPANSION, Place};
 use ottla_types::Timestamp;
 
 use super::console_schemas::{format_of_reader, registry, warn_of_unread};
@@ -13,8 +15,6 @@ use super::lines::LineFormat;
 use super::produce::warn;
 use super::schema_reader::SchemaReader;
 use crate::client_config::ClientConfig;
-use crate::escape::visible;
-use crate::reader::{Layout, MAX_EXPANSION, Place};
 use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };

@@ -12,6 +12,9 @@ use clap::{Parser, value_parser};
 use ottla_client::Client;
 use ottla_client::consumer::{Consumer, FetchSettings, Reset, Source};
 use ottla_client::groups::committed;
+use ottla_formats::reader::check_partition;
+use ottla_formats::schemas::Decoder;
+use ottla_schemas::Notation;
 use ottla_system::sys::clock::wall_now;
 use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
@@ -22,12 +25,11 @@ use super::decoding::Decoding;
 use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::{TextFormat, template};
-use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
+use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
-use crate::schemas::{Decoder, Notation};
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.

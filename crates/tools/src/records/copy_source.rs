@@ -11,6 +11,8 @@ use std::ops::Range;
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::producer::NewRecord;
 use ottla_client::{Client, ClientError};
+use ottla_formats::reader::JsonRecord;
+use ottla_formats::schemas::{Part, SchemaId};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
@@ -18,10 +20,8 @@ use super::produce::warn;
 use super::range::Bounds;
 use super::topic_options::{ClusterName, look_up};
 use crate::Failure;
-use crate::reader::JsonRecord;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::TargetRegistry;
-use crate::schemas::{Part, SchemaId};
 
 /// Of the target topic, in the search for a record with a schema.
 const SEARCHED_PARTITIONS: usize = 3;

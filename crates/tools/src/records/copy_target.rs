@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_client::producer::Producer;
 use ottla_client::{Client, ClientError, check};
+use ottla_formats::reader::{Place, check_partition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
@@ -14,10 +15,8 @@ use ottla_types::Timestamp;
 
 use super::empty_copy::EmptyCopy;
 use super::produce::{tell, warn};
-use super::topic_options::check_partition;
 use crate::Failure;
 use crate::cluster::configs::{Resource, alter, describe};
-use crate::reader::Place;
 
 /// A higher partition is more likely a mistake than a reason to create so many.
 const MAX_PARTITIONS: i32 = 1000;

@@ -2,12 +2,13 @@
 
 use std::io::Write;
 
+use ottla_formats::escape::visible;
+use ottla_formats::schemas::{Decoder, Part, RegistryError, SchemaFile};
 use ottla_records::record::Record;
+use ottla_schemas::Notation;
 use ottla_types::TopicPartition;
 
 use crate::Failure;
-use crate::escape::visible;
-use crate::schemas::{Decoder, Notation, Part, RegistryError, SchemaFile};
 
 /// Further failures are only counted.
 const MAX_WARNINGS: u64 = 10;

@@ -2,13 +2,13 @@
 
 use std::io::Write as _;
 
+use ottla_formats::schemas::Part;
 use ottla_records::batch::{BatchView, TimestampType};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
 use super::deserializer::Deserializer;
 use super::schema_formatter::SchemaFormatter;
-use crate::schemas::Part;
 use crate::{Properties, lookup};
 
 /// The parts of a record to print, and their format.

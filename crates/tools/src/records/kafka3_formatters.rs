@@ -6,6 +6,7 @@
 
 use std::fmt::Display;
 
+use ottla_formats::internal_records::{reader, transaction_state};
 use ottla_protocol::messages::group_metadata_key::GroupMetadataKey;
 use ottla_protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use ottla_protocol::messages::offset_commit_key::OffsetCommitKey;
@@ -14,8 +15,6 @@ use ottla_protocol::messages::transaction_log_key::TransactionLogKey;
 use ottla_protocol::messages::transaction_log_value::TransactionLogValue;
 use ottla_protocol::{DecodeError, Message};
 use ottla_records::record::Record;
-
-use super::internal_records::{reader, transaction_state};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kafka3Formatter {

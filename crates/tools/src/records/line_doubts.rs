@@ -3,9 +3,8 @@
 //! Each gets only a warning, since it can also be meant: HL7 has CR within a message, and broken JSON
 //! tests a consumer.
 
+use ottla_formats::reader::{JsonRecord, has_cr_lines};
 use serde::de::IgnoredAny;
-
-use crate::reader::{JsonRecord, has_cr_lines};
 
 #[derive(Default)]
 pub struct LineDoubts {

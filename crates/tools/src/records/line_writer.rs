@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use ottla_client::producer::{Producer, too_large};
 use ottla_client::{ClientError, Waker};
+use ottla_formats::escape::visible;
+use ottla_formats::reader::{Item, Layout, Place, ReadError, Reader, Unit};
 use ottla_protocol::ErrorCode;
 use ottla_schemas::Schema;
 use ottla_system::sys::os::terminal;
 use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::Timestamp;
 
-use crate::escape::visible;
 use crate::progress::Progress;
-use crate::reader::{Item, Layout, Place, ReadError, Reader, Unit};
 use crate::{Failure, end_if_signalled, stop_on_signals};
 
 /// The input is read in pieces of this size, of which so many may wait.
@@ -352,4 +352,16 @@ fn read_chunks(file: Option<File>, waker: Waker) -> io::Result<Chunks> {
         waker.wake();
     })?;
     Ok(chunks)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_the_reader_is_printed_without_control_characters() {
+        let error = Place::of_line(1).error("unknown field \x1b[2J\n".to_owned());
+        let message = Failure::from(error).to_string();
+        assert!(message.contains(r"unknown field \x1b[2J\n"), "{message:?}");
+    }
 }

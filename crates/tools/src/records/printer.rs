@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use ottla_client::consumer::Consumer;
 use ottla_client::fetch::Fetched;
+use ottla_formats::schemas::Part;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
 use super::decoding::Decoding;
-use crate::schemas::Part;
 use crate::{Console, Failure};
 
 /// Prints and counts records.

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
 use ottla_client::producer::{Producer, ProducerSettings};
-use ottla_schemas::Format;
+use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
+use ottla_formats::schemas::{Encoder, Encoding};
+use ottla_schemas::{Format, Notation};
 use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::copy_source::Destination;
@@ -19,9 +21,7 @@ use super::record_sender::RecordSender;
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::progress::Messages;
-use crate::reader::{Layout, MAX_EXPANSION, OrderCheck};
 use crate::schemas::options::EncodingOptions;
-use crate::schemas::{Encoder, Encoding, Notation};
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
 /// Brokers do not tell whether they are creating a topic, so only time does.

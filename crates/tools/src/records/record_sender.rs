@@ -1,10 +1,16 @@
 //! Makes a record of each item that `ottla produce` reads, and sends it.
 
 use std::io::BufRead;
-use std::ops::Range;
 
 use ottla_client::ClientError;
 use ottla_client::producer::{NewRecord, Producer};
+use ottla_formats::escape::visible;
+use ottla_formats::reader::{
+    Item, JsonRecord, LIKELY_SECONDS, Layout, OrderCheck, Place, Reader, Unit, container_schema,
+    partition_above,
+};
+use ottla_formats::schemas::{Encoding, Part};
+use ottla_formats::text_file::decoded;
 use ottla_schemas::Schema;
 use ottla_types::Timestamp;
 use serde::Deserialize;
@@ -17,16 +23,8 @@ use super::line_writer::{ItemSender, sentence};
 use super::lines::cut;
 use super::produce::{RecordOptions, warn};
 use crate::Failure;
-use crate::escape::visible;
-use crate::reader::{
-    Item, JsonRecord, Layout, OrderCheck, Place, Reader, Unit, container_schema, partition_above,
-};
 use crate::schemas::copier::Copier;
-use crate::schemas::{Encoding, Part};
-use crate::text_file::decoded;
 
-/// Timestamps that are in early 1970, but would be after 2001 if they counted seconds.
-pub const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 const SECONDS_WARNING: &str = "the timestamp is in 1970, so retention may soon delete the record. \
                                Timestamps count milliseconds, not seconds";
 const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its records are to be \

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::io::{self, IsTerminal as _, Write};
 
+use ottla_formats::escape::append_json;
+use ottla_formats::schemas::{Decoder, Part};
 use ottla_records::record::Record;
 use ottla_schemas::{Format, Notation};
 use ottla_system::sys::clock::SystemClock;
@@ -10,9 +12,7 @@ use ottla_system::sys::clock::SystemClock;
 use super::console_schemas::{registry, warn_of_unread};
 use super::formatter::{RecordFormat, untrimmed};
 use crate::client_config::{ClientConfig, simple_name};
-use crate::escape::append_json;
 use crate::schemas::given_schema::explained;
-use crate::schemas::{Decoder, Part};
 use crate::{Failure, Properties};
 
 const KEY_CLASS: &str = "key.deserializer";

@@ -1,11 +1,11 @@
 //! Encodes the keys and values of lines, as Confluent's message readers do.
 
 use ottla_client::producer::NewRecord;
+use ottla_formats::schemas::Part;
 use ottla_schemas::Format;
 
 use crate::Failure;
 use crate::client_config::{ClientConfig, simple_name};
-use crate::schemas::Part;
 use crate::schemas::options::Registry;
 use crate::schemas::serializer::Serializer;
 

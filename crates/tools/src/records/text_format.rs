@@ -2,10 +2,9 @@
 
 use std::io::Write as _;
 
+use ottla_formats::escape::{append_visible, visible};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
-
-use crate::escape::{append_visible, visible};
 
 /// Appends a format string of kcat's `-f`; `field` appends what a letter after `%` stands for.
 fn expand(mut rest: &[u8], out: &mut Vec<u8>, field: impl Fn(u8, &mut Vec<u8>)) -> Option<()> {

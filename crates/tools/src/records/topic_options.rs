@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::{Client, ClientError, check};
+use ottla_formats::escape::visible;
 use ottla_protocol::ErrorCode;
 
 use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret};
-use crate::escape::visible;
 use crate::{
     Failure, Properties, Servers, lookup, pairs, read_properties, set, variables, with_mapped,
 };
@@ -138,14 +138,6 @@ pub fn explain(name: &str, error: ClientError) -> Failure {
         )),
         ClientError::Refused(_) => Failure::Told(format!("Topic '{name}': {error}")),
         error => error.into(),
-    }
-}
-
-/// Returns an error unless a topic with `count` partitions has this one.
-pub fn check_partition(partition: i32, count: i32) -> Result<(), String> {
-    match (0..count).contains(&partition) {
-        true => Ok(()),
-        false => Err(format!("the topic has no partition {partition}; its last is {}", count - 1)),
     }
 }
 

@@ -4,16 +4,18 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand, value_parser};
+use ottla_formats::escape::{append_json, visible};
+use ottla_formats::schemas::client::{SchemaReference, malformed, segment};
+use ottla_formats::schemas::listing::{Listing, Versions};
+use ottla_formats::schemas::loader::{declares_json_schema, text_of};
+use ottla_formats::schemas::{
+    Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion,
+};
 use ottla_schemas::Format;
 use serde::Deserialize as _;
 
-use super::client::{SchemaReference, malformed, segment};
-use super::listing::{Listing, Versions};
-use super::loader::{declares_json_schema, text_of};
 use super::options::{ImportOption, RegistryOption};
-use super::{Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion};
 use crate::client_config::ClientConfig;
-use crate::escape::{append_json, visible};
 use crate::records::topic_options::SettingOptions;
 use crate::table::{self, Column};
 use crate::{Console, Failure, Given, Syntax, Tool};

@@ -3,16 +3,16 @@
 use std::borrow::Cow;
 
 use ottla_client::producer::NewRecord;
+use ottla_formats::escape::visible;
+use ottla_formats::schemas::client::{context_of, invalid, segment};
+use ottla_formats::schemas::wire::{MAGIC_GUID, MAGIC_ID, take_id};
+use ottla_formats::schemas::{Part, RegistryError, SchemaId, SchemaVersion};
 use ottla_schemas::limits::MAX_DEPTH;
 use ottla_types::SortedMap;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::client::{context_of, invalid, segment};
 use super::options::Registry;
-use super::wire::{MAGIC_GUID, MAGIC_ID, take_id};
-use super::{Part, RegistryError, SchemaId, SchemaVersion};
-use crate::escape::visible;
 
 /// Of one copy; references and other versions of their subjects count.
 const MAX_SCHEMAS: usize = 10_000;

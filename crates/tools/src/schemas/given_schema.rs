@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use ottla_formats::schemas::client::{invalid, segment};
+use ottla_formats::schemas::{Loader, Part, Registration, RegistryError, SchemaVersion};
 use ottla_schemas::{Format, Schema};
 use serde_json::{Value, json};
 
-use super::client::{invalid, segment};
 use super::options::Registry;
-use super::{Loader, Part, Registration, RegistryError, SchemaVersion};
 use crate::Failure;
 use crate::client_config::{ClientConfig, simple_name};
 use crate::text_file::read_text;

@@ -1,13 +1,8 @@
 //! The login at a registry, from the settings of Confluent's serializers. Errors quote no values.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use hyper::header::AUTHORIZATION;
-use hyper::http::request::Builder;
 use ottla_config::java_options;
-use ottla_network::TokenRefresher;
+use ottla_formats::schemas::login::{BEARER_HEADERS, Login, basic};
 use ottla_security::sasl::{ClientLogin, Mechanism};
-use ottla_system::sys::clock::wall_now;
 
 use crate::Failure;
 use crate::client_config::ClientConfig;
@@ -16,90 +11,46 @@ use crate::client_config::ClientConfig;
 pub(super) const PREFIX: &str = "schema.registry.";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const ISSUER_URL: &str = "bearer.auth.issuer.endpoint.url";
-/// What Confluent Cloud needs beside a token: the header, its setting, and the SASL extension that
-/// stands in for the setting in an inherited login.
-const BEARER_HEADERS: [(&str, &str, &str); 2] = [
-    ("target-sr-cluster", "bearer.auth.logical.cluster", "logicalCluster="),
-    ("confluent-identity-pool-id", "bearer.auth.identity.pool.id", "identityPoolId="),
-];
 
 pub(super) fn setting<'c>(config: &'c ClientConfig, key: &str) -> Option<&'c str> {
     let value = config.text(&format!("{PREFIX}{key}")).or_else(|| config.text(key));
     value.filter(|value| !value.is_empty())
 }
 
-pub(super) fn basic(user_and_password: &str) -> String {
-    format!("Basic {}", STANDARD.encode(user_and_password))
-}
-
-#[derive(Default)]
-pub(super) struct Login {
-    headers: Vec<(&'static str, String)>,
-    oauth: Option<ClientLogin>,
-    refresher: TokenRefresher,
-}
-
-impl Login {
-    pub fn new(config: &ClientConfig) -> Result<Self, Failure> {
-        if !matches!(
-            setting(config, "basic.auth.credentials.source"),
-            None | Some("USER_INFO" | "URL")
-        ) {
-            return Err(Failure::told("basic.auth.credentials.source must be USER_INFO or URL."));
-        }
-        let mut login = Self::default();
-        let mut token = None;
-        match setting(config, BEARER_SOURCE) {
-            None | Some("STATIC_TOKEN") => token = setting(config, "bearer.auth.token"),
-            Some("OAUTHBEARER") => login.oauth = Some(client_credentials(config)?),
-            Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited(config)?),
-            Some(_) => {
-                return Err(Failure::Told(format!(
-                    "{BEARER_SOURCE} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."
-                )));
-            }
-        }
-        let is_bearer = token.is_some() || login.oauth.is_some();
-        let authorization = match setting(config, "basic.auth.user.info") {
-            None => token.map(|token| format!("Bearer {token}")),
-            Some(_) if is_bearer => {
-                let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE };
-                return Err(Failure::Told(format!(
-                    "Set basic.auth.user.info or {other}, not both."
-                )));
-            }
-            Some(user) if user.contains(':') => Some(basic(user)),
-            Some(_) => return Err(Failure::told("basic.auth.user.info must be USER:PASSWORD.")),
-        };
-        login.headers.extend(authorization.map(|value| ("authorization", value)));
-        if is_bearer {
-            for (header, key, _) in BEARER_HEADERS {
-                login.headers.extend(setting(config, key).map(|value| (header, value.to_owned())));
-            }
-        }
-        Ok(login)
+pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
+    if !matches!(setting(config, "basic.auth.credentials.source"), None | Some("USER_INFO" | "URL"))
+    {
+        return Err(Failure::told("basic.auth.credentials.source must be USER_INFO or URL."));
     }
-
-    /// Waits for the issuer if there is no valid token.
-    pub async fn add_headers(&self, mut head: Builder) -> Result<Builder, String> {
-        for (name, value) in &self.headers {
-            head = head.header(*name, value);
+    let mut login = Login::default();
+    let mut token = None;
+    match setting(config, BEARER_SOURCE) {
+        None | Some("STATIC_TOKEN") => token = setting(config, "bearer.auth.token"),
+        Some("OAUTHBEARER") => login.oauth = Some(client_credentials(config)?),
+        Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited(config)?),
+        Some(_) => {
+            return Err(Failure::Told(format!(
+                "{BEARER_SOURCE} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."
+            )));
         }
-        let Some(oauth) = &self.oauth else { return Ok(head) };
-        self.refresher.ready(oauth).await.map_err(|error| error.to_string())?;
-        // The first message of SASL has the value of HTTP's header, and the extensions (RFC 7628, 3.1).
-        let (_, message) = oauth.start(wall_now().0).map_err(|error| error.to_string())?;
-        let message = String::from_utf8_lossy(&message);
-        let field = |key: &str| message.split('\x01').find_map(|field| field.strip_prefix(key));
-        for (header, _, extension) in BEARER_HEADERS {
-            if let Some(value) = field(extension)
-                && self.headers.iter().all(|(name, _)| *name != header)
-            {
-                head = head.header(header, value);
-            }
-        }
-        Ok(head.header(AUTHORIZATION, field("auth=").ok_or("the login has no token")?))
     }
+    let is_bearer = token.is_some() || login.oauth.is_some();
+    let authorization = match setting(config, "basic.auth.user.info") {
+        None => token.map(|token| format!("Bearer {token}")),
+        Some(_) if is_bearer => {
+            let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE };
+            return Err(Failure::Told(format!("Set basic.auth.user.info or {other}, not both.")));
+        }
+        Some(user) if user.contains(':') => Some(basic(user)),
+        Some(_) => return Err(Failure::told("basic.auth.user.info must be USER:PASSWORD.")),
+    };
+    login.headers.extend(authorization.map(|value| ("authorization", value)));
+    if is_bearer {
+        for (header, key, _) in BEARER_HEADERS {
+            login.headers.extend(setting(config, key).map(|value| (header, value.to_owned())));
+        }
+    }
+    Ok(login)
 }
 
 fn inherited(config: &ClientConfig) -> Result<ClientLogin, Failure> {

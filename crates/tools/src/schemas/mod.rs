@@ -1,41 +1,11 @@
-//! The client's side of a schema registry, for the tools and the web UI.
+//! `ottla schemas`, and the options and settings with which other commands use a schema registry.
 //!
-//! A record names its schema by an id, in front of its key or value or in a header. A [`Decoder`] asks
-//! a [`RegistryClient`] for that schema and prints the record as JSON; an [`Encoder`] does the reverse.
-//! The client speaks Confluent's REST API, to a [`RemoteRegistry`] or to one in this process.
+//! The registry's client and the codecs are in [`ottla_formats::schemas`].
 
-mod by_id;
-pub(crate) mod client;
-pub(crate) mod command;
-pub(crate) mod copier;
-mod decoder;
-mod encoder;
-mod encoding;
-mod file;
-pub(crate) mod given_schema;
-pub(crate) mod listing;
-mod loader;
+pub mod command;
+pub mod connection;
+pub mod copier;
+pub mod given_schema;
 mod login;
-mod namesakes;
-pub(crate) mod options;
-mod registration;
-mod remote;
-mod retries;
-pub(crate) mod serializer;
-#[cfg(test)]
-mod tests;
-mod wire;
-
-pub use ottla_schemas::{Format, Notation};
-
-pub(crate) use self::by_id::SchemasById;
-pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
-pub use self::decoder::{Decoded, Decoder};
-pub use self::encoder::Encoder;
-pub(crate) use self::encoder::OUTERMOST;
-pub use self::encoding::Encoding;
-pub use self::file::SchemaFile;
-pub use self::loader::{Loader, Project};
-pub use self::registration::Registration;
-pub use self::remote::RemoteRegistry;
-pub use self::wire::{Part, SchemaId};
+pub mod options;
+pub mod serializer;

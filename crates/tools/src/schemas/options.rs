@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use ottla_formats::escape::visible;
+use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
 
+use super::connection::{registry_from_file, remote_registry};
 use super::copier::Copier;
-use super::{Encoder, Loader, Part, RegistryClient, RegistryError, RemoteRegistry, SchemaFile};
 use crate::client_config::ClientConfig;
-use crate::escape::visible;
 use crate::{Failure, variables};
 
 const DEFAULT_URL: &str = "http://localhost:8081";
@@ -39,7 +40,7 @@ impl RegistryOption {
 
     pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
         let urls = self.urls(config).unwrap_or_else(|| DEFAULT_URL.into());
-        Ok(Registry::remote(RemoteRegistry::new(&urls, config)?, TIMEOUT))
+        Ok(Registry::remote(remote_registry(&urls, config)?, TIMEOUT))
     }
 }
 
@@ -156,7 +157,7 @@ impl EncodingOptions {
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
         let urls = self.registry.urls(config).or_else(|| is_local.then(|| DEFAULT_URL.into()))?;
-        Some(Registry::remote(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
+        Some(Registry::remote(remote_registry(&urls, config).ok()?, WARNING_TIMEOUT))
     }
 
     /// `None` if the records get no schema ids.
@@ -181,7 +182,7 @@ impl EncodingOptions {
     pub fn copier(&self, to: &str, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {
         let Some(urls) = &self.schemas_from else { return Ok(None) };
         let file = self.schemas_from_config.as_deref();
-        let (source, warnings) = RemoteRegistry::from_file(urls, file).map_err(Failure::Told)?;
+        let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Told)?;
         config.warnings.extend(warnings);
         let target = self.registry.client(config)?;
         Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw.clone())))

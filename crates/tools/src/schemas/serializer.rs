@@ -4,16 +4,16 @@
 use std::cell::OnceCell;
 
 use ottla_client::producer::NewRecord;
+use ottla_formats::schemas::client::{invalid, segment};
+use ottla_formats::schemas::encoder::Framing;
+use ottla_formats::schemas::wire::{MAGIC_GUID, take_id};
+use ottla_formats::schemas::{Encoder, Part, RegistryError};
 use ottla_schemas::{Budget, Format, Notation, Policy};
 use serde::Deserialize as _;
 use uuid::Uuid;
 
-use super::client::{invalid, segment};
-use super::encoder::Framing;
 use super::given_schema::{GivenSchema, PartProperties, explained, load, name_of};
 use super::options::Registry;
-use super::wire::{MAGIC_GUID, take_id};
-use super::{Encoder, Part, RegistryError};
 use crate::Failure;
 use crate::client_config::{ClientConfig, simple_name};
 

@@ -1,9 +1,10 @@
 //! SCRAM credentials of users, for `kafka-configs`.
 
+use ottla_client::scram::scram_upsertion;
 use ottla_client::{Client, ClientError, check};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
-    AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
 use ottla_protocol::messages::describe_user_scram_credentials_request::{
@@ -11,7 +12,7 @@ use ottla_protocol::messages::describe_user_scram_credentials_request::{
 };
 use ottla_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
 use ottla_security::credentials::parse_password;
-use ottla_security::sasl::{ScramHash, random_salt};
+use ottla_security::sasl::ScramHash;
 use ottla_types::SortedMap;
 
 use crate::{Console, Failure};
@@ -109,22 +110,4 @@ fn wait_for_change(client: &mut Client, user: &str, change: &AlterUserScramCrede
             change.upsertions.iter().all(|it| iterations(it.mechanism) == Some(it.iterations));
         response.error_code != 0 || are_deleted && are_set
     });
-}
-
-/// A credential with a new salt.
-pub fn scram_upsertion(
-    user: &str,
-    hash: ScramHash,
-    password: &str,
-    iterations: i32,
-) -> ScramCredentialUpsertion {
-    let salt = random_salt();
-    ScramCredentialUpsertion {
-        name: user.into(),
-        mechanism: hash.id(),
-        iterations,
-        salted_password: hash.salted_password(password.as_bytes(), &salt, iterations).into(),
-        salt: salt.into(),
-        ..Default::default()
-    }
 }

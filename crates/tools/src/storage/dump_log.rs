@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
+use ottla_formats::internal_records::{Decoder, control_record};
 use ottla_records::batch::{BatchHeader, BatchView, TimestampType, advance_sequence};
 use ottla_records::compression::stored_records;
 use ottla_records::record::{Record, Records};
@@ -12,7 +13,6 @@ use ottla_storage::log::snapshot;
 use ottla_types::SortedMap;
 
 use crate::progress::Progress;
-use crate::records::internal_records::{Decoder, control_record};
 use crate::{Console, Failure, Given, Tool};
 
 /// Prints what segments, indexes and snapshots contain, and checks them. It needs no running

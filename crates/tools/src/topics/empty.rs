@@ -1,8 +1,7 @@
 //! `ottla topics empty`: deletes all records of topics, and keeps the topics.
 
-use ottla_client::offsets::{LATEST, delete_records};
-use ottla_client::{Client, ClientError};
-use ottla_protocol::ErrorCode;
+use ottla_client::Client;
+use ottla_client::offsets::{LATEST, delete_records, why_not_emptied};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{SortedMap, TopicPartition};
 
@@ -35,20 +34,4 @@ pub(super) fn empty_topics(
         true => Ok(()),
         false => Err(Failure::Told(refusals.join("\n"))),
     }
-}
-
-/// Explains the results of DeleteRecords for the partitions of one topic, if one has failed.
-pub fn why_not_emptied(results: &[(&TopicPartition, &Result<i64, ClientError>)]) -> Option<String> {
-    let (name, error) =
-        results.iter().find_map(|(name, result)| Some((name, result.as_ref().err()?)))?;
-    let done = results.iter().filter(|(_, result)| result.is_ok()).count();
-    let reason = match error.code() {
-        Some(ErrorCode::PolicyViolation) => {
-            "Its cleanup.policy does not include delete.".to_owned()
-        }
-        Some(ErrorCode::InvalidTopicException) => "It is an internal topic.".to_owned(),
-        _ => error.to_string(),
-    };
-    let total = results.len();
-    Some(format!("{name} was not emptied; {done} of {total} partitions were. {reason}"))
 }

@@ -6,6 +6,13 @@ use std::sync::atomic::Ordering;
 
 use ottla_client::offsets::log_offsets;
 use ottla_client::partitioner::partition_of;
+use ottla_config::seed::{SCHEMAS, SUBJECTS};
+use ottla_formats::folder::names::FileNames;
+use ottla_formats::folder::subjects::{Line, as_file};
+use ottla_formats::schemas::RegistryError;
+use ottla_formats::schemas::client::context_of;
+use ottla_formats::schemas::listing::{Listing, Versions};
+use ottla_schemas::Format;
 use ottla_types::{SortedSet, TopicPartition};
 use serde_json::{Map, Value};
 
@@ -13,13 +20,7 @@ use self::reader::{Lines, items};
 use super::Export;
 use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
-use crate::folder::names::FileNames;
-use crate::folder::subjects::{Line, as_file};
-use crate::folder::{SCHEMAS, SUBJECTS};
-use crate::schemas::client::context_of;
-use crate::schemas::listing::{Listing, Versions};
 use crate::schemas::options::Registry;
-use crate::schemas::{Format, RegistryError};
 
 /// Its settings apply to all contexts.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";

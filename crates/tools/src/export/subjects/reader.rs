@@ -1,13 +1,13 @@
 //! Reads the settings and versions of many subjects together.
 
+use ottla_formats::folder::subjects::Line;
+use ottla_formats::schemas::client::{APICURIO_ARTIFACTS, segment};
+use ottla_formats::schemas::listing::Listing;
+use ottla_formats::schemas::{RegistryError, SchemaVersion};
+use ottla_schemas::Format;
 use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
-
-use crate::folder::subjects::Line;
-use crate::schemas::client::{APICURIO_ARTIFACTS, segment};
-use crate::schemas::listing::Listing;
-use crate::schemas::{Format, RegistryError, SchemaVersion};
 
 pub(super) type Lines = Result<Vec<Line>, RegistryError>;
 type Response = Result<Value, RegistryError>;

@@ -8,7 +8,7 @@ use ottla_records::batch::batches;
 use ottla_records::compression::{Codec, Compression};
 use ottla_types::{Sort as _, Timestamp, TopicPartition};
 
-use crate::groups::offsets_file::Row;
+use crate::offsets_file::Row;
 
 /// A batch ends at this size. A consumer gets whole batches, whatever it asks for.
 const BATCH_BYTES: usize = 32 << 10;

@@ -24,7 +24,7 @@ use self::project::Member;
 pub use self::project::Project;
 pub(super) use self::project::subject_of_path;
 use self::source::{Source, ending, format_of, is_descriptor_set, short_name};
-pub(super) use self::source::{declares_json_schema, text_of};
+pub use self::source::{declares_json_schema, text_of};
 use self::store::Store;
 
 /// Names in one message.
@@ -192,12 +192,12 @@ impl Loader {
         !self.candidates.iter().any(|it| it.format == Format::Avro && ending(&it.path) == "json")
     }
 
-    pub(super) fn declares_json_schema(&self) -> bool {
+    pub fn declares_json_schema(&self) -> bool {
         self.candidates.iter().any(|file| declares_json_schema(&file.text))
     }
 
     /// The format and text of the schema, unless it is to be chosen from several files.
-    pub(super) fn single_file(&self) -> Option<(Format, String)> {
+    pub fn single_file(&self) -> Option<(Format, String)> {
         let file =
             self.candidates.first().filter(|it| self.is_single_file && !it.text.is_empty())?;
         Some((file.format, file.text.clone()))

@@ -142,7 +142,7 @@ pub struct Subjects {
 
 impl Subjects {
     /// Versions without an id get one above `reserved`.
-    pub(crate) fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
+    pub fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
         let path = &folder.join(SUBJECTS);
         let mut subjects = Self::default();
         let mut lines = Vec::new();

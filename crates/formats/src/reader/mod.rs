@@ -8,6 +8,7 @@
 //! The user names the [`Layout`]. Only what a file says about itself is detected: a byte-order mark, or
 //! the start of an Avro container. Input arrives in pieces, and only one unfinished item is kept.
 
+mod checks;
 mod container;
 mod documents;
 mod fields;
@@ -27,17 +28,18 @@ use std::fmt;
 
 use ottla_schemas::Schema;
 
+pub use self::checks::{LIKELY_SECONDS, check_partition};
 use self::container::{Container, MAGIC};
 pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, container_schema};
 use self::documents::DocumentSplitter;
 pub(crate) use self::documents::indented;
 pub use self::documents::without_blanks;
-pub(crate) use self::fields::partition_above;
+pub use self::fields::partition_above;
 pub(crate) use self::json_record::Form;
 pub use self::json_record::{JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
-pub(crate) use self::lines::has_cr_lines;
-pub(crate) use self::schema_field::SchemaField;
+pub use self::lines::has_cr_lines;
+pub use self::schema_field::SchemaField;
 pub(crate) use self::utf16::Utf16;
 pub use self::web_ui::OrderCheck;
 

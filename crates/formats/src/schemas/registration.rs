@@ -20,7 +20,7 @@ pub struct Registration {
     json_files: Vec<(String, PathBuf)>,
     /// The schema is also valid without its references, which only serve its options.
     stands_alone: bool,
-    pub(super) subject: String,
+    pub subject: String,
     /// References that the user has registered and named.
     named_references: Vec<SchemaReference>,
     pub normalize: bool,
@@ -72,7 +72,7 @@ impl Registration {
     }
 
     /// If the registry would refuse, references whose subjects belong to other files get their own.
-    pub(crate) fn apart_from_namesakes(mut self, registry: &RegistryClient<'_>) -> Self {
+    pub fn apart_from_namesakes(mut self, registry: &RegistryClient<'_>) -> Self {
         if self.json_files.len() < 2 || !matches!(self.incompatibilities(registry), Ok(Some(_))) {
             return self;
         }
@@ -89,7 +89,7 @@ impl Registration {
     }
 
     /// Leaves out the references if the schema does not need them, and only they would be refused.
-    pub(super) fn without_refused_references(self, registry: &RegistryClient<'_>) -> Self {
+    pub fn without_refused_references(self, registry: &RegistryClient<'_>) -> Self {
         if let (true, [_, .., text]) = (self.stands_alone, &self.written[..])
             && let Ok(Some(reasons)) = self.incompatibilities(registry)
             && let alone =
@@ -152,13 +152,13 @@ impl Registration {
     }
 
     /// The schema as the registry will read it.
-    pub(super) fn schema(&self) -> Result<Schema, SchemaError> {
+    pub fn schema(&self) -> Result<Schema, SchemaError> {
         self.parse(self.units.len() - 1, &mut Budget::default())
     }
 
     /// The schema with the versions of its references. Those that the registry lacks are added, or
     /// else an error.
-    pub(super) fn request(
+    pub fn request(
         &self,
         registry: &RegistryClient<'_>,
         adds_references: bool,

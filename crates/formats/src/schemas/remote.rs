@@ -1,6 +1,5 @@
 //! A registry that is reached over HTTP, with the settings of Confluent's serializers.
 
-use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,10 +18,8 @@ use percent_encoding::percent_decode_str;
 use tokio::runtime::{Builder, Runtime};
 
 use super::client::{APICURIO_ARTIFACTS, RawResponse};
-use super::login::{Login, PREFIX, basic, setting};
+use super::login::{Login, basic};
 use super::retries::{Attempt, Retries, retry_after};
-use crate::client_config::ClientConfig;
-use crate::{Failure, read_properties};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
@@ -75,17 +72,17 @@ impl From<String> for NoResponse {
     }
 }
 
-struct Server {
-    is_https: bool,
+pub struct Server {
+    pub is_https: bool,
     /// Host and port as the URL has them.
     authority: String,
     /// What paths begin with, such as `/contexts/.test`.
-    base: String,
-    authorization: Option<String>,
+    pub base: String,
+    pub authorization: Option<String>,
 }
 
 impl Server {
-    fn parse(url: &str) -> Option<Self> {
+    pub fn parse(url: &str) -> Option<Self> {
         let url: Uri = url.trim().parse().ok().filter(|url: &Uri| url.query().is_none())?;
         let is_https = url.scheme_str().filter(|it| ["http", "https"].contains(it))? == "https";
         let host = url.host().filter(|host| !host.is_empty())?;
@@ -108,65 +105,22 @@ impl Server {
         self.base.rsplit_once("/apis/ccompat/").map(|(base, _)| base)
     }
 
-    fn url(&self, path: &str) -> String {
+    pub fn url(&self, path: &str) -> String {
         let base = self.apicurio_base().filter(|_| path.starts_with(APICURIO_ARTIFACTS));
         let scheme = if self.is_https { "https" } else { "http" };
         format!("{scheme}://{}{}{path}", self.authority, base.unwrap_or(&self.base))
     }
 }
 
-/// Java's serializers have a host and a port, and Python's a URL.
-fn proxy(config: &ClientConfig) -> Result<Option<HttpProxy>, Failure> {
-    let port = || setting(config, "proxy.port").filter(|port| *port != "-1");
-    // As in Java, one of the two alone names no proxy.
-    let of_java =
-        setting(config, "proxy.host").and_then(|host| Some(format!("http://{host}:{}", port()?)));
-    let Some(url) = of_java.as_deref().or_else(|| setting(config, "proxy")) else {
-        return Ok(None);
-    };
-    let proxy = Server::parse(url)
-        .filter(|server| !server.is_https && server.base.is_empty())
-        .and_then(|server| {
-            let authorization =
-                server.authorization.as_deref().and_then(|login| login.parse().ok());
-            Some(HttpProxy { url: server.url("").parse().ok()?, authorization })
-        });
-    proxy.map(Some).ok_or_else(|| {
-        Failure::told("The registry's proxy must be proxy.host=HOST with proxy.port=PORT, or proxy=http://[USER:PASSWORD@]HOST:PORT.")
-    })
-}
-
 impl RemoteRegistry {
-    /// `urls` are separated by commas. Also returns warnings about the file's settings.
-    pub fn from_file(urls: &str, file: Option<&Path>) -> Result<(Self, Vec<String>), String> {
-        let properties = file.map(read_properties).transpose().map_err(|it| it.to_string())?;
-        let mut config = ClientConfig::new(&properties.unwrap_or_default());
-        let registry = Self::new(urls, &mut config).map_err(|it| it.to_string())?;
-        Ok((registry, config.into_warnings()))
-    }
-
-    pub(super) fn new(urls: &str, config: &mut ClientConfig) -> Result<Self, Failure> {
-        config.check_providers()?;
-        let servers: Option<Vec<_>> = urls.split(',').map(Server::parse).collect();
-        let servers = servers.ok_or_else(|| {
-            Failure::told("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
-        })?;
-        let needs_login = servers.iter().any(|server| server.authorization.is_none());
-        let login = if needs_login { Login::new(config)? } else { Login::default() };
-        let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
-        let tls = tls.transpose().map_err(|it| Failure::Told(format!("{PREFIX}ssl.*: {it}")))?;
-        config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
-        let proxy = proxy(config).unwrap_or_else(|reason| {
-            config.warnings.push(format!("the proxy has no effect. {reason}"));
-            None
-        });
-        if proxy.is_none()
-            && setting(config, "proxy.host").is_some()
-            && setting(config, "proxy.port").is_none_or(|it| it == "-1")
-        {
-            config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
-        }
-        Ok(Self {
+    /// Prepares the connections to a registry. `tls` is needed if one of the servers uses HTTPS.
+    pub fn new(
+        servers: Vec<Server>,
+        login: Login,
+        tls: Option<ClientTls>,
+        proxy: Option<HttpProxy>,
+    ) -> Self {
+        Self {
             servers,
             current: AtomicUsize::new(0),
             login,
@@ -178,7 +132,7 @@ impl RemoteRegistry {
                 max_idle_connections: MAX_IN_FLIGHT,
             }),
             runtime: OnceLock::new(),
-        })
+        }
     }
 
     pub(super) fn is_apicurio(&self) -> bool {

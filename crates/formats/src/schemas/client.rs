@@ -17,7 +17,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 const MAX_MESSAGE_BYTES: usize = 4096;
 const NOT_FOUND: u16 = 404;
 /// The subjects in Apicurio's own API. This path does not count from the end of the registry's URL.
-pub(crate) const APICURIO_ARTIFACTS: &str = "/apis/registry/v2/groups/default/artifacts";
+pub const APICURIO_ARTIFACTS: &str = "/apis/registry/v2/groups/default/artifacts";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
@@ -105,11 +105,11 @@ impl<'t> RegistryClient<'t> {
     }
 
     /// `timeout` is for each call.
-    pub(super) fn remote(registry: RemoteRegistry, timeout: Duration) -> Self {
+    pub fn remote(registry: RemoteRegistry, timeout: Duration) -> Self {
         Self { transport: Transport::Remote { registry: registry.into(), timeout }, may_read: None }
     }
 
-    pub(crate) fn is_apicurio(&self) -> bool {
+    pub fn is_apicurio(&self) -> bool {
         matches!(&self.transport, Transport::Remote { registry, .. } if registry.is_apicurio())
     }
 
@@ -176,11 +176,7 @@ impl<'t> RegistryClient<'t> {
         }
     }
 
-    pub(super) fn set_compatibility(
-        &self,
-        subject: &str,
-        level: &str,
-    ) -> Result<(), RegistryError> {
+    pub fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), RegistryError> {
         let body = serde_json::json!({ "compatibility": level }).to_string();
         self.call("PUT", &format!("/config/{}", segment(subject)?), body.as_bytes()).map(drop)
     }
@@ -210,7 +206,7 @@ impl<'t> RegistryClient<'t> {
     }
 
     /// Whether the schema with this id reads the payload; `None` if the registry does not tell.
-    pub(super) fn can_read(&self, subject: &str, id: SchemaId, payload: &[u8]) -> Option<bool> {
+    pub fn can_read(&self, subject: &str, id: SchemaId, payload: &[u8]) -> Option<bool> {
         match self.by_id(id, Some(subject)) {
             Err(RegistryError::Refused { status: NOT_FOUND, .. }) => Some(false),
             found => Some(self.load(&found.ok()?).ok()?.0.decode(payload).is_ok()),
@@ -252,7 +248,7 @@ impl<'t> RegistryClient<'t> {
     }
 
     /// Parses a schema with all that it refers to. Also returns the bytes of these texts.
-    pub(super) fn load(&self, version: &SchemaVersion) -> Result<(Schema, usize), RegistryError> {
+    pub fn load(&self, version: &SchemaVersion) -> Result<(Schema, usize), RegistryError> {
         let format = Format::from_name(&version.schema_type).ok_or_else(|| {
             RegistryError::Invalid("the schema is neither Avro, JSON Schema nor Protobuf".into())
         })?;
@@ -331,7 +327,7 @@ impl<'t> RegistryClient<'t> {
         Ok(subjects)
     }
 
-    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
         parse(&self.call("GET", path, &[])?)
     }
 
@@ -351,7 +347,7 @@ impl<'t> RegistryClient<'t> {
         responses.into_iter().map(body_of).collect()
     }
 
-    pub(super) fn post(&self, path: &str, schema: &impl Serialize) -> Result<Value, RegistryError> {
+    pub fn post(&self, path: &str, schema: &impl Serialize) -> Result<Value, RegistryError> {
         let body = serde_json::to_vec(schema).map_err(|error| invalid(&error.to_string()))?;
         parse(&self.call("POST", path, &body)?)
     }
@@ -385,11 +381,11 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, RegistryError
     serde_json::from_slice(body).map_err(|_| malformed())
 }
 
-pub(super) fn malformed() -> RegistryError {
+pub fn malformed() -> RegistryError {
     RegistryError::Unavailable("the response is not that of a schema registry".into())
 }
 
-pub(super) fn invalid(message: &str) -> RegistryError {
+pub fn invalid(message: &str) -> RegistryError {
     RegistryError::Invalid(shortened(message))
 }
 
@@ -398,7 +394,7 @@ fn shortened(message: &str) -> String {
 }
 
 /// A subject as a part of a path.
-pub(crate) fn segment(subject: &str) -> Result<String, RegistryError> {
+pub fn segment(subject: &str) -> Result<String, RegistryError> {
     // A proxy that decodes and simplifies the path would lead these to another route.
     if subject.is_empty() || subject == "." || subject.split(['/', '\\']).any(|part| part == "..") {
         return Err(invalid(&format!("{subject:?} cannot be used as a subject")));
@@ -407,7 +403,7 @@ pub(crate) fn segment(subject: &str) -> Result<String, RegistryError> {
 }
 
 /// The `:.context:` in front of a subject, or nothing.
-pub(crate) fn context_of(subject: &str) -> &str {
+pub fn context_of(subject: &str) -> &str {
     let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
     rest.and_then(|(_, name)| subject.strip_suffix(name)).unwrap_or_default()
 }

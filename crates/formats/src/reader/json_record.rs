@@ -83,7 +83,7 @@ impl JsonRecord {
     }
 
     /// The caller must encode the parts that have [`schemas`](Self::schemas).
-    pub(crate) fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
+    pub fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
         own_line::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
     }
 

@@ -24,7 +24,7 @@ pub struct Encoder {
     doubted: RefCell<Vec<DoubtKind>>,
 }
 
-pub(super) enum Framing {
+pub enum Framing {
     /// The schema's id comes first, as Confluent's deserializers expect.
     Registry { id: i32 },
     /// Nothing comes first, not even Protobuf's message indexes.
@@ -57,12 +57,7 @@ impl Encoder {
         Self::of(part, framing, file.schema, file.message)
     }
 
-    pub(super) fn of(
-        part: Part,
-        framing: Framing,
-        schema: Schema,
-        message: Option<String>,
-    ) -> Self {
+    pub fn of(part: Part, framing: Framing, schema: Schema, message: Option<String>) -> Self {
         Self {
             part,
             framing,
@@ -78,7 +73,7 @@ impl Encoder {
     }
 
     /// The first message of a Protobuf schema, if it is used for lack of a name and another is as likely.
-    pub(super) fn assumed_message(&self) -> Option<String> {
+    pub fn assumed_message(&self) -> Option<String> {
         let first = self.schema.message_of(&[0]).filter(|_| self.message.is_none())?;
         (self.schema.root_messages() != [first.as_str()]).then_some(first)
     }

@@ -12,7 +12,7 @@ pub struct SchemaFile {
     pub name: String,
     /// Only with Protobuf.
     pub message: Option<String>,
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     pub(super) schema: Schema,
     /// The message's indexes, which [`Schema`] has in front of a record, and plain Protobuf lacks.
     pub(super) indexes: Vec<u8>,

@@ -204,7 +204,7 @@ struct CoordinatorRecord {
     value: Option<(i16, String)>,
 }
 
-pub(super) fn reader(bytes: &[u8]) -> Reader {
+pub fn reader(bytes: &[u8]) -> Reader {
     Reader::new(Bytes::copy_from_slice(bytes))
 }
 
@@ -239,7 +239,7 @@ fn with_members(mut json: String, mut value: Reader, version: i16) -> Result<Str
     Ok(json)
 }
 
-pub(super) fn transaction_state(state: i8) -> String {
+pub fn transaction_state(state: i8) -> String {
     let name = usize::try_from(state).ok().and_then(|state| TRANSACTION_STATES.get(state));
     name.map_or_else(|| state.to_string(), |name| (*name).to_owned())
 }

@@ -17,9 +17,7 @@ use ottla_types::Timestamp;
 
 use super::chunks::{Chunk, Chunker, Target};
 use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
-use crate::reader::{Form, JsonRecord, OrderCheck};
-use crate::records::record_sender::LIKELY_SECONDS;
-use crate::records::topic_options::check_partition;
+use crate::reader::{Form, JsonRecord, LIKELY_SECONDS, OrderCheck, check_partition};
 use crate::schemas::{Encoder, Part, SchemasById};
 
 const GOES_BACK: &str = "the offset is below an earlier one of its partition, so a group may read \
@@ -120,7 +118,7 @@ impl Folder {
 }
 
 impl Subjects {
-    pub(crate) fn by_id(&self, topic: &str) -> SchemasById<'_> {
+    pub fn by_id(&self, topic: &str) -> SchemasById<'_> {
         SchemasById::new(self.client(), topic, &|subject| self.registry.has_subject(subject))
     }
 }

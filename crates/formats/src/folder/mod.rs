@@ -6,11 +6,11 @@
 
 mod chunks;
 mod fingerprint;
-pub(crate) mod names;
-pub(crate) mod offset_metadata;
+pub mod names;
+pub mod offset_metadata;
 mod records;
 mod sources;
-pub(crate) mod subjects;
+pub mod subjects;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -22,7 +22,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use ottla_config::definition::Table;
-pub(crate) use ottla_config::seed::{SCHEMAS, SUBJECTS};
+use ottla_config::seed::{SCHEMAS, SUBJECTS};
 use ottla_schemas::json::Node;
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 use parking_lot::Mutex;
@@ -34,23 +34,23 @@ pub use self::records::Sink;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;
 use self::used_ids::UsedIds;
-use crate::groups::offsets_file;
+use crate::offsets_file;
 use crate::reader::{Item, Layout, ReadError, Reader};
 use crate::text_file::decoded;
 
-pub(crate) const TOPICS: &str = "topics.txt";
-pub(crate) const RECORDS: &str = "records";
-pub(crate) const OFFSETS: &str = "offsets.csv";
-pub(crate) const OFFSET_METADATA: &str = "offset-metadata.jsonl";
+pub const TOPICS: &str = "topics.txt";
+pub const RECORDS: &str = "records";
+pub const OFFSETS: &str = "offsets.csv";
+pub const OFFSET_METADATA: &str = "offset-metadata.jsonl";
 /// What an export with `--partial` could not read.
-pub(crate) const INCOMPLETE: &str = "incomplete.txt";
+pub const INCOMPLETE: &str = "incomplete.txt";
 /// The options of the last export. A load does not read it.
-pub(crate) const SELECTION: &str = "selection.json";
-pub(crate) const ENTRIES: [&str; 8] =
+pub const SELECTION: &str = "selection.json";
+pub const ENTRIES: [&str; 8] =
     [TOPICS, SUBJECTS, SCHEMAS, RECORDS, OFFSETS, OFFSET_METADATA, INCOMPLETE, SELECTION];
 
 /// Of the JSON of one record. It must fit into a request to another node.
-pub(crate) const MAX_LINE_BYTES: usize = 96 << 20;
+pub const MAX_LINE_BYTES: usize = 96 << 20;
 
 /// An error is a sentence that begins with file and line.
 type Result<T, E = String> = std::result::Result<T, E>;
@@ -158,7 +158,7 @@ pub fn summary(topics: usize, subjects: usize, records: usize, groups: usize) ->
     format!("{topics}, {subjects}, {records} and {groups}")
 }
 
-pub(crate) fn in_file(path: &Path, reason: impl Display) -> String {
+pub fn in_file(path: &Path, reason: impl Display) -> String {
     format!("{}: {reason}", path.display())
 }
 

@@ -149,7 +149,7 @@ fn records_that_could_be_misread_are_refused() {
     assert!(error.contains("too many headers"), "{error}");
     fuzz(1000, &cases.map(|(text, _)| text.as_bytes().to_vec()), |text| {
         if let Err(reason) = JsonRecord::parse(text, 1) {
-            let message = crate::Failure::from(Place::of_line(1).error(reason)).to_string();
+            let message = crate::escape::visible(&reason);
             assert!(!message.contains(char::is_control), "{message:?}");
         }
     });

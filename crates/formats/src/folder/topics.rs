@@ -10,7 +10,7 @@ use ottla_metadata::controller::invalid_name;
 use ottla_types::SortedMap;
 
 use super::{Result, at_line, in_file, read_text};
-use crate::groups::offsets_file::Row;
+use crate::offsets_file::Row;
 
 /// Their settings can be Kafka's with this in front, which would look like a spelling mistake.
 const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];

@@ -21,7 +21,7 @@ pub const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The schema that a record was written with.
 pub struct WriterSchema {
-    pub(crate) schema: Schema,
+    pub schema: Schema,
     /// A subject and version that have it, if the registry tells.
     pub version: Option<(String, i32)>,
     text_bytes: usize,
@@ -88,7 +88,7 @@ impl<'t> Decoder<'t> {
     }
 
     /// Forgets the schemas of another topic, whose ids may count in another context.
-    pub(crate) fn set_topic(&mut self, topic: &str) {
+    pub fn set_topic(&mut self, topic: &str) {
         if self.topic != topic {
             self.topic = topic.to_owned();
             (self.cache, self.order, self.cached_bytes) = Default::default();

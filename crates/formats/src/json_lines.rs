@@ -26,7 +26,7 @@ pub fn append(
 }
 
 /// The same with JSON in place of the key or value, for a seed folder.
-pub(crate) fn append_decoded(
+pub fn append_decoded(
     name: &TopicPartition,
     offset: i64,
     timestamp: i64,

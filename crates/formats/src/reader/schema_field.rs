@@ -16,7 +16,7 @@ use crate::schemas::{Part, SchemaId};
 const NAMES: [&str; 4] = ["id", "message", "style", "additionalProperties"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SchemaField {
+pub struct SchemaField {
     pub id: SchemaId,
     pub details: Details,
 }
@@ -66,7 +66,7 @@ impl SchemaField {
     }
 
     /// Appends it as a further member of a record's object.
-    pub(crate) fn append(&self, part: Part, out: &mut Vec<u8>) {
+    pub fn append(&self, part: Part, out: &mut Vec<u8>) {
         let Details { message, style, has_additional_properties } = &self.details;
         let quote = if matches!(self.id, SchemaId::Guid(_)) { "\"" } else { "" };
         let _ = write!(out, r#","{}_schema":{{"id":{quote}{}{quote}"#, part.name(), self.id);

@@ -117,7 +117,7 @@ mod tests {
     use ottla_types::TopicPartition;
 
     use super::*;
-    use crate::records::json_lines;
+    use crate::json_lines;
 
     #[test]
     fn the_general_parser_agrees_after_any_change_of_one_byte() {

@@ -19,7 +19,7 @@ pub enum Part {
 
 impl Part {
     /// In the order of their numbers.
-    pub(crate) const BOTH: [Self; 2] = [Self::Key, Self::Value];
+    pub const BOTH: [Self; 2] = [Self::Key, Self::Value];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -37,11 +37,11 @@ impl Part {
     }
 
     /// [`split`] for this part of a record.
-    pub(crate) fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+    pub fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         split(self.of(record)?, self.id_header(record))
     }
 
-    pub(crate) fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
+    pub fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         if self == Self::Key { record.key } else { record.value }
     }
 

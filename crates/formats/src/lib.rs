@@ -1,0 +1,28 @@
+//! The formats in which Ottla reads and writes records outside a broker's log.
+//!
+//! The commands, the web UI and the loading of a seed at startup all use this crate, so a file that
+//! one of them writes can be read by the others. It knows nothing about command line options.
+//!
+//! | To do this | use |
+//! |---|---|
+//! | call a schema registry, and turn Avro, Protobuf or JSON Schema records into JSON and back | [`schemas`] |
+//! | read a file of records: lines, JSON documents or an Avro container | [`reader`] |
+//! | write records as lines of JSON, as `ottla consume --json` does | [`json_lines`] |
+//! | read the seed folder that `ottla export` writes | [`folder`] |
+//! | read and write a CSV file of committed offsets | [`offsets_file`] |
+//! | show the records of internal topics, such as `__consumer_offsets`, as JSON | [`internal_records`] |
+//! | decode a text file that may be UTF-8 or UTF-16 | [`text_file`] |
+//! | escape control characters before printing data | [`escape`] |
+//!
+//! Two neighbours have similar jobs. `ottla_records` has Kafka's binary format of record batches,
+//! and `ottla_schemas` has the schema languages themselves.
+
+pub mod escape;
+pub mod folder;
+pub mod internal_records;
+pub mod json_lines;
+pub mod offsets_file;
+pub mod reader;
+mod remote_log_metadata;
+pub mod schemas;
+pub mod text_file;

@@ -1,0 +1,34 @@
+//! The client's side of a schema registry, for the tools and the web UI.
+//!
+//! A record names its schema by an id, in front of its key or value or in a header. A [`Decoder`] asks
+//! a [`RegistryClient`] for that schema and prints the record as JSON; an [`Encoder`] does the reverse.
+//! The client speaks Confluent's REST API, to a [`RemoteRegistry`] or to one in this process.
+
+mod by_id;
+pub mod client;
+mod decoder;
+pub mod encoder;
+mod encoding;
+mod file;
+pub mod listing;
+pub mod loader;
+pub mod login;
+mod namesakes;
+mod registration;
+mod remote;
+mod retries;
+#[cfg(test)]
+mod tests;
+pub mod wire;
+
+pub use self::by_id::SchemasById;
+pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
+pub use self::decoder::{Decoded, Decoder};
+pub use self::encoder::Encoder;
+pub(crate) use self::encoder::OUTERMOST;
+pub use self::encoding::Encoding;
+pub use self::file::SchemaFile;
+pub use self::loader::{Loader, Project};
+pub use self::registration::Registration;
+pub use self::remote::{RemoteRegistry, Server};
+pub use self::wire::{Part, SchemaId};

@@ -1,0 +1,71 @@
+//! Sets up the connection to a schema registry from the settings of Confluent's serializers.
+
+use std::path::Path;
+
+use ottla_formats::schemas::login::Login;
+use ottla_formats::schemas::{RemoteRegistry, Server};
+use ottla_network::HttpProxy;
+use ottla_security::tls::ClientTls;
+
+use super::login::{PREFIX, login, setting};
+use crate::client_config::ClientConfig;
+use crate::{Failure, read_properties};
+
+/// `urls` are separated by commas. Also returns warnings about the file's settings.
+pub fn registry_from_file(
+    urls: &str,
+    file: Option<&Path>,
+) -> Result<(RemoteRegistry, Vec<String>), String> {
+    let properties = file.map(read_properties).transpose().map_err(|it| it.to_string())?;
+    let mut config = ClientConfig::new(&properties.unwrap_or_default());
+    let registry = remote_registry(urls, &mut config).map_err(|it| it.to_string())?;
+    Ok((registry, config.into_warnings()))
+}
+
+pub(super) fn remote_registry(
+    urls: &str,
+    config: &mut ClientConfig,
+) -> Result<RemoteRegistry, Failure> {
+    config.check_providers()?;
+    let servers: Option<Vec<_>> = urls.split(',').map(Server::parse).collect();
+    let servers = servers.ok_or_else(|| {
+        Failure::told("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
+    })?;
+    let needs_login = servers.iter().any(|server| server.authorization.is_none());
+    let login = if needs_login { login(config)? } else { Login::default() };
+    let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
+    let tls = tls.transpose().map_err(|it| Failure::Told(format!("{PREFIX}ssl.*: {it}")))?;
+    config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
+    let proxy = proxy(config).unwrap_or_else(|reason| {
+        config.warnings.push(format!("the proxy has no effect. {reason}"));
+        None
+    });
+    if proxy.is_none()
+        && setting(config, "proxy.host").is_some()
+        && setting(config, "proxy.port").is_none_or(|it| it == "-1")
+    {
+        config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
+    }
+    Ok(RemoteRegistry::new(servers, login, tls, proxy))
+}
+
+/// Java's serializers have a host and a port, and Python's a URL.
+fn proxy(config: &ClientConfig) -> Result<Option<HttpProxy>, Failure> {
+    let port = || setting(config, "proxy.port").filter(|port| *port != "-1");
+    // As in Java, one of the two alone names no proxy.
+    let of_java =
+        setting(config, "proxy.host").and_then(|host| Some(format!("http://{host}:{}", port()?)));
+    let Some(url) = of_java.as_deref().or_else(|| setting(config, "proxy")) else {
+        return Ok(None);
+    };
+    let proxy = Server::parse(url)
+        .filter(|server| !server.is_https && server.base.is_empty())
+        .and_then(|server| {
+            let authorization =
+                server.authorization.as_deref().and_then(|login| login.parse().ok());
+            Some(HttpProxy { url: server.url("").parse().ok()?, authorization })
+        });
+    proxy.map(Some).ok_or_else(|| {
+        Failure::told("The registry's proxy must be proxy.host=HOST with proxy.port=PORT, or proxy=http://[USER:PASSWORD@]HOST:PORT.")
+    })
+}
