@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_network::exchange::Exchange;
-use ottla_protocol::Message;
 use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::{Message, Request};
 
 use super::link::{
     Body, Encode, Encoded, Expectation, Link, Reply, decode, encode_up_to, version_of,
@@ -81,7 +81,7 @@ impl Connection {
         let results = Self::wait_for_all(client, waiting, timeout);
         let replies = connections.into_iter().zip(results).map(|(connection, result)| {
             result?;
-            connection.link.responses.pop_front().ok_or(ClientError::NotKafka)
+            connection.link.responses.pop_front().ok_or(ClientError::MissingResult)
         });
         replies.collect()
     }
@@ -135,16 +135,16 @@ impl Connection {
     }
 
     /// Sends a request and waits for its response.
-    pub fn call<Q: Message, R: Message>(&mut self, request: &Q) -> Result<R, ClientError> {
+    pub fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, ClientError> {
         self.call_up_to(i16::MAX, request)
     }
 
     /// The same with at most version `newest`, for requests that identify topics by name.
-    pub fn call_up_to<Q: Message, R: Message>(
+    pub fn call_up_to<Q: Request>(
         &mut self,
         newest: i16,
         request: &Q,
-    ) -> Result<R, ClientError> {
+    ) -> Result<Q::Response, ClientError> {
         let request = encode_up_to(&mut self.link.exchange, newest, request)?;
         decode(self.exchange(request))
     }
@@ -157,7 +157,11 @@ impl Connection {
         let result = self.wait_until_idle();
         self.is_open = result.is_ok();
         // The broker may have closed the connection after its response.
-        self.link.responses.pop_front().ok_or_else(|| result.err().unwrap_or(ClientError::NotKafka))
+        match (self.link.responses.pop_front(), result) {
+            (Some(response), _) => Ok(response),
+            (None, Err(error)) => Err(error),
+            (None, Ok(())) => Err(ClientError::MissingResult),
+        }
     }
 
     fn wait_until_idle(&mut self) -> Result<(), ClientError> {

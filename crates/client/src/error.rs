@@ -33,6 +33,9 @@ pub enum ClientError {
     /// The other side is not a Kafka broker.
     #[error("The server does not speak the Kafka protocol")]
     NotKafka,
+    /// The broker has responded, but left out a topic, partition or group that it was asked about.
+    #[error("The broker's response has no result for it")]
+    MissingResult,
     /// There are no bootstrap servers.
     #[error("No bootstrap server is given")]
     NoServers,
@@ -69,6 +72,7 @@ impl Clone for ClientError {
             Self::OtherCluster(text) => Self::OtherCluster(text.clone()),
             Self::Io(error) => Self::Io(copy(error)),
             Self::NotKafka => Self::NotKafka,
+            Self::MissingResult => Self::MissingResult,
             Self::NoServers => Self::NoServers,
             Self::Unserved(api) => Self::Unserved(api),
             Self::Request(error) => Self::Request(error.clone()),

@@ -56,7 +56,7 @@ pub type GroupResults<T> = Vec<Result<T, ClientError>>;
 
 fn only<T>(mut results: GroupResults<T>) -> Result<T, ClientError> {
     debug_assert_eq!(results.len(), 1);
-    results.pop().unwrap_or(Err(ClientError::NotKafka))
+    results.pop().unwrap_or(Err(ClientError::MissingResult))
 }
 
 /// [`committed`] for many groups at once.

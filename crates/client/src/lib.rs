@@ -59,7 +59,7 @@ use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataReques
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };
-use ottla_protocol::{ErrorCode, Message, Str};
+use ottla_protocol::{ErrorCode, Request, Str};
 use ottla_system::sys::clock::Clock;
 use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use tokio::io::DuplexStream;
@@ -237,7 +237,7 @@ impl Client {
     }
 
     /// Sends a request to any broker, or to the active controller: other controllers do not forward.
-    pub fn call<Q: Message, R: Message>(&mut self, request: &Q) -> Result<R, ClientError> {
+    pub fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, ClientError> {
         match self.settings.controllers {
             true => self.call_controller(request),
             false => self.any()?.call(request),
@@ -245,19 +245,16 @@ impl Client {
     }
 
     /// Sends a request to the broker with that id.
-    pub fn call_broker<Q: Message, R: Message>(
+    pub fn call_broker<Q: Request>(
         &mut self,
         broker: i32,
         request: &Q,
-    ) -> Result<R, ClientError> {
+    ) -> Result<Q::Response, ClientError> {
         self.broker(broker)?.call(request)
     }
 
     /// Sends a request to the controller, or to a broker that forwards it.
-    pub fn call_controller<Q: Message, R: Message>(
-        &mut self,
-        request: &Q,
-    ) -> Result<R, ClientError> {
+    pub fn call_controller<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, ClientError> {
         self.controller_connection()?.call(request)
     }
 
@@ -336,7 +333,7 @@ impl Client {
         let endpoint_type = if self.settings.controllers { CONTROLLERS } else { BROKERS };
         let request =
             DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
-        let cluster: DescribeClusterResponse = self.any()?.call(&request)?;
+        let cluster = self.any()?.call(&request)?;
         check(cluster.error_code, cluster.error_message.as_ref())?;
         let nodes = cluster.brokers.iter().filter(|node| !node.is_fenced);
         let address = |node: &DescribeClusterBroker| {
@@ -349,7 +346,7 @@ impl Client {
 
     /// Requests brokers and topics: the given ones, or all with `None`. Does not create topics.
     pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
-        let metadata: MetadataResponse = self.call(&metadata_request(topics, false))?;
+        let metadata = self.call(&metadata_request(topics, false))?;
         let address = |broker: &MetadataResponseBroker| {
             (broker.node_id, (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)))
         };

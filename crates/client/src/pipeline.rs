@@ -40,7 +40,7 @@ impl Client {
         let replies = Vec::from_iter(peers.iter().enumerate().map(|(index, peer)| {
             refused.remove(&index).map_or(Ok(()), Err)?;
             let response = open.get_mut(peer).and_then(Connection::take_response);
-            response.ok_or_else(|| errors.get(peer).cloned().unwrap_or(ClientError::NotKafka))
+            response.ok_or_else(|| errors.get(peer).cloned().unwrap_or(ClientError::MissingResult))
         }));
         for (peer, connection) in open.into_iter().filter(|(_, it)| it.is_open()) {
             self.keep_connection(peer, connection);
@@ -80,7 +80,7 @@ impl Client {
         encode: Encoder<'_>,
         read: &dyn Fn(usize, i32, Reply) -> Result<T, ClientError>,
     ) -> Vec<Result<T, ClientError>> {
-        let mut results = Vec::from_iter(groups.iter().map(|_| Err(ClientError::NotKafka)));
+        let mut results = Vec::from_iter(groups.iter().map(|_| None));
         let mut pending = Vec::from_iter(0..groups.len());
         let retried = self.retry(|client| {
             let names = Vec::from_iter(pending.iter().map(|index| groups[*index]));
@@ -88,25 +88,27 @@ impl Client {
             for (index, found) in pending.iter().zip(client.find_coordinators(&names)) {
                 match found {
                     Ok(coordinator) => asked.push((*index, coordinator)),
-                    Err(error) => results[*index] = Err(error),
+                    Err(error) => results[*index] = Some(Err(error)),
                 }
             }
             let peers = Vec::from_iter(asked.iter().map(|(_, id)| Peer::Broker(*id)));
             let replies = client.call_each(&peers, &|at, exchange| encode(asked[at].0, exchange));
             for ((index, coordinator), reply) in asked.into_iter().zip(replies) {
-                results[index] = read(index, coordinator, reply);
+                results[index] = Some(read(index, coordinator, reply));
             }
-            pending.retain(|index| results[*index].as_ref().is_err_and(ClientError::may_pass));
-            let Some(Err(error)) = pending.first().map(|index| &results[*index]) else {
+            pending
+                .retain(|index| matches!(&results[*index], Some(Err(error)) if error.may_pass()));
+            let Some(Some(Err(error))) = pending.first().map(|index| &results[*index]) else {
                 return Ok(());
             };
             client.coordinators.clear();
             Err(error.clone())
         });
         if let Err(error) = retried {
-            pending.into_iter().for_each(|index| results[index] = Err(error.clone()));
+            pending.into_iter().for_each(|index| results[index] = Some(Err(error.clone())));
         }
-        results
+        debug_assert!(results.iter().all(Option::is_some), "the first attempt covers every group");
+        results.into_iter().flatten().collect()
     }
 
     fn find_coordinators(&mut self, groups: &[&str]) -> Vec<Result<i32, ClientError>> {

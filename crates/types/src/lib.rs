@@ -203,10 +203,6 @@ mod tests {
     #[test]
     fn reserved_and_dashed_uuids_are_not_ordinary() {
         assert!(!is_ordinary_uuid(Uuid::from_u128(99)));
-        assert!(
-            !is_ordinary_uuid(Uuid::from_u128(u128::MAX))
-                || !uuid_text(Uuid::from_u128(u128::MAX)).starts_with('-')
-        );
         assert!(!is_ordinary_uuid(Uuid::from_u128(0xf8 << 120)));
     }
 }

@@ -18,7 +18,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
-use ottla_protocol::{ErrorCode, Message, Str};
+use ottla_protocol::{ErrorCode, Request, Str};
 use ottla_types::{JavaTrim as _, Sort as _, SortedMap};
 
 use crate::security::{quotas, scram};
@@ -149,11 +149,11 @@ impl Resource {
 }
 
 /// Sends a request for a resource to the right broker.
-fn ask<Q: Message, R: Message>(
+fn ask<Q: Request>(
     client: &mut Client,
     broker: Option<i32>,
     request: &Q,
-) -> Result<R, ClientError> {
+) -> Result<Q::Response, ClientError> {
     match broker {
         Some(broker) => client.call_broker(broker, request),
         None => client.call(request),

@@ -139,7 +139,8 @@ impl Export<'_> {
             } else if !is_named && INTERNAL_PREFIXES.iter().any(|it| name.starts_with(it)) {
                 internal.push(name);
             } else if topic.partitions.is_empty() {
-                let error = check(topic.error_code, None).err().unwrap_or(ClientError::NotKafka);
+                let error =
+                    check(topic.error_code, None).err().unwrap_or(ClientError::MissingResult);
                 self.gap(&format!("the topic {name}"), &error);
             } else {
                 partitions.insert(name, topic.partitions.len());

@@ -21,7 +21,7 @@ pub struct Bounds {
 
 /// It is an error if the partition's result is missing.
 pub fn result_of<T: Copy>(results: &Results<T>, name: &TopicPartition) -> Result<T, String> {
-    let result = results.get(name).cloned().unwrap_or(Err(ClientError::NotKafka));
+    let result = results.get(name).cloned().unwrap_or(Err(ClientError::MissingResult));
     result.map_err(|error| format!("Cannot read {name}: {error}"))
 }
 
