@@ -16,7 +16,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_security::tls::explain_io;
 use ottla_system::sys::clock::{wall_now, within};
 
-use super::route::{Route, address_text, advice};
+use super::route::{Route, address_text, tunnel_advice};
 use super::{Address, ClientError, ClientSettings, metadata_request};
 
 const WITHOUT_TLS: &str = "the listener does not use TLS; check security.protocol";
@@ -52,7 +52,7 @@ impl Connector {
         Box::pin(async move {
             let opened = opening
                 .await
-                .inspect_err(|_| this.route.note_trouble(&this.address, &this.settings));
+                .inspect_err(|_| this.route.warn_of_unreachable(&this.address, &this.settings));
             let (mut channel, mut exchange) = opened?;
             // Controllers do not serve Metadata.
             if !this.settings.controllers {
@@ -66,7 +66,7 @@ impl Connector {
 
     /// False if the user has named the address, or the client runs in a node.
     fn is_advertised(&self) -> bool {
-        self.settings.local.is_none() && !self.route.given.contains(&self.address)
+        self.settings.local.is_none() && !self.route.configured_servers.contains(&self.address)
     }
 
     fn target(&self) -> &Address {
@@ -99,7 +99,7 @@ impl Connector {
         };
         // They are asked again, since a temporary broker has a new id after each start.
         let mut expected = Err(ClientError::NoServers);
-        for address in self.route.given.iter().cloned() {
+        for address in self.route.configured_servers.iter().cloned() {
             let server = Self { address, ..self.clone() };
             expected = match server.open().await {
                 Ok((mut channel, mut exchange)) => {
@@ -116,7 +116,7 @@ impl Connector {
                 "Cluster {expected:?} advertises {}, but the broker at {} belongs to another cluster, {id:?}. {}",
                 address_text(&self.address),
                 address_text(self.target()),
-                advice(&self.address)
+                tunnel_advice(&self.address)
             ))),
             _ => {
                 self.route.cluster_id.replace(Some(id));
@@ -148,7 +148,7 @@ impl Connector {
             Some(socket) => socket,
             None => {
                 if self.is_advertised() {
-                    self.route.note_trouble(&self.address, &self.settings);
+                    self.route.warn_of_unreachable(&self.address, &self.settings);
                 }
                 connecting.await
             }

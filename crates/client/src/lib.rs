@@ -352,7 +352,7 @@ impl Client {
         };
         self.brokers = metadata.brokers.iter().map(address).collect();
         self.controller = metadata.controller_id;
-        self.route.learn(&metadata);
+        self.route.note_metadata(&metadata);
         Ok(metadata)
     }
 

@@ -1,4 +1,4 @@
-//! Many calls in one round trip: all requests are sent before the first response is awaited.
+//! Makes many calls in one round trip, by sending all requests before waiting for any response.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use super::all_brokers::Peer;
 use super::link::{Encoded, Reply, decode, encode_up_to, version_of};
 use super::{Client, ClientError, Connection, GROUP, coordinator_request, found_coordinator};
 
-/// Encodes the request with that index.
+/// An `Encoder` encodes the request with the given index, for the connection that will carry it.
 type Encoder<'e> = &'e dyn Fn(usize, &mut Exchange) -> Result<Encoded, ClientError>;
 
 impl Client {
-    /// Sends a request for each item of `peers`, and returns the replies in that order. A broker
-    /// handles its requests in that order, too.
+    /// Sends one request for each item of `peers`, and returns the replies in the same order. A peer
+    /// may be listed several times, and then handles its requests in that order.
     pub(super) fn call_each(&mut self, peers: &[Peer], encode: Encoder<'_>) -> Vec<Reply> {
         let mut open = SortedMap::new();
         let mut errors = SortedMap::new();
@@ -28,22 +28,31 @@ impl Client {
         }
         // Requests can be encoded only when the broker's versions are known.
         self.wait_for_peers(&mut open, &mut errors);
-        let mut refused = SortedMap::new();
+        let mut unsent = SortedMap::new();
         for (index, peer) in peers.iter().enumerate() {
-            if let Some(connection) = open.get_mut(peer).filter(|it| it.is_open())
+            if let Some(connection) = open.get_mut(peer)
+                && connection.is_open()
                 && let Err(error) = connection.begin_call(&|exchange| encode(index, exchange))
             {
-                refused.insert(index, error);
+                unsent.insert(index, error);
             }
         }
         self.wait_for_peers(&mut open, &mut errors);
-        let replies = Vec::from_iter(peers.iter().enumerate().map(|(index, peer)| {
-            refused.remove(&index).map_or(Ok(()), Err)?;
-            let response = open.get_mut(peer).and_then(Connection::take_response);
-            response.ok_or_else(|| errors.get(peer).cloned().unwrap_or(ClientError::MissingResult))
-        }));
-        for (peer, connection) in open.into_iter().filter(|(_, it)| it.is_open()) {
-            self.keep_connection(peer, connection);
+        let mut replies = Vec::new();
+        for (index, peer) in peers.iter().enumerate() {
+            let reply = if let Some(error) = unsent.remove(&index) {
+                Err(error)
+            } else if let Some(response) = open.get_mut(peer).and_then(Connection::take_response) {
+                Ok(response)
+            } else {
+                Err(errors.get(peer).cloned().unwrap_or(ClientError::MissingResult))
+            };
+            replies.push(reply);
+        }
+        for (peer, connection) in open {
+            if connection.is_open() {
+                self.keep_connection(peer, connection);
+            }
         }
         replies
     }
@@ -57,13 +66,13 @@ impl Client {
         Ok(self.take_connection(peer).ok_or(ErrorCode::BrokerNotAvailable)?)
     }
 
-    /// Notes the first error of each connection.
+    /// Waits until every connection is idle or has failed, and keeps the first error of each.
     fn wait_for_peers(
         &self,
         open: &mut SortedMap<Peer, Connection>,
         errors: &mut SortedMap<Peer, ClientError>,
     ) {
-        // A connection times out when it stands still, however long all its responses take.
+        // There is no overall deadline, because each connection times out when no bytes move on it.
         let results = Connection::wait_for_all(self, open.values_mut().collect(), Duration::MAX);
         for (peer, result) in open.keys().zip(results) {
             if let Err(error) = result {
@@ -72,8 +81,8 @@ impl Client {
         }
     }
 
-    /// Sends a request to the coordinator of each group, and repeats those with temporary errors.
-    /// `read` gets the index of the group, its coordinator and the reply.
+    /// Sends a request to the coordinator of each group, and retries those that fail temporarily.
+    /// `read` gets the index of the group, the id of its coordinator, and the reply.
     pub(super) fn ask_coordinators<T>(
         &mut self,
         groups: &[&str],
@@ -105,16 +114,18 @@ impl Client {
             Err(error.clone())
         });
         if let Err(error) = retried {
-            pending.into_iter().for_each(|index| results[index] = Some(Err(error.clone())));
+            for index in pending {
+                results[index] = Some(Err(error.clone()));
+            }
         }
         debug_assert!(results.iter().all(Option::is_some), "the first attempt covers every group");
         results.into_iter().flatten().collect()
     }
 
+    /// Returns the coordinator of each group. It asks a broker unless all of them are cached.
     fn find_coordinators(&mut self, groups: &[&str]) -> Vec<Result<i32, ClientError>> {
-        let known = groups.iter().map(|group| self.coordinators.get(*group).copied().map(Ok));
-        if let Some(known) = known.collect() {
-            return known;
+        if groups.iter().all(|group| self.coordinators.contains_key(*group)) {
+            return groups.iter().map(|group| Ok(self.coordinators[*group])).collect();
         }
         let replies = self.call_each(&vec![Peer::Bootstrap; groups.len()], &|index, exchange| {
             let version = version_of::<FindCoordinatorRequest>(exchange)?;

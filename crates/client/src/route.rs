@@ -1,7 +1,8 @@
-//! Where the addresses that a cluster advertises lead from this computer.
+//! Tracks whether the addresses that a cluster advertises can be reached from this computer.
 //!
-//! Through a tunnel, only the bootstrap server is sure to be right. An advertised address can lead
-//! nowhere, or to another cluster: `localhost:9092` is often a developer's own broker.
+//! When the user connects through a tunnel, only the bootstrap server is sure to be right. An advertised
+//! address may be unreachable, or lead to another cluster: `localhost:9092` is often a developer's own
+//! broker.
 
 use std::cell::{Cell, RefCell};
 
@@ -10,79 +11,87 @@ use ottla_types::SortedSet;
 
 use super::{Address, ClientSettings};
 
-/// Prints a warning.
+/// The client calls this function to show a warning to the user.
 pub type Report = Box<dyn FnMut(&str)>;
 
-/// Shared by a client, its forks and their connections.
+/// A `Route` holds what is known about the way to a cluster. A client shares it with its forks and with
+/// all their connections.
 pub struct Route {
-    /// The bootstrap servers that the user has named.
-    pub given: Vec<Address>,
-    /// According to those servers.
+    /// These are the bootstrap servers that the user configured.
+    pub configured_servers: Vec<Address>,
+    /// This is the cluster id that the configured servers reported.
     pub cluster_id: RefCell<Option<String>>,
-    /// Set while the client can do without the brokers that it calls.
+    /// This flag suppresses warnings while the client calls brokers that it can do without.
     pub is_quiet: Cell<bool>,
-    /// True if the cluster advertises a server that the user has named, so that there is no tunnel.
+    /// This is true if the cluster advertises one of the configured servers, so there is no tunnel.
     is_direct: Cell<bool>,
-    /// The addresses that have worked, or have had their advice.
-    settled: RefCell<SortedSet<Address>>,
+    /// These addresses get no warning, because they have worked or have already had one.
+    reached_or_reported: RefCell<SortedSet<Address>>,
     report: RefCell<Report>,
 }
 
 impl Route {
+    /// Creates the route of a client that has not connected yet.
     pub fn new(settings: &ClientSettings, report: Report) -> Self {
         Self {
-            given: settings.bootstrap_servers.clone(),
+            configured_servers: settings.bootstrap_servers.clone(),
             cluster_id: RefCell::default(),
             is_quiet: Cell::new(false),
             is_direct: Cell::new(false),
-            settled: RefCell::default(),
+            reached_or_reported: RefCell::default(),
             report: RefCell::new(report),
         }
     }
 
-    /// The response is from a bootstrap server, or from a broker whose cluster was compared.
-    pub fn learn(&self, metadata: &MetadataResponse) {
+    /// Records the cluster id, and whether the cluster advertises a configured server. The response must
+    /// come from a bootstrap server, or from a broker whose cluster id has been checked.
+    pub fn note_metadata(&self, metadata: &MetadataResponse) {
         self.cluster_id.replace(metadata.cluster_id.as_ref().map(ToString::to_string));
-        for (host, port) in &self.given {
-            if metadata.brokers.iter().any(|it| *it.host == **host && it.port == i32::from(*port)) {
+        for (host, port) in &self.configured_servers {
+            let mut brokers = metadata.brokers.iter();
+            if brokers.any(|broker| *broker.host == **host && broker.port == i32::from(*port)) {
                 self.is_direct.set(true);
             }
         }
     }
 
+    /// Shows a warning to the user.
     pub fn report(&self, warning: &str) {
         (self.report.borrow_mut())(warning);
     }
 
+    /// Records that a connection to this address has worked, so a later failure is not due to a tunnel.
     pub fn note_reached(&self, address: &Address) {
-        self.settled.borrow_mut().insert(address.clone());
+        self.reached_or_reported.borrow_mut().insert(address.clone());
     }
 
-    /// Names the option, once for an address that has never worked.
-    pub fn note_trouble(&self, address: &Address, settings: &ClientSettings) {
+    /// Suggests `--map-address` for an advertised address that has never worked, once per address.
+    pub fn warn_of_unreachable(&self, address: &Address, settings: &ClientSettings) {
         let may_be_tunnel = !self.is_direct.get() || !settings.address_map.is_empty();
-        if may_be_tunnel
-            && !self.is_quiet.get()
-            && !settings.address_map.contains_key(address)
-            && self.settled.borrow_mut().insert(address.clone())
-        {
+        if !may_be_tunnel || self.is_quiet.get() || settings.address_map.contains_key(address) {
+            return;
+        }
+        let is_first_failure = self.reached_or_reported.borrow_mut().insert(address.clone());
+        if is_first_failure {
             let name = address_text(address);
             self.report(&format!(
                 "Warning: no connection to {name}, which the cluster advertises. {}",
-                advice(address)
+                tunnel_advice(address)
             ));
         }
     }
 }
 
-pub fn advice(address: &Address) -> String {
+/// Returns the sentence that tells the user how to map this address to a tunnel.
+pub fn tunnel_advice(address: &Address) -> String {
     format!(
         "If you use a tunnel, name its end: --map-address {}=localhost:PORT, or the setting ottla.address.map.",
         address_text(address)
     )
 }
 
-/// The host comes from the cluster, and must not act on a terminal.
+/// Formats an address as `host:port`. It escapes control characters, because the host comes from the
+/// cluster and is printed on a terminal.
 pub fn address_text((host, port): &Address) -> String {
     match host.contains(':') {
         true => format!("[{}]:{port}", host.escape_debug()),

@@ -232,7 +232,7 @@ impl<K> Session<K> {
         (self.refresh.is_in_flight, self.refresh.last) = (false, self.now());
         match decode::<MetadataResponse>(reply) {
             Ok(response) if !response.brokers.is_empty() => {
-                self.client.route.learn(&response);
+                self.client.route.note_metadata(&response);
                 self.metadata.update(&response);
             }
             Err(error) if !error.may_pass() && self.metadata.version == 0 => return Err(error),

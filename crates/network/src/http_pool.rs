@@ -1,5 +1,5 @@
-//! HTTP requests on connections that stay open: hyper-util's pool, on our own sockets and TLS.
-//! Redirects are not followed, and the caller limits the time.
+//! Sends HTTP requests over connections that stay open, using hyper-util's pool with our own sockets and
+//! TLS. The pool does not follow redirects, and the caller must set a timeout for each request.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -32,19 +32,20 @@ use tower_service::Service;
 use super::client::{Pending, Socket, connect, encrypt};
 use super::http_client::AGENT;
 
-/// The read buffer of a connection.
+/// A connection's read buffer grows to at most this size.
 const BUFFER_BYTES: usize = 256 << 10;
-/// S3 closes connections that are idle for 20 s.
+/// The pool drops a connection that is idle for this long, before S3 closes it after 20 s.
 const MAX_IDLE: Duration = Duration::from_secs(15);
-/// With proxy and TLS. The pool goes on opening a connection for which no request waits any more.
+/// This limits the time to open a connection, including the proxy and TLS. The caller's timeout is not
+/// enough, because the pool keeps opening a connection after its request has been dropped.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
-/// A socket takes this much of a request even if the server does not read.
+/// A body up to this size fits into the socket's buffer, even if the server does not read it.
 const SMALL_BODY_BYTES: u64 = 16 << 10;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 type LoadTls = Box<dyn FnOnce() -> Result<ClientTls, String> + Send>;
 
-/// Why there is no response.
+/// An `HttpPoolError` says why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpPoolError {
     /// Nothing was sent, because the connection, the proxy or TLS has failed.
@@ -55,28 +56,29 @@ pub enum HttpPoolError {
     Lost(String),
 }
 
-/// An HTTP proxy. HTTPS passes through it in a tunnel.
+/// An `HttpProxy` forwards the requests of a pool. HTTPS requests pass through it in a CONNECT tunnel.
 #[derive(Clone, Debug)]
 pub struct HttpProxy {
-    /// `http://HOST:PORT`, without a login.
+    /// The URL has the form `http://HOST:PORT`, without credentials.
     pub url: Uri,
-    /// The header `Proxy-Authorization`.
+    /// This value is sent to the proxy in the `Proxy-Authorization` header.
     pub authorization: Option<HeaderValue>,
 }
 
-/// How a pool opens and keeps connections.
+/// These settings say how a pool opens and keeps its connections.
 pub struct HttpPoolSettings {
-    /// Called for the first HTTPS connection.
+    /// The pool calls this function once, when it opens its first HTTPS connection.
     pub load_tls: LoadTls,
-    /// For all requests.
+    /// If a proxy is set, all requests go through it.
     pub proxy: Option<HttpProxy>,
-    /// For the name lookup, and for each address.
+    /// This timeout applies to the DNS lookup, and again to each address that is tried.
     pub connect_timeout: Duration,
-    /// For each server.
+    /// The pool keeps at most this many idle connections to each server.
     pub max_idle_connections: usize,
 }
 
-/// Its clones share the connections, which are tasks of the runtime that has sent their first request.
+/// An `HttpPool` sends HTTP requests and reuses their connections. Its clones share the connections. Each
+/// connection runs as a task on the runtime that sent its first request.
 #[derive(Clone, Debug)]
 pub struct HttpPool {
     client: Client<Connector, UnsyncBoxBody<Bytes, BoxError>>,
@@ -84,7 +86,7 @@ pub struct HttpPool {
 }
 
 impl HttpPool {
-    /// Opens no connection yet.
+    /// Creates an empty pool. Connections are opened when requests need them.
     pub fn new(settings: HttpPoolSettings) -> Self {
         let HttpPoolSettings { load_tls, proxy, connect_timeout, max_idle_connections } = settings;
         let proxy_authorization = proxy.as_ref().and_then(|proxy| proxy.authorization.clone());
@@ -97,7 +99,8 @@ impl HttpPool {
         Self { client, proxy_authorization }
     }
 
-    /// Sends a request with a whole URL. Keep the head of the response until its body is read.
+    /// Sends a request, which must have an absolute URL. Keep the response's head until you have read its
+    /// body, because dropping the head can close the connection.
     pub fn send(
         &self,
         request: Request<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>,
@@ -110,11 +113,13 @@ impl HttpPool {
         mut request: Request<UnsyncBoxBody<Bytes, BoxError>>,
     ) -> Result<Response<Incoming>, HttpPoolError> {
         request.headers_mut().entry(USER_AGENT).or_insert(AGENT);
-        // Within a tunnel, the header would reach the server.
-        if let Some(login) = self.proxy_authorization.as_ref().filter(|_| is_plain(request.uri())) {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, login.clone());
+        // With HTTPS, the header would pass through the tunnel and give the credentials to the server.
+        if is_plain_http(request.uri())
+            && let Some(credentials) = &self.proxy_authorization
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
         }
-        // Lets the last request's connection return to the pool, and closed ones leave it.
+        // Yielding lets the previous request's connection return to the pool, and closed ones leave it.
         tokio::task::yield_now().await;
         let is_large = request.body().size_hint().lower() > SMALL_BODY_BYTES;
         let mut guard = CloseOnDrop { connection: Some(capture_connection(&mut request)) };
@@ -123,9 +128,10 @@ impl HttpPool {
                 true => HttpPoolError::Unreachable(root_cause(&error)),
                 false => HttpPoolError::Lost(root_cause(&error)),
             })?;
-        // A server can refuse a request before it has read all of it. And after a server's error, a
-        // load balancer may lead a new connection to another server.
-        if is_large && !response.status().is_success() || response.status().is_server_error() {
+        // The connection is not reused in two cases. A server can reject a large request before it has
+        // read all of it. And after a 5xx status, a load balancer may give a new connection a better server.
+        let may_be_unread = is_large && !response.status().is_success();
+        if may_be_unread || response.status().is_server_error() {
             guard.remove_from_pool();
             response.extensions_mut().insert(Arc::new(guard));
         } else {
@@ -135,7 +141,7 @@ impl HttpPool {
     }
 }
 
-fn is_plain(url: &Uri) -> bool {
+fn is_plain_http(url: &Uri) -> bool {
     url.scheme_str() == Some("http")
 }
 
@@ -144,8 +150,8 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
     cause.downcast_ref().map_or_else(|| cause.to_string(), explain_io)
 }
 
-/// A request that was given up must neither go on nor keep its bytes. hyper alone would wait until
-/// the server has read what is queued.
+/// This guard closes the connection of an abandoned request, which stops the upload and frees its body.
+/// Without it, hyper would wait until the server has read everything that is queued.
 struct CloseOnDrop {
     connection: Option<CaptureConnection>,
 }
@@ -170,6 +176,7 @@ impl Drop for CloseOnDrop {
     }
 }
 
+/// [`CloseOnDrop`] sets this flag to make the next write to a [`PooledSocket`] fail.
 #[derive(Default)]
 struct Cancellation {
     is_cancelled: AtomicBool,
@@ -194,7 +201,7 @@ impl Service<Uri> for TcpConnector {
         let timeout = self.timeout;
         Box::pin(async move {
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-            let port = url.port_u16().unwrap_or_else(|| if is_plain(&url) { 80 } else { 443 });
+            let port = url.port_u16().unwrap_or_else(|| if is_plain_http(&url) { 80 } else { 443 });
             connect(host, port, timeout).await.map(TokioIo::new)
         })
     }
@@ -209,15 +216,19 @@ struct Connector {
 
 impl Connector {
     async fn open(mut self, url: Uri) -> io::Result<PooledSocket> {
-        let tls = (!is_plain(&url)).then(|| LazyLock::force(&self.tls).as_ref()).transpose();
-        let tls = tls.map_err(|reason| io::Error::other(reason.clone()))?;
+        let tls = if is_plain_http(&url) {
+            None
+        } else {
+            let loaded = LazyLock::force(&self.tls).as_ref();
+            Some(loaded.map_err(|reason| io::Error::other(reason.clone()))?)
+        };
         let socket = match &self.proxy {
             None => self.tcp.call(url.clone()).await?,
             Some(proxy) if tls.is_none() => self.tcp.call(proxy.url.clone()).await?,
             Some(proxy) => {
                 let mut tunnel = Tunnel::new(proxy.url.clone(), self.tcp);
-                if let Some(login) = &proxy.authorization {
-                    tunnel = tunnel.with_auth(login.clone());
+                if let Some(credentials) = &proxy.authorization {
+                    tunnel = tunnel.with_auth(credentials.clone());
                 }
                 tunnel.call(url.clone()).await.map_err(io::Error::other)?
             }
@@ -248,7 +259,7 @@ impl Service<Uri> for Connector {
 
 struct PooledSocket {
     socket: TokioIo<Box<dyn Socket>>,
-    /// A proxy reads the requests, so they need the whole URL.
+    /// This is true if a proxy reads the requests, which then need an absolute URL.
     is_proxied: bool,
     cancellation: Arc<Cancellation>,
 }

@@ -25,7 +25,7 @@ use self::fetcher::Fetcher;
 pub use self::member::Event;
 use self::member::{Member, Request, Response};
 pub use self::ranges::RangeReader;
-pub use self::tails::Tail;
+pub use self::tails::TailSearch;
 use super::fetch::Fetched;
 use super::groups::{OFFSET_COMMIT, OFFSET_FETCH};
 use super::lanes::{Call, Lane};

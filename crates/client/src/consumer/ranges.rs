@@ -1,7 +1,7 @@
 //! Reads ranges of offsets from many partitions together, with one Fetch in flight for each leader.
 //!
-//! The records of a partition arrive in order, and those of different partitions in any. Memory is
-//! limited by `fetch.max.bytes`. An error of one partition ends only its range.
+//! The records of one partition arrive in order, but those of different partitions are interleaved.
+//! `fetch.max.bytes` limits the memory. An error in one partition ends only that partition's range.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,33 +14,40 @@ use super::{Consumer, FetchSettings, Source};
 use crate::fetch::Fetched;
 use crate::{Client, ClientError};
 
-/// Partitions that are read at a time. Each is part of every request and response until it ends.
-const MAX_ACTIVE: usize = 4096;
-/// Under a quota, responses shrink to this size, and have a partition for so many bytes of it.
-const MIN_BUDGET: i32 = 32 << 10;
-const BUDGET_PER_PARTITION: i32 = 1 << 10;
-/// Kafka never returns a batch that exceeds the quota of a whole window, so even this wait ends.
-const MAX_THROTTLED: Duration = Duration::from_secs(600);
-/// New partitions are of no interest, and errors show that a leader has changed.
+/// The reader fetches at most this many partitions at a time, because every request and response
+/// lists each of them until its range ends.
+const MAX_ACTIVE_PARTITIONS: usize = 4096;
+/// While a quota throttles the reader, it asks for smaller responses, down to this size.
+const MIN_FETCH_BYTES: i32 = 32 << 10;
+/// A Fetch request lists one partition for each so many bytes that its response may have.
+const FETCH_BYTES_PER_PARTITION: i32 = 1 << 10;
+/// The reader waits at most this long for a quota. Kafka never returns a batch that is larger than
+/// the quota of a whole window, so the wait could otherwise be endless.
+const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(600);
+/// Metadata can be this old, since the reader ignores new partitions and learns of a new leader
+/// from an error.
 const METADATA_MAX_AGE: Duration = Duration::from_secs(30);
 
-/// The next batches of a partition, or why its range ends early.
-pub type Piece = (TopicPartition, Result<Fetched, ClientError>);
+/// The reader returns this for a partition: its next batches, or the error that ends its range.
+pub type RangeData = (TopicPartition, Result<Fetched, ClientError>);
 
-/// A reader of ranges. It works only within calls of its methods.
+/// A `RangeReader` reads one range of offsets from each of many partitions. It has no thread of its
+/// own, so it makes progress only while one of its methods runs.
 pub struct RangeReader {
     consumer: Consumer,
+    /// These ranges have not been given to the fetcher yet.
     waiting: VecDeque<(TopicPartition, Range<i64>)>,
-    /// What has not arrived of the ranges that the fetcher has.
+    /// These are the offsets that have yet to arrive, for each range that is being fetched.
     active: SortedMap<TopicPartition, Range<i64>>,
-    arrived: VecDeque<Piece>,
-    /// `fetch.max.bytes`
-    max_budget: i32,
+    /// This data has arrived, and [`Self::next`] has not returned it yet.
+    arrived: VecDeque<RangeData>,
+    /// This is the configured `fetch.max.bytes`. Under a quota, the reader asks for less.
+    max_fetch_bytes: i32,
 }
 
 impl RangeReader {
-    /// A reader for these topics, which it does not create. It takes over the client's connections,
-    /// and the leaders that the client has last looked up.
+    /// Creates a reader for these topics, without creating the topics. The reader takes over the
+    /// client's connections, and the leaders that the client looked up last.
     pub fn new(
         client: &mut Client,
         topics: Vec<String>,
@@ -49,13 +56,13 @@ impl RangeReader {
         let mut own = client.fork();
         own.first = client.first.take();
         own.connections = std::mem::take(&mut client.connections);
-        let max_budget = settings.max_bytes;
+        let max_fetch_bytes = settings.max_bytes;
         let settings =
             FetchSettings { creates_topics: false, metadata_max_age: METADATA_MAX_AGE, ..settings };
-        let nothing = Source::Matching(Box::new(|_, _| false));
-        let mut consumer = Consumer::new(own, nothing, settings, None)?;
+        let no_topics = Source::Matching(Box::new(|_, _| false));
+        let mut consumer = Consumer::new(own, no_topics, settings, None)?;
         consumer.fetcher.failures = Some(Vec::new());
-        let knows_leaders = topics.iter().all(|it| client.leaders.partition_count(it) > 0);
+        let knows_leaders = topics.iter().all(|topic| client.leaders.partition_count(topic) > 0);
         consumer.session.set_topics(Some(topics));
         if knows_leaders {
             consumer.session.begin_with(std::mem::take(&mut client.leaders));
@@ -66,16 +73,16 @@ impl RangeReader {
             waiting: VecDeque::new(),
             active: SortedMap::new(),
             arrived: VecDeque::new(),
-            max_budget,
+            max_fetch_bytes,
         })
     }
 
-    /// Gives its connections to the client, which then needs no new logins.
+    /// Returns the connections to the client, so that it need not connect and authenticate again.
     pub fn close(self, client: &mut Client) {
         self.consumer.session.return_connections(client);
     }
 
-    /// True if records of a range were deleted before they were read.
+    /// Returns true if records of a range were deleted before they were read.
     pub fn has_gap(&self) -> bool {
         self.consumer.fetcher.has_gap
     }
@@ -86,53 +93,54 @@ impl RangeReader {
         self.consumer.fetcher.settings.read_committed = read_committed;
     }
 
-    /// Adds a range. The partition must have no other that is unfinished.
+    /// Adds a range to read. Any earlier range of the same partition must have ended.
     pub fn add(&mut self, name: TopicPartition, range: Range<i64>) {
         if !range.is_empty() {
             self.waiting.push_back((name, range));
         }
     }
 
-    /// Drops the rest of a range of which a piece was returned.
+    /// Stops reading a partition for which [`Self::next`] has returned data.
     pub fn cancel(&mut self, name: &TopicPartition) {
         self.active.remove(name);
         self.consumer.fetcher.remove(name);
     }
 
-    /// The next piece of any range; `None` when all have ended. Ranges fail if nothing arrives for
-    /// the client's API timeout, which begins anew when a quota's delay ends.
+    /// Returns the next data of any range, or `None` when all ranges have ended. The ranges fail if
+    /// nothing arrives within the client's API timeout. That timeout restarts when a quota's delay ends.
     ///
     /// # Errors
-    /// Those that concern the whole cluster, and `Stopped`.
-    pub fn next(&mut self) -> Result<Option<Piece>, ClientError> {
+    /// Fails if the whole cluster is affected, or with `Stopped` after a request to stop.
+    pub fn next(&mut self) -> Result<Option<RangeData>, ClientError> {
         let start = self.consumer.session.now();
         while self.arrived.is_empty() && !(self.active.is_empty() && self.waiting.is_empty()) {
             if self.consumer.client().is_stopping() {
                 return Err(ClientError::Stopped);
             }
-            let since = self.consumer.throttled_until.clamp(start, start + MAX_THROTTLED);
+            let since = self.consumer.throttled_until.clamp(start, start + MAX_THROTTLE_WAIT);
             let deadline = since.saturating_add(self.timeout());
             if self.consumer.session.now() < deadline {
                 self.send();
             } else if self.consumer.fetcher.is_idle() {
-                // Not earlier: on a slow link, one response can take longer than the timeout.
-                self.give_up(since == start + MAX_THROTTLED)?;
+                // On a slow link, one response can take longer than the timeout. So the reader gives up
+                // only when no request is in flight.
+                self.give_up(since == start + MAX_THROTTLE_WAIT)?;
                 break;
             }
             self.receive()?;
             if !self.arrived.is_empty() {
-                // The brokers work while the caller does.
+                // The brokers prepare the next responses while the caller processes this one.
                 self.send();
             }
         }
         Ok(self.arrived.pop_front())
     }
 
-    /// The batches from an offset on that one response has, for a caller that must not wait long.
+    /// Returns the batches that one response has from `offset` on, for a caller that cannot wait long.
     ///
     /// # Errors
-    /// `RequestTimedOut` if there are none within the request timeout.
-    pub fn sample(
+    /// Fails with `RequestTimedOut` if no batch arrives within the request timeout.
+    pub fn fetch_once(
         &mut self,
         name: &TopicPartition,
         offset: i64,
@@ -150,10 +158,14 @@ impl RangeReader {
         }
         self.cancel(name);
         received?;
-        self.arrived.pop_front().map_or_else(|| Err(timed_out(name, offset, "")), |piece| piece.1)
+        match self.arrived.pop_front() {
+            Some((_, fetched)) => fetched,
+            None => Err(timed_out(name, offset, "")),
+        }
     }
 
-    /// A broker that restarts is worth a long wait, and topics that the cluster no longer has are not.
+    /// Returns how long to wait for data: long enough for a broker to restart, but less if all the
+    /// topics have been deleted.
     fn timeout(&self) -> Duration {
         let client = self.consumer.client();
         let errors = &self.consumer.session.metadata.errors;
@@ -168,7 +180,7 @@ impl RangeReader {
 
     fn send(&mut self) {
         let fetcher = &mut self.consumer.fetcher;
-        while self.active.len() < MAX_ACTIVE
+        while self.active.len() < MAX_ACTIVE_PARTITIONS
             && let Some((name, range)) = self.waiting.pop_front()
         {
             debug_assert!(!fetcher.has(&name), "{name} has two ranges");
@@ -182,12 +194,12 @@ impl RangeReader {
     fn receive(&mut self) -> Result<(), ClientError> {
         let throttled_until = self.consumer.throttled_until;
         let fetched = self.consumer.exchange(Duration::MAX)?;
-        let budget = self.consumer.fetcher.settings.max_bytes;
+        let fetch_bytes = self.consumer.fetcher.settings.max_bytes;
         // Kafka empties a response that would exceed the quota, so a smaller one gets through sooner.
         if self.consumer.throttled_until > throttled_until {
-            self.set_budget(budget / 2);
+            self.set_fetch_bytes(fetch_bytes / 2);
         } else if !fetched.is_empty() {
-            self.set_budget(budget.saturating_add(budget / 4));
+            self.set_fetch_bytes(fetch_bytes.saturating_add(fetch_bytes / 4));
         }
         let Self { consumer: Consumer { fetcher, .. }, active, arrived, .. } = self;
         arrived.extend(fetched.into_iter().map(|it| (it.name.clone(), Ok(it))));
@@ -200,30 +212,32 @@ impl RangeReader {
         active.retain(|name, rest| {
             // Retention can also move a position, even past the end of its range.
             let Some(offset) = fetcher.pass_fetched(name) else { return true };
-            let has_gone_back = offset < std::mem::replace(&mut rest.start, offset);
+            let has_gone_back = offset < rest.start;
+            rest.start = offset;
             if has_gone_back {
                 let text = format!("{name} has lost its end meanwhile.");
                 let error = ClientError::refused(ErrorCode::OffsetOutOfRange, text);
                 arrived.push_back((name.clone(), Err(error)));
             }
-            let goes_on = !has_gone_back && offset < rest.end;
-            if !goes_on {
+            let is_unfinished = !has_gone_back && offset < rest.end;
+            if !is_unfinished {
                 fetcher.remove(name);
             }
-            goes_on
+            is_unfinished
         });
         Ok(())
     }
 
-    fn set_budget(&mut self, bytes: i32) {
-        let bytes = bytes.max(MIN_BUDGET);
+    fn set_fetch_bytes(&mut self, bytes: i32) {
+        let bytes = bytes.max(MIN_FETCH_BYTES);
         let fetcher = &mut self.consumer.fetcher;
-        fetcher.settings.max_bytes = bytes.min(self.max_budget);
-        fetcher.max_partitions = (bytes / BUDGET_PER_PARTITION).unsigned_abs() as usize;
+        fetcher.settings.max_bytes = bytes.min(self.max_fetch_bytes);
+        fetcher.max_partitions = (bytes / FETCH_BYTES_PER_PARTITION).unsigned_abs() as usize;
     }
 
+    /// Fails all active ranges with a timeout.
     fn give_up(&mut self, is_throttled: bool) -> Result<(), ClientError> {
-        // If no broker responds, the fault is not that of these partitions.
+        // If no broker responds at all, report that instead of blaming these partitions.
         self.consumer.session.client.find_nodes()?;
         let cause = if is_throttled { " The quota may be too low for its next batch." } else { "" };
         for (name, rest) in std::mem::take(&mut self.active) {

@@ -1,7 +1,8 @@
-//! Finds where the last records of partitions begin.
+//! Finds the offset at which the last N records of a partition begin, as `--last N` needs.
 //!
-//! Markers, aborted transactions and compaction leave offsets without records. So all partitions are
-//! read backwards together, in windows that grow.
+//! Transaction markers, aborted transactions and compaction leave offsets without records, so
+//! subtracting N from the end offset is not enough. The search reads backwards in windows of growing
+//! size, and all partitions share its round trips.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,75 +13,88 @@ use super::RangeReader;
 use crate::ClientError;
 use crate::leaders::Results;
 
-/// A round takes no further partition once it may have to keep so many offsets in memory.
+/// A round of the search takes no more partitions once it may have to keep this many offsets in memory.
 const MAX_KEPT_OFFSETS: i64 = 1_000_000;
-const GROWTH: i64 = 4;
+/// Each window covers this many times more offsets for each missing record than the one before.
+const WINDOW_GROWTH: i64 = 4;
 
-/// The search in one partition.
-pub struct Tail {
+/// A `TailSearch` holds the state of the search for the last records of one partition.
+pub struct TailSearch {
     unsearched: Range<i64>,
+    /// This many records have yet to be found.
     missing: u32,
-    /// The offsets in the next window for each missing record.
-    spread: i64,
-    /// The oldest record so far, or else the end.
-    first: i64,
-    /// The last records of the present window.
-    found: VecDeque<i64>,
+    /// The next window covers this many offsets for each missing record.
+    offsets_per_record: i64,
+    /// This is the offset of the oldest record found so far, or the end offset if there is none.
+    oldest_found: i64,
+    /// These are the offsets of the newest records in the current window, at most `missing` of them.
+    found_in_window: VecDeque<i64>,
 }
 
-impl Tail {
-    /// The last `count` records within these offsets.
+impl TailSearch {
+    /// Starts a search for the last `count` records within these offsets.
     pub fn new(offsets: Range<i64>, count: u32) -> Self {
-        let first = offsets.end;
-        Self { unsearched: offsets, missing: count, spread: 1, first, found: VecDeque::new() }
+        Self {
+            oldest_found: offsets.end,
+            unsearched: offsets,
+            missing: count,
+            offsets_per_record: 1,
+            found_in_window: VecDeque::new(),
+        }
     }
 
-    /// The same for a partition that is known to have offsets without records.
+    /// Starts the search with a larger window, for a partition that is known to have offsets without
+    /// records.
     pub fn sparse(offsets: Range<i64>, count: u32) -> Self {
-        Self { spread: GROWTH, ..Self::new(offsets, count) }
+        Self { offsets_per_record: WINDOW_GROWTH, ..Self::new(offsets, count) }
     }
 
+    /// Returns the offsets to read next. The range is empty when the search is over.
     fn window(&self) -> Range<i64> {
         let Range { start, end } = self.unsearched;
-        end.saturating_sub(self.spread.saturating_mul(self.missing.into())).max(start)..end
+        let length = self.offsets_per_record.saturating_mul(self.missing.into());
+        end.saturating_sub(length).max(start)..end
     }
 
-    fn note(&mut self, offset: i64) {
-        if self.found.len() == self.missing as usize {
-            self.found.pop_front();
+    fn add_record(&mut self, offset: i64) {
+        if self.found_in_window.len() == self.missing as usize {
+            self.found_in_window.pop_front();
         }
-        self.found.push_back(offset);
+        self.found_in_window.push_back(offset);
     }
 
     fn end_window(&mut self) {
-        let found = std::mem::take(&mut self.found);
+        let found = std::mem::take(&mut self.found_in_window);
         debug_assert!(found.len() <= self.missing as usize);
         self.unsearched.end = self.window().start;
-        self.first = found.front().copied().unwrap_or(self.first);
+        if let Some(offset) = found.front() {
+            self.oldest_found = *offset;
+        }
         self.missing -= found.len() as u32;
-        self.spread = self.spread.saturating_mul(GROWTH);
+        self.offsets_per_record = self.offsets_per_record.saturating_mul(WINDOW_GROWTH);
     }
 }
 
 impl RangeReader {
-    /// The offset of the first record of each tail, or its end if it has none.
+    /// Runs the searches. Returns for each partition the offset at which its last records begin, or
+    /// the end of the searched offsets if they have no record.
     pub fn find_tails(
         &mut self,
-        mut tails: SortedMap<TopicPartition, Tail>,
+        mut tails: SortedMap<TopicPartition, TailSearch>,
     ) -> Result<Results<i64>, ClientError> {
         let mut results = Results::new();
         while !tails.is_empty() {
             let mut round = SortedMap::new();
-            let mut kept = 0;
-            while kept < MAX_KEPT_OFFSETS
+            let mut kept_offsets = 0;
+            while kept_offsets < MAX_KEPT_OFFSETS
                 && let Some((name, tail)) = tails.pop_first()
             {
                 let window = tail.window();
                 if window.is_empty() {
-                    results.insert(name, Ok(tail.first));
+                    results.insert(name, Ok(tail.oldest_found));
                     continue;
                 }
-                kept += window.end.saturating_sub(window.start).min(tail.missing.into());
+                kept_offsets += window.end.saturating_sub(window.start).min(tail.missing.into());
                 self.add(name.clone(), window);
                 round.insert(name, tail);
             }
@@ -88,7 +102,7 @@ impl RangeReader {
                 let Some(tail) = round.get_mut(&name) else { continue };
                 let read = fetched.and_then(|mut fetched| {
                     fetched.read(|record, _| {
-                        tail.note(record.offset.0);
+                        tail.add_record(record.offset.0);
                         Ok(true)
                     })
                 });
@@ -98,7 +112,7 @@ impl RangeReader {
                     results.insert(name, Err(error));
                 }
             }
-            round.values_mut().for_each(Tail::end_window);
+            round.values_mut().for_each(TailSearch::end_window);
             tails.extend(round);
         }
         Ok(results)
@@ -113,13 +127,16 @@ mod tests {
     fn the_last_records_are_found_across_any_gap_in_few_windows() {
         let records = [3, 4, 9, 1_000_000, 1_000_002];
         for (count, expected) in [(0, 1_000_004), (1, 1_000_002), (3, 9), (4, 4), (9, 3)] {
-            let mut tail = Tail::new(2..1_000_004, count);
+            let mut tail = TailSearch::new(2..1_000_004, count);
             for _ in 0..12 {
                 let window = tail.window();
-                records.iter().filter(|it| window.contains(*it)).for_each(|it| tail.note(*it));
+                records
+                    .iter()
+                    .filter(|it| window.contains(*it))
+                    .for_each(|it| tail.add_record(*it));
                 tail.end_window();
             }
-            assert_eq!((tail.first, tail.window().is_empty()), (expected, true), "{count}");
+            assert_eq!((tail.oldest_found, tail.window().is_empty()), (expected, true), "{count}");
         }
     }
 }

@@ -1,8 +1,9 @@
-//! How large the batches of a long input may become. `[P]`
+//! Decides how far the batches of a long input may grow beyond `batch.size`. `[P]`
 //!
-//! Only five requests are in flight, each with one batch of a partition. With Kafka's `batch.size`,
-//! that is 80 KB for each round trip. Only an idempotent producer sends more: a batch that is too large for
-//! the topic or the link is sent again, which must neither double nor reorder its records.
+//! At most five requests are in flight, each with one batch per partition. With Kafka's default
+//! `batch.size`, a partition therefore gets only 80 KB per round trip. Only an idempotent producer uses
+//! larger batches: a batch that is too large for the topic or the link is sent again, and that must not
+//! duplicate or reorder its records.
 
 use std::time::Duration;
 
@@ -11,45 +12,52 @@ use ottla_protocol::messages::describe_configs_request::{
 };
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 
-/// Two such batches fill a request.
+/// A batch grows to at most this size, so that two of them fill a request.
 const MAX_BATCH_BYTES: usize = 512 << 10;
-const TOPIC: i8 = 2;
-/// Brokers refuse a batch that exceeds either.
-const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+/// This is the resource type of a topic in DescribeConfigs.
+const TOPIC_RESOURCE: i8 = 2;
+/// Brokers reject a batch that is larger than either of these topic configs.
+const LIMIT_CONFIGS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 
-/// Whether batches may exceed `batch.size`.
+/// `BatchGrowth` tracks the producer's decision on whether its batches may exceed `batch.size`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Growth {
-    /// The topic's limits are requested when the first batch is full.
+pub enum BatchGrowth {
+    /// The producer will request the topic's limits when its first batch is full.
     Allowed,
-    Requested,
-    Settled,
+    /// The producer has requested the limits, and waits for the response.
+    AwaitingLimits,
+    /// The size limit of batches is set, or batches may not grow at all.
+    Decided,
 }
 
+/// Builds the request for the topic configs that limit the size of a batch.
 pub fn limits_request(topic: &str) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
-        resource_type: TOPIC,
+        resource_type: TOPIC_RESOURCE,
         resource_name: topic.into(),
-        configuration_keys: Some(LIMITS.map(Into::into).into()),
+        configuration_keys: Some(LIMIT_CONFIGS.map(Into::into).into()),
         ..Default::default()
     };
     DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
 }
 
-/// What the topic takes, as far as the user may see its settings.
+/// Returns the size to which batches may grow in the topic. If the user may not describe the topic's
+/// configs, it returns the largest size, and the producer splits batches that the broker rejects.
 pub fn batch_limit(response: &DescribeConfigsResponse) -> usize {
-    let [message, segment] = LIMITS.map(|name| {
+    let [max_message_bytes, segment_bytes] = LIMIT_CONFIGS.map(|name| {
         let mut entries = response.results.iter().flat_map(|result| &result.configs);
-        entries.find(|entry| *entry.name == *name)?.value.as_ref()?.parse::<usize>().ok()
+        let entry = entries.find(|entry| *entry.name == *name)?;
+        entry.value.as_ref()?.parse::<usize>().ok()
     });
-    let Some(message) = message else { return MAX_BATCH_BYTES };
-    let limit = message.min(segment.unwrap_or(usize::MAX));
-    // Compression makes random bytes longer.
+    let Some(max_message_bytes) = max_message_bytes else { return MAX_BATCH_BYTES };
+    let limit = max_message_bytes.min(segment_bytes.unwrap_or(usize::MAX));
+    // An eighth is kept free, because compression makes random bytes longer.
     (limit - limit / 8).min(MAX_BATCH_BYTES)
 }
 
-/// What the link carries well within the timeout, if a batch of `size` bytes `took` so long.
-pub fn size_for_link(size: usize, took: Duration, request_timeout: Duration) -> usize {
-    let bytes = size as u128 * (request_timeout / 5).as_micros() / took.as_micros().max(1);
+/// Returns how many bytes the link carries in a fifth of the request timeout, given that a batch of
+/// `size` bytes was acknowledged after `elapsed`.
+pub fn size_for_link(size: usize, elapsed: Duration, request_timeout: Duration) -> usize {
+    let bytes = size as u128 * (request_timeout / 5).as_micros() / elapsed.as_micros().max(1);
     bytes.try_into().unwrap_or(usize::MAX)
 }

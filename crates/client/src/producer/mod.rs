@@ -22,7 +22,7 @@ use ottla_system::sys::random::Random;
 use ottla_types::{ProducerEpoch, ProducerId, SortedSet, Timestamp};
 
 pub use self::batch::{Batch, Sequence};
-use self::growth::Growth;
+use self::growth::BatchGrowth;
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
 use super::lanes::{Call, Lane, Waker};
@@ -156,7 +156,7 @@ pub struct Producer<T> {
     /// When a producer id may be requested; `None` while a request is in flight.
     request_id_at: Option<Duration>,
     last_poll: Duration,
-    growth: Growth,
+    growth: BatchGrowth,
     transaction: Option<Transaction>,
     /// The partitions of the open transaction.
     added: SortedSet<i32>,
@@ -180,7 +180,7 @@ impl<T> Producer<T> {
             metadata_version: 0,
             request_id_at: Some(Duration::ZERO),
             last_poll: Duration::ZERO,
-            growth: Growth::Settled,
+            growth: BatchGrowth::Decided,
             transaction: None,
             added: SortedSet::new(),
             failure: None,
@@ -190,7 +190,7 @@ impl<T> Producer<T> {
     /// Lets the batches of a long input exceed `batch.size`, as far as the topic allows. Records
     /// without a key still change their partition after `batch.size`.
     pub fn allow_larger_batches(&mut self) {
-        self.growth = Growth::Allowed;
+        self.growth = BatchGrowth::Allowed;
     }
 
     /// Its client, for the clock and the request to stop.
@@ -264,12 +264,12 @@ impl<T> Producer<T> {
         {
             transaction.add(&mut self.session.client, &self.topic, appended.partition)?;
         }
-        if appended.closed_batch && self.growth == Growth::Allowed {
-            self.growth = Growth::Requested;
+        if appended.closed_batch && self.growth == BatchGrowth::Allowed {
+            self.growth = BatchGrowth::AwaitingLimits;
             let request = growth::limits_request(&self.topic);
             self.session.send_to_any(Key::Limits, move |_| request);
             // Otherwise the buffer would fill with small batches meanwhile.
-            self.wait_until(|it| it.growth == Growth::Settled || it.is_stopping())?;
+            self.wait_until(|it| it.growth == BatchGrowth::Decided || it.is_stopping())?;
         }
         if appended.closed_batch || now >= self.last_poll + POLL_INTERVAL {
             self.advance(Duration::ZERO, false)?;
@@ -355,7 +355,7 @@ impl<T> Producer<T> {
         for (key, reply) in replies {
             match key {
                 Key::Limits => {
-                    self.growth = Growth::Settled;
+                    self.growth = BatchGrowth::Decided;
                     // The user may lack the right to see them.
                     let limits = decode(reply).unwrap_or_default();
                     if self.sender.settings().is_idempotent {

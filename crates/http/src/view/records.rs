@@ -358,7 +358,7 @@ impl<'r, 's> Reader<'r, 's> {
     fn sample(&mut self, name: &TopicPartition, start: i64) -> Result<Fetched, ClientError> {
         let partition = self.source.image.partition(&name.topic, name.partition);
         partition.and_then(|partition| partition.leader).ok_or(ErrorCode::LeaderNotAvailable)?;
-        self.ranges.sample(name, start, false)
+        self.ranges.fetch_once(name, start, false)
     }
 
     /// The matching records of one response, and the offset after the last one that was looked at.

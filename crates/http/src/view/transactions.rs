@@ -43,7 +43,7 @@ pub fn statuses(
     }
     let is_stable = |offset: &i64| *offset < fetched.last_stable_offset;
     if undecided.values().flatten().any(is_stable) {
-        let stable = reader.sample(&fetched.name, fetched.position.offset, true)?;
+        let stable = reader.fetch_once(&fetched.name, fetched.position.offset, true)?;
         let mut aborted = Aborted::new(&stable.aborted);
         for batch in batches(&stable.bytes).map_while(Result::ok) {
             let status = if aborted.hides(&batch) { Status::Aborted } else { Status::Committed };

@@ -1,12 +1,12 @@
-//! The records of one topic on their way into its file.
+//! Writes the exported records of one topic to its file.
 //!
-//! Lines are appended as they arrive. The file is then put in the order of partitions and offsets, which
-//! timing cannot change.
+//! Lines are appended as they arrive. At the end, the file is sorted by partition and offset, so that its
+//! contents do not depend on timing.
 
 use std::ops::Range;
 
 use ottla_client::ClientError;
-use ottla_client::consumer::Tail;
+use ottla_client::consumer::TailSearch;
 use ottla_client::fetch::Fetched;
 use ottla_client::producer::NewRecord;
 use ottla_formats::folder::MAX_LINE_BYTES;
@@ -19,30 +19,36 @@ use super::plan::PartitionPlan;
 use super::staging::{StagedFile, Staging};
 use crate::Failure;
 
-/// By topic.
+/// This map holds the copy of each exported topic, by the topic's name.
 pub type Copies = SortedMap<String, TopicCopy>;
 
+/// A `TopicCopy` tracks what an export has written of one topic.
 #[derive(Default)]
 pub struct TopicCopy {
     path: String,
-    /// By index; empty if the topic has no plan.
+    /// The partitions are in the order of their numbers. The list is empty if planning has failed.
     pub partitions: Vec<PartitionCopy>,
-    /// In the order of the file. A topic without records has no file.
+    /// The sections are in the order in which they were written. Without any, the topic has no file.
     sections: Vec<Section>,
-    /// The first partition that has failed, with which the file ends.
+    /// This is the lowest partition that has failed, and its error. The file ends with that partition.
     pub failure: Option<(i32, ClientError)>,
-    /// Records that its application needs were deleted before they were read.
+    /// This is true if records that a Kafka Streams application needs were deleted before they were read.
     pub has_lost_state: bool,
+    /// This is true if some value looks as if it has the id of a schema in a registry.
     pub has_schema_ids: bool,
 }
 
+/// A `PartitionCopy` tracks what an export has written of one partition.
 pub struct PartitionCopy {
+    /// The plan says which offsets the export takes.
     pub plan: PartitionPlan,
+    /// This many records have been written.
     pub records: usize,
-    pub secrets: usize,
+    /// This many records of Kafka Connect were left out, because they can contain passwords.
+    pub connect_records: usize,
 }
 
-/// The lines from one response for one partition.
+/// A `Section` is the part of the file that one response supplied for one partition.
 struct Section {
     partition: i32,
     offset: i64,
@@ -50,11 +56,12 @@ struct Section {
 }
 
 impl TopicCopy {
+    /// Creates an empty copy, whose records will go to `path` within the folder.
     pub fn new(path: String) -> Self {
         Self { path, ..Self::default() }
     }
 
-    /// Its file is then removed. A failure is still told.
+    /// Drops all records, so that [`Self::finish`] removes the file. A failure is still reported.
     pub fn discard(&mut self) {
         self.partitions.clear();
         self.has_schema_ids = false;
@@ -64,24 +71,28 @@ impl TopicCopy {
         self.failure.as_ref().is_none_or(|(failed, _)| partition < *failed)
     }
 
-    pub fn before_failure(&self) -> impl Iterator<Item = &PartitionCopy> {
-        self.partitions.iter().filter(|it| self.is_before_failure(it.plan.name.partition))
+    /// Returns the partitions below the lowest one that has failed, or all if none has.
+    pub fn partitions_before_failure(&self) -> impl Iterator<Item = &PartitionCopy> {
+        self.partitions.iter().filter(|copy| self.is_before_failure(copy.plan.name.partition))
     }
 
+    /// Records that a partition cannot be read, unless a lower partition has failed already.
     pub fn fail(&mut self, partition: i32, error: ClientError) {
         if self.is_before_failure(partition) {
             self.failure = Some((partition, error));
         }
     }
 
-    /// True if a reader at these offsets has records ahead that the export lacks.
+    /// Returns true if a consumer that starts at these offsets would read records that the export
+    /// leaves out.
     pub fn skips_records(&self, offset: &dyn Fn(&TopicPartition) -> Option<i64>) -> bool {
         self.partitions.iter().any(|PartitionCopy { plan, records, .. }| {
             offset(&plan.name).is_some_and(|offset| plan.skips_records_from(offset, *records))
         })
     }
 
-    /// Returns the number of records. The file is closed again, since topics can outnumber descriptors.
+    /// Appends the fetched records to the file, and returns how many it wrote. It closes the file again,
+    /// because an export can have more topics than the process has file descriptors.
     pub fn append(&mut self, mut fetched: Fetched, files: &mut Staging) -> Result<usize, Failure> {
         let name = &fetched.name.clone();
         let copy = &mut self.partitions[name.partition as usize];
@@ -104,16 +115,15 @@ impl TopicCopy {
                 value: record.value,
                 headers: record.headers.iter().collect(),
             };
-            if is_of_connect(&contents) {
-                copy.secrets += 1;
+            if may_hold_connect_secrets(&contents) {
+                copy.connect_records += 1;
                 return Ok(true);
             }
-            // Numbers of eight bytes can look like an id, too.
-            self.has_schema_ids = self.has_schema_ids
-                || record.value.is_some_and(|it| it.len() != 8)
-                    && Part::Value.split(&contents).is_some();
+            if !self.has_schema_ids {
+                self.has_schema_ids = seems_to_have_schema_id(&contents);
+            }
             line.clear();
-            // Some clients write times before 1970, which count as none in Kafka.
+            // Some clients write timestamps before 1970. Kafka treats them as missing, which is -1.
             json_lines::append(
                 name,
                 record.offset.0,
@@ -143,30 +153,41 @@ impl TopicCopy {
         read.map(|()| copy.records - before)
     }
 
+    /// Sorts the file by partition and offset, and removes the partitions after one that has failed.
     pub fn finish(&mut self, files: &mut Staging) -> Result<(), Failure> {
         let has_file = !self.sections.is_empty();
-        // The gap names one error, so nothing after it may look complete.
+        // Only the first error is reported, so later partitions must not look complete.
         if let Some((failed, _)) = &self.failure {
-            self.partitions.retain(|it| it.plan.name.partition <= *failed);
+            self.partitions.retain(|copy| copy.plan.name.partition <= *failed);
         }
-        self.sections.retain(|it| (it.partition as usize) < self.partitions.len());
-        self.sections.order_by_key(|it| (it.partition, it.offset));
-        let order = Vec::from_iter(self.sections.iter().map(|it| it.bytes.clone()));
+        self.sections.retain(|section| (section.partition as usize) < self.partitions.len());
+        self.sections.order_by_key(|section| (section.partition, section.offset));
+        let order = Vec::from_iter(self.sections.iter().map(|section| section.bytes.clone()));
         if has_file { files.rearrange(&self.path, &order) } else { Ok(()) }
     }
 }
 
 impl PartitionCopy {
-    pub fn missing_tail(&self) -> Option<(TopicPartition, Tail)> {
+    /// Returns a search for older records if the planned range had fewer than `--last` asks for.
+    pub fn missing_tail(&self) -> Option<(TopicPartition, TailSearch)> {
         let PartitionPlan { name, log, range, count, .. } = &self.plan;
-        let missing = count.checked_sub(u32::try_from(self.records + self.secrets).ok()?)?;
-        let before = log.start..range.start;
-        (missing > 0 && !before.is_empty()).then(|| (name.clone(), Tail::sparse(before, missing)))
+        let found = u32::try_from(self.records + self.connect_records).unwrap_or(u32::MAX);
+        let older_offsets = log.start..range.start;
+        if found >= *count || older_offsets.is_empty() {
+            return None;
+        }
+        Some((name.clone(), TailSearch::sparse(older_offsets, count - found)))
     }
 }
 
-/// True for the settings and errors of a connector or task, and for the workers' key. Their topic has no fixed name.
-fn is_of_connect(record: &NewRecord<'_>) -> bool {
+fn seems_to_have_schema_id(record: &NewRecord<'_>) -> bool {
+    // A small 64-bit number also begins with a zero byte, as a schema id does.
+    record.value.is_some_and(|value| value.len() != 8) && Part::Value.split(record).is_some()
+}
+
+/// Returns true for the records in which Kafka Connect keeps the config or the error of a connector or
+/// task, or its workers' session key. They are recognized by content, since their topics can have any name.
+fn may_hold_connect_secrets(record: &NewRecord<'_>) -> bool {
     let (Some(key), Some(value)) = (record.key, record.value) else { return false };
     let has = |text: &str| memchr::memmem::find(value, text.as_bytes()).is_some();
     match key {

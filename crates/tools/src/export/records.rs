@@ -56,10 +56,10 @@ impl Export<'_> {
                 cut_tables.extend(all.compacted.get(&topic).cloned());
                 self.warn_of_unread(&topic, &copy, groups);
             }
-            let secrets: usize = copy.partitions.iter().map(|it| it.secrets).sum();
-            if secrets > 0 {
+            let connect_records: usize = copy.partitions.iter().map(|it| it.connect_records).sum();
+            if connect_records > 0 {
                 self.warn(&format!(
-                    "{secrets} records of {topic} are left out: they are settings or errors of Kafka \
+                    "{connect_records} records of {topic} are left out: they are settings or errors of Kafka \
                      Connect, which can have passwords"
                 ));
             }
@@ -97,7 +97,7 @@ impl Export<'_> {
             let mut copy = TopicCopy::new(path);
             let planned = all.partitions_of(topic).map(|name| {
                 let plan = PartitionPlan::new(name, *extent, logs, &by_time);
-                plan.map(|plan| PartitionCopy { plan, records: 0, secrets: 0 })
+                plan.map(|plan| PartitionCopy { plan, records: 0, connect_records: 0 })
             });
             match planned.collect() {
                 Ok(partitions) => copy.partitions = partitions,
@@ -138,7 +138,7 @@ impl Export<'_> {
         self.copy_ranges(&mut reader, &mut copies)?;
 
         // With `--last`, markers and compaction can leave a range short of records.
-        let partitions = copies.values().flat_map(TopicCopy::before_failure);
+        let partitions = copies.values().flat_map(TopicCopy::partitions_before_failure);
         let tails = partitions.filter_map(PartitionCopy::missing_tail).collect();
         for (name, first) in reader.find_tails(tails)? {
             let Some(copy) = copies.get_mut(&*name.topic) else { continue };

@@ -163,7 +163,7 @@ fn find(
     let topics = vec![name.topic.to_string()];
     let mut reader = RangeReader::new(client, topics, FetchSettings::default()).ok()?;
     let mut verdict = None;
-    let read = reader.sample(name, offset, false).ok()?.read(|stored, _| {
+    let read = reader.fetch_once(name, offset, false).ok()?.read(|stored, _| {
         let headers = stored.headers.iter().collect();
         verdict = judge(stored, &NewRecord { key: stored.key, value: stored.value, headers });
         Ok::<_, ClientError>(verdict.is_none())

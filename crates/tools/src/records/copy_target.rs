@@ -13,7 +13,7 @@ use ottla_protocol::messages::create_partitions_request::{
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_types::Timestamp;
 
-use super::empty_copy::EmptyCopy;
+use super::empty_copy::EmptyCopyMarker;
 use super::produce::{tell, warn};
 use crate::Failure;
 use crate::cluster::configs::{Resource, alter, describe};
@@ -29,7 +29,7 @@ pub struct CopyTarget {
     topic: String,
     /// This command or an `empty_copy` creates it, so nobody relies on its number of partitions yet.
     is_new: bool,
-    pub empty_copy: Option<EmptyCopy>,
+    pub empty_copy: Option<EmptyCopyMarker>,
     /// If records are deleted by their own timestamps; until the warning.
     retention_ms: Option<i64>,
     has_told_partitions: bool,
@@ -81,7 +81,7 @@ impl CopyTarget {
         debug_assert!(self.is_new && !self.is_open);
         let _ = self.open(producer);
         if self.is_open && self.is_copy {
-            EmptyCopy::remember(&mut producer.client().fork(), &self.topic);
+            EmptyCopyMarker::remember(&mut producer.client().fork(), &self.topic);
         }
     }
 

@@ -14,7 +14,7 @@ use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
-use super::empty_copy::EmptyCopy;
+use super::empty_copy::EmptyCopyMarker;
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::record_sender::RecordSender;
@@ -198,8 +198,11 @@ impl Options {
         let registry = self.encoding.target_registry(&config);
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
-        let empty_copy =
-            if options.json && !is_missing { EmptyCopy::find(&mut client, topic) } else { None };
+        let empty_copy = if options.json && !is_missing {
+            EmptyCopyMarker::find(&mut client, topic)
+        } else {
+            None
+        };
         let is_new = is_missing || empty_copy.is_some();
         if !cluster.is_default() {
             tell(&format!("Writing to {topic} at {cluster}."));

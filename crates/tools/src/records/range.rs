@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ottla_client::consumer::{FetchSettings, RangeReader, Reset, Tail};
+use ottla_client::consumer::{FetchSettings, RangeReader, Reset, TailSearch};
 use ottla_client::leaders::{Results, by_topic};
 use ottla_client::offsets::{LogOffsets, list_offsets, log_offsets};
 use ottla_client::{Client, ClientError};
@@ -103,7 +103,7 @@ impl Bounds {
         let mut reader = RangeReader::new(client, topics, own)?;
         let ends = self.ends.iter();
         let tails =
-            ends.map(|(name, end)| (name.clone(), Tail::new(self.starts[name]..*end, count)));
+            ends.map(|(name, end)| (name.clone(), TailSearch::new(self.starts[name]..*end, count)));
         let found = reader.find_tails(tails.collect())?;
         reader.close(client);
         found.into_iter().map(|(name, offset)| Ok((name, offset?))).collect()
