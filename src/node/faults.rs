@@ -18,5 +18,8 @@ impl Broker {
         if let Some(faults) = &self.core.parts.faults {
             faults.stopping.send_replace(true);
         }
+        if let Some(resets) = &self.core.parts.resets {
+            resets.stopping.send_replace(true);
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker::BrokerParts;
 use ottla_broker::faults::actions::*;
+use ottla_broker::reset::ResetKind;
 use ottla_config::Config;
 use ottla_network::test_client::Client;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -248,11 +249,11 @@ pub fn consumer_heartbeat(member_epoch: i32) -> requests::ConsumerGroupHeartbeat
 }
 
 async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
-    ResetKind::Whole.run(parts, parts.config.current().topics_at_start()).await
+    Ok(ResetKind::Whole.run(parts, parts.config.current().topics_at_start()).await?)
 }
 
 pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
-    ResetKind::KeepingTopics.run(parts, parts.config.current().topics_at_start()).await
+    Ok(ResetKind::KeepingTopics.run(parts, parts.config.current().topics_at_start()).await?)
 }
 
 #[test]

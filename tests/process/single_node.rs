@@ -72,6 +72,28 @@ fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
 }
 
 #[test]
+fn resets_keep_their_targets_in_the_json_log() {
+    let mut broker = ottla(&["--port=0", "--temporary", "--stop-with-stdin"]);
+    broker.args(["--override=ottla.faults.enable=true", "--json"]);
+    let mut process =
+        broker.env("OTTLA_LOG_FORMAT", "json").env("RUST_LOG", "info").spawn().unwrap();
+    let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
+    let reset = ["faults", "reset", "--url", ready["control"].as_str().unwrap()];
+    assert_eq!(ended(&mut ottla(&reset)).0, Some(0));
+    assert_eq!(ended(ottla(&reset).arg("--keep-topics")).0, Some(0));
+
+    let log = String::from_utf8(process.wait_with_output().unwrap().stderr).unwrap();
+    for (message, target) in [
+        ("Resetting the cluster on demand", "ottla::faults::actions"),
+        ("Reset to the topics at start", "ottla::broker::actions::topics"),
+        ("Emptied all topics", "ottla::broker::actions::keep_topics"),
+    ] {
+        let line = log.lines().find(|line| line.contains(message)).expect(&log);
+        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["target"], target);
+    }
+}
+
+#[test]
 fn a_chosen_directory_is_never_called_temporary() {
     let data = tempfile::tempdir().unwrap();
     let chosen = format!("--override=log.dirs={}", data.path().display());

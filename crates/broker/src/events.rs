@@ -22,7 +22,7 @@ use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::BrokerParts;
-use crate::faults::apis::is_client_id_of_nodes;
+use crate::client_ids::is_client_id_of_nodes;
 use crate::faults::recent::Summary;
 use crate::fetch_sessions::FetchContext;
 use crate::members::MemberRequest;

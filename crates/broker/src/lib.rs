@@ -6,6 +6,7 @@ pub mod advertised;
 pub mod authorizer;
 pub mod batcher;
 mod broadcast;
+pub mod client_ids;
 pub mod down_conversions;
 pub mod ends;
 pub mod entries;
@@ -21,11 +22,13 @@ pub mod markers;
 pub mod members;
 pub mod metadata_answers;
 pub mod metrics;
+pub mod on_demand;
 mod other_brokers;
 pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;
+pub mod reset;
 pub mod seed;
 pub mod share;
 pub mod steps;
@@ -136,6 +139,10 @@ pub struct BrokerParts {
     pub telemetry: Telemetry,
     /// Rules and recent requests; `None` unless failures on demand are on.
     pub faults: Option<Arc<FaultState>>,
+    /// What the last reset has left behind. It is `None` unless resets are allowed.
+    pub resets: Option<reset::ResetState>,
+    /// What the last load of the seed has written.
+    pub seeded: seed::SeedState,
     /// Set before a listener serves, if the broker has a seed folder.
     pub seed: OnceLock<Arc<dyn seed::Seed>>,
     /// Is told what happens, if `is_observed`.

@@ -58,6 +58,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("broker.failure_detection", "node.broker_watch"),
     ("broker.faults.actions", "broker.actions"),
     ("broker.faults.handle", "faults"),
+    ("broker.reset", "broker.actions"),
     ("broker.share.persister", "broker.share_state"),
     ("log_manager.deleting", "log_manager"),
     ("node.http_listeners", "node.listeners"),
@@ -291,6 +292,17 @@ mod tests {
         assert_eq!(logger_of("ottla::broker::faults::actions::topics"), "broker.actions.topics");
         assert_eq!(logger_of("ottla::broker::faults::handler"), "broker.faults.handler");
         assert_eq!(target_of("ottla::broker::failure_detection"), "ottla::node::broker_watch");
+    }
+
+    #[test]
+    fn resets_log_under_the_names_that_they_had_as_actions() {
+        for (module, logger) in [
+            ("ottla_broker::reset::topics", "broker.actions.topics"),
+            ("ottla_broker::reset::keep_topics", "broker.actions.keep_topics"),
+        ] {
+            assert_eq!(logger_of(module), logger);
+            assert_eq!(target_of(module), format!("ottla::{}", logger.replace('.', "::")));
+        }
     }
 
     #[test]

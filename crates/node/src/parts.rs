@@ -7,6 +7,7 @@ use ottla_broker::events::Observer;
 use ottla_broker::faults::FaultState;
 use ottla_broker::members::Members;
 use ottla_broker::metrics::RequestMetrics;
+use ottla_broker::reset::ResetState;
 use ottla_broker::share::persister::Persister;
 use ottla_broker::tiering::Tiering;
 use ottla_broker::{
@@ -61,13 +62,9 @@ pub fn parts(
         timeout,
         clock: platform.clock.clone(),
     });
-    let share_state = Arc::new(Persister::new(
-        settings.clone(),
-        controller.clone(),
-        applied.subscribe(),
-        other_brokers.clone(),
-        platform.clock.clone(),
-    ));
+    let clock = platform.clock.clone();
+    let (images, others) = (applied.subscribe(), other_brokers.clone());
+    let share_state = Persister::new(settings.clone(), controller.clone(), images, others, clock);
     let remote_store = platform.remote_store.clone();
     BrokerParts {
         node_id,
@@ -78,6 +75,8 @@ pub fn parts(
         authorizer: Default::default(),
         tls: Default::default(),
         seed: Default::default(),
+        seeded: Default::default(),
+        resets: config.get(keys::OTTLA_FAULTS_ENABLE).then(ResetState::default),
         partitions,
         replica_fetchers: replication::fetchers(&config, platform),
         incarnation_id,
@@ -89,7 +88,7 @@ pub fn parts(
         groups,
         members,
         transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
-        share_state,
+        share_state: Arc::new(share_state),
         markers,
         other_brokers,
         last_heartbeats: Arc::default(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::BrokerParts;
-use ottla_broker::faults::loaded::{LoadedTopics, Written};
+use ottla_broker::seed::loaded::{LoadedTopics, Written};
 use ottla_broker::seed::{GroupOffset, SeedWriter};
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::topic::{Overrides, get, log_config};
@@ -51,7 +51,7 @@ pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<Fille
 
 /// Empty on a broker that has no resets.
 pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<String, u64> {
-    if parts.faults.is_none() {
+    if parts.resets.is_none() {
         return SortedMap::new();
     }
     let folder = Arc::clone(folder);
@@ -139,7 +139,9 @@ async fn remember(
     plan: &Plan,
     written: SortedMap<String, Written>,
 ) {
-    let Some(faults) = &parts.faults else { return };
+    if parts.resets.is_none() {
+        return;
+    }
     let mut loaded = plan.spared.clone();
     if let Ok(survey) = writer.survey(written.keys().cloned().collect(), false).await {
         let default = parts.config.current().get(keys::NUM_PARTITIONS);
@@ -152,7 +154,7 @@ async fn remember(
             loaded.extend(topic.map(|topic| (name, Arc::new(topic))));
         }
     }
-    *faults.loaded.lock() = loaded;
+    *parts.seeded.loaded.lock() = loaded;
 }
 
 fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {

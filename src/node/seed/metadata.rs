@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use ottla_broker::BrokerParts;
-use ottla_broker::faults::actions::TOPICS_PER_DELETION;
+use ottla_broker::reset::topics::TOPICS_PER_DELETION;
 use ottla_broker::seed::{is_internal, is_loading};
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::seed::SUSPENDED_RETENTION;

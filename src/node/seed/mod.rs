@@ -22,8 +22,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_broker::BrokerParts;
-use ottla_broker::faults::actions::ResetKind;
-use ottla_broker::faults::apis::is_client_id_of_nodes;
+use ottla_broker::client_ids::is_client_id_of_nodes;
+use ottla_broker::reset::ResetKind;
 use ottla_broker::seed::{PendingReset, Seed};
 use ottla_broker::steps::applied;
 use ottla_config::{Config, keys, seed};

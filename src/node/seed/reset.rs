@@ -1,13 +1,15 @@
 //! The reset of a seeded cluster, which runs on its active controller.
 //!
-//! It loads only the topics that may have changed; `faults::loaded` has the rules.
+//! It loads only the topics that may have changed; `seed::loaded` has the rules.
 
 use std::sync::{Arc, Weak};
 
 use ottla_broker::BrokerParts;
-use ottla_broker::faults::actions::{ResetKind, TOPICS_PER_CREATION};
-use ottla_broker::faults::loaded::LoadedTopics;
+use ottla_broker::on_demand::ActionError;
+use ottla_broker::reset::ResetKind;
+use ottla_broker::reset::topics::TOPICS_PER_CREATION;
 use ottla_broker::seed::SeedWriter;
+use ottla_broker::seed::loaded::LoadedTopics;
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
 use ottla_config::seed::RESETTING;
@@ -22,13 +24,12 @@ use tracing::{info, warn};
 
 use super::fill::{self, Plan};
 use super::{NodeSeed, fingerprint, memory, metadata, on_thread};
-use crate::faults::FaultError;
 
 /// Also in the log, since the caller may have stopped waiting.
-fn failed(reason: String) -> FaultError {
+fn failed(reason: String) -> ActionError {
     let text = format!("The seed cannot be loaded: {reason}.");
     warn!("{text}");
-    FaultError::Conflict(text)
+    ActionError::Conflict(text)
 }
 
 /// The folder at the last reset.
@@ -60,7 +61,7 @@ impl NodeSeed {
         &self,
         parts: &Arc<BrokerParts>,
         kind: ResetKind,
-    ) -> Result<(), FaultError> {
+    ) -> Result<(), ActionError> {
         let mut last_read = self.resetting.lock().await;
         kind.check(parts).await?;
         let config = parts.config.current();
@@ -114,7 +115,7 @@ impl NodeSeed {
 /// Spares, for now, the topics for which the folder has the same as at their load.
 async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> Plan {
     let sources = fill::sources(parts, folder).await;
-    let mut spared = parts.faults.as_ref().map(|it| it.loaded.lock().clone()).unwrap_or_default();
+    let mut spared = parts.seeded.loaded.lock().clone();
     spared.retain(|name, topic| sources.get(name).is_some_and(|source| topic.is_from(*source)));
     // Names such as `a.b` and `a_b` can only be created together.
     let mut namesakes = SortedMap::<String, usize>::new();
@@ -135,7 +136,7 @@ async fn clear(
     kind: ResetKind,
     topics: &[TopicAtStart],
     spared: &mut LoadedTopics,
-) -> Result<(), FaultError> {
+) -> Result<(), ActionError> {
     retain_unchanged(parts, kind, spared).await;
     loop {
         let names: SortedSet<_> = spared.keys().cloned().collect();

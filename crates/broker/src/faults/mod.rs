@@ -5,12 +5,9 @@
 
 pub mod actions;
 pub mod apis;
-pub mod emptied;
 mod handle;
 pub mod json;
-pub mod loaded;
 pub mod names;
-pub mod readers;
 pub mod recent;
 pub mod rule;
 pub mod rule_set;
@@ -19,9 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_config::{Config, keys};
-use ottla_system::sys::hash::HashMap;
 use ottla_system::sys::watch;
-use ottla_types::{Offset, TopicId};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -38,12 +33,6 @@ pub use self::rule_set::RuleStatus;
 pub struct FaultState {
     rules: Mutex<RuleSet>,
     is_armed: AtomicBool,
-    emptied: Mutex<emptied::Emptied>,
-    /// Where the records of the last load of a seed end, by topic and partition.
-    pub(crate) seed_ends: Mutex<HashMap<(TopicId, i32), Offset>>,
-    /// The topics that this node has loaded from a seed, and that a reset may spare.
-    pub loaded: Mutex<loaded::LoadedTopics>,
-    read_topics: Mutex<readers::ReadTopics>,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -63,16 +52,7 @@ impl FaultState {
                 false => warn!("{line}"),
             }
             let stopping = watch::Sender::new(false);
-            Arc::new(Self {
-                rules: Mutex::default(),
-                is_armed: false.into(),
-                emptied: Mutex::default(),
-                seed_ends: Mutex::default(),
-                loaded: Mutex::default(),
-                read_topics: Mutex::default(),
-                recent,
-                stopping,
-            })
+            Arc::new(Self { rules: Mutex::default(), is_armed: false.into(), recent, stopping })
         })
     }
 

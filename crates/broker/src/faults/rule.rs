@@ -8,6 +8,7 @@ use ottla_types::Sort as _;
 
 use super::apis::{self, GROUP, PARTITION, TOPIC, TRANSACTIONAL_ID};
 use super::names::{self, ALL_APIS};
+use crate::client_ids::is_client_id_of_nodes;
 
 /// Maximum delay of a response: Kafka's default of `connections.max.idle.ms`.
 const MAX_DELAY: Duration = Duration::from_secs(600);
@@ -217,7 +218,7 @@ impl Rule {
         if names.into_iter().flatten().any(|name| name.len() > MAX_NAME_BYTES) {
             return Err(format!("A name in a rule can have at most {MAX_NAME_BYTES} bytes."));
         }
-        match self.client_id.as_deref().filter(|id| apis::is_client_id_of_nodes(id)) {
+        match self.client_id.as_deref().filter(|id| is_client_id_of_nodes(id)) {
             Some(id) => Err(format!("{id:?} is a client id of nodes, to which no rule applies.")),
             None => Ok(()),
         }

@@ -1,6 +1,6 @@
 //! DescribeCluster: the id of the cluster and its brokers or controllers (KIP-700).
 
-use ottla_broker::faults::actions::{RESET_TAG, respond_to_reset};
+use ottla_broker::reset::keep_topics::{RESET_TAG, respond_to_reset};
 use ottla_broker::seed;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_protocol::apis::ListenerKind;

@@ -22,13 +22,13 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::client_ids::is_client_id_of_nodes;
 use ottla_broker::events::Event;
 use ottla_broker::faults::FaultState;
-use ottla_broker::faults::apis::is_client_id_of_nodes;
-use ottla_broker::faults::readers::note_request;
 use ottla_broker::faults::recent::Summary;
 use ottla_broker::faults::rule::{Effect, Part};
 use ottla_broker::faults::rule_set::{Candidate, Hit};
+use ottla_broker::reset::readers::note_request;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_network::{PendingReply, Reply};
 use ottla_protocol::apis::{Api, ListenerKind};

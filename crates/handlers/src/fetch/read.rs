@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use ottla_broker::error_code::{missing_error, partition_error};
 use ottla_broker::events::Event;
-use ottla_broker::faults::emptied::{GAP_BATCH_FROM, gap_end};
 use ottla_broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
 };
 use ottla_broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
+use ottla_broker::reset::emptied::{GAP_BATCH_FROM, gap_end};
 use ottla_partition::waiters::Isolation;
 use ottla_partition::{Limits, LogOffsetSnapshot, Partition, PartitionError, Position, Readable};
 use ottla_protocol::ErrorCode;

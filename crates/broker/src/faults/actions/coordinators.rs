@@ -3,21 +3,19 @@
 use std::sync::Arc;
 
 use ottla_coordinator::group::command::{ExpireMembers, List, ListMembers, Rebalance};
-use ottla_coordinator::group::share::ListSharePartitions;
 use ottla_coordinator::transaction::command as transaction;
 use ottla_coordinator::transaction::command::{Describe, Filter, TimeOut};
 use ottla_coordinator::transaction::state::NO_TIMEOUT;
-use ottla_coordinator::{Coordinator, ShardMachine, shard_of};
-use ottla_groups::share::sessions::{FINAL_EPOCH, SessionKey};
 use ottla_groups::{Expiry, MemberIdentity, Quoted};
-use ottla_metadata::replicated::TypedCommand;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::requests::ShareAcknowledge;
-use ottla_system::sys::clock::{sleep, within};
+use ottla_system::sys::clock::sleep;
 use tracing::info;
 
-use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
+use super::{FaultError, catch_up, choices};
 use crate::BrokerParts;
+use crate::on_demand::{
+    ActionError, RETRY_DELAY, coordinator_error, end_share_sessions, in_time, submit,
+};
 
 const NO_COORDINATOR: &str = "the coordinator has no leader or too few replicas in sync";
 
@@ -61,34 +59,6 @@ pub async fn expire_member(
     .await
 }
 
-/// Releases the records of members of a share group, as the end of their connections does. The leaders
-/// of partitions hold the locks, and hear nothing from the coordinator.
-pub(super) async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]) {
-    let list = ListSharePartitions { group: group.into() };
-    if !matches!(submit(parts, &parts.groups, group, list).await, Ok(Some(Ok(_)))) {
-        return;
-    }
-    for member in members {
-        let key = SessionKey { group_id: group.into(), member_id: member.as_str().into() };
-        parts.shares.close_session(&key);
-    }
-    let image = Arc::clone(&parts.image.borrow());
-    for broker in image.brokers.values().filter(|it| it.id != parts.node_id && !it.fenced) {
-        for member in members {
-            let request = ShareAcknowledge {
-                group_id: Some(group.into()),
-                member_id: Some(member.as_str().into()),
-                share_session_epoch: FINAL_EPOCH,
-                ..Default::default()
-            };
-            let response = parts.other_brokers.call(&image, broker.id, &request);
-            if within(PEER_TIMEOUT, response).await.flatten().is_none() {
-                break;
-            }
-        }
-    }
-}
-
 /// Aborts the open transaction and fences its producer. Returns when the markers are written.
 pub async fn time_out_transaction(
     parts: &Arc<BrokerParts>,
@@ -111,7 +81,7 @@ pub async fn time_out_transaction(
         loop {
             let now = match submit(parts, coordinator, id, Describe(id.into())).await {
                 // The action must not be repeated there.
-                Err(FaultError::OtherNode { .. }) => return Err(coordinator_moved()),
+                Err(ActionError::OtherNode { .. }) => return Err(coordinator_moved()),
                 now => now?.flatten(),
             };
             if !now.is_some_and(|it| it.state.is_prepared() && it.producer() == fenced) {
@@ -121,30 +91,6 @@ pub async fn time_out_transaction(
         }
     })
     .await
-}
-
-/// Submits a command to the shard of `key`, as soon as that has a leader and is loaded. `None` if
-/// the coordinator's topic does not exist yet.
-async fn submit<M: ShardMachine, C: TypedCommand<M> + Clone>(
-    parts: &BrokerParts,
-    coordinator: &Coordinator<M>,
-    key: &str,
-    command: C,
-) -> Result<Option<C::Answer>, FaultError> {
-    loop {
-        let image = Arc::clone(&parts.image.borrow());
-        let Some(topic) = image.topic(M::TOPIC) else { return Ok(None) };
-        let shard = shard_of(key, topic.partitions.len()).unwrap_or_default();
-        if let Some(node) = parts.other_brokers.other_leader(&image, M::TOPIC, shard) {
-            return Err(FaultError::other_node(node, "the coordinator"));
-        }
-        match coordinator.submit(&image, key, command.clone()).await {
-            Ok(answer) => return Ok(Some(answer)),
-            Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress) => {}
-            Err(error) => return Err(failed(error)),
-        }
-        sleep(RETRY_DELAY).await;
-    }
 }
 
 /// False, after a pause, if another attempt may succeed or find a better error.
@@ -160,12 +106,8 @@ async fn succeeded(error: Option<ErrorCode>) -> Result<bool, FaultError> {
             sleep(RETRY_DELAY).await;
             Ok(false)
         }
-        Some(error) => Err(failed(error)),
+        Some(error) => Err(coordinator_error(error).into()),
     }
-}
-
-fn failed(error: ErrorCode) -> FaultError {
-    FaultError::Unavailable(format!("The coordinator answers {error}."))
 }
 
 /// The members of a group that has some.

@@ -1,4 +1,4 @@
-//! Retention, compaction and deletion on demand, for the replicas on this node.
+//! Retention and compaction on demand, for the replicas on this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,16 @@ use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::tasks::blocking;
-use ottla_types::{Offset, Sort as _, SortedSet, TopicPartition};
+use ottla_types::{Sort as _, TopicPartition};
 use serde::Serialize;
 
-use super::topics::{find_topic, is_internal, survives_reset};
-use super::{FaultError, PEER_TIMEOUT, catch_up, in_time};
+use super::topics::find_topic;
+use super::{FaultError, catch_up};
 use crate::BrokerParts;
+use crate::on_demand::{ActionError, PEER_TIMEOUT, in_time};
 use crate::other_replicas::OtherReplicas;
-use crate::steps::{StepError, StepResult, committed};
+use crate::reset::topics::is_internal;
+use crate::steps::committed;
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
 const MIN_AGE: Duration = Duration::from_millis(2);
@@ -80,44 +82,6 @@ pub async fn run_compaction(
     .await
 }
 
-/// Empties the partitions that this node leads, and waits until their followers have done so.
-pub(super) async fn delete_all_records(
-    parts: &BrokerParts,
-    spared: &SortedSet<String>,
-) -> StepResult {
-    let config = parts.config.current();
-    let mut led = parts.partitions.online();
-    led.retain(|replica| {
-        let topic = &replica.name().topic;
-        let stays =
-            is_internal(topic) || survives_reset(&config, topic) || spared.contains(&**topic);
-        replica.is_leader() && !stays
-    });
-    within(PEER_TIMEOUT, committed(&led)).await.ok_or(StepError::Retry)?;
-    let names: Vec<_> = led.iter().map(|replica| replica.name().clone()).collect();
-    let empty = move |store: &LogStore| names.iter().try_for_each(|name| store.empty_now(name));
-    // A log that was deleted or went offline meanwhile is not listed again.
-    on_disk(parts, empty).await.map_err(|_| StepError::Retry)?;
-    for replica in led {
-        let start = replica.offsets().log_start;
-        // The followers of a new topic may not have fetched yet.
-        if start > Offset::ZERO {
-            replica.deleted(start).await.map_err(|_| StepError::Retry)?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) async fn on_disk(
-    parts: &BrokerParts,
-    work: impl FnOnce(&LogStore) -> Result<(), String> + Send + 'static,
-) -> StepResult {
-    let store = Arc::clone(&parts.log_store);
-    let done = blocking(move || work(&store)).await.map_err(|_| StepError::Retry)?;
-    let node = parts.node_id;
-    done.map_err(|reason| StepError::Failed(format!("It failed on node {node}: {reason}.")))
-}
-
 type Work = Box<dyn Fn(&LogStore, &TopicPartition) -> Result<(), String> + Send>;
 
 async fn maintain(
@@ -160,7 +124,9 @@ async fn maintain(
     let led: Vec<_> = led.collect();
     let mut leaders = named.iter().flat_map(|it| &it.partitions).filter_map(|it| it.leader);
     match leaders.find(|leader| *leader != parts.node_id) {
-        Some(node) if led.is_empty() => Err(FaultError::other_node(node, "a leader of the topic")),
+        Some(node) if led.is_empty() => {
+            Err(ActionError::OtherNode { node, role: "a leader of the topic" }.into())
+        }
         _ => Ok(led),
     }
 }

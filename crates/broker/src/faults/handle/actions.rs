@@ -6,9 +6,8 @@ use tracing::info;
 
 use super::Faults;
 use crate::BrokerParts;
-
-use crate::faults::actions::ResetKind;
 use crate::faults::{FaultError, PartitionOffsets, actions};
+use crate::reset::ResetKind;
 
 /// Actions. Each returns when the next request of a client sees its effect, and fails if there is
 /// nothing to act on. They need a Tokio runtime with timers.
@@ -106,15 +105,15 @@ impl Faults {
         self.broker.upgrade().ok_or_else(stopped)
     }
 
-    async fn run<T>(
+    async fn run<T, E: Into<FaultError>>(
         &self,
-        action: impl Future<Output = Result<T, FaultError>>,
+        action: impl Future<Output = Result<T, E>>,
     ) -> Result<T, FaultError> {
         let mut stopping = self.state.stopping.subscribe();
         tokio::select! {
             biased;
             () = async { drop(stopping.wait_for(|stopping| *stopping).await) } => Err(stopped()),
-            result = action => result,
+            result = action => result.map_err(Into::into),
         }
     }
 }

@@ -17,10 +17,10 @@ use tokio::task::JoinSet;
 use tracing::info;
 
 use super::topics::restore_topics_at_start;
-use super::{FaultError, TIMEOUT, applied, in_time, leftovers, logs};
+use super::{emptied, leftovers, logs, readers};
 use crate::BrokerParts;
-use crate::faults::{emptied, readers};
-use crate::steps::{self, StepError, StepResult, keeps_leaders};
+use crate::on_demand::{ActionError, TIMEOUT, in_time};
+use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
 
 /// The tagged field of DescribeCluster with an `Order` or its `StepResult` as JSON.
 pub const RESET_TAG: u32 = 10_010;
@@ -53,11 +53,11 @@ struct Order {
 
 /// Deletes all records but those of `spared`, open transactions, and groups without connected members.
 /// Creates those of `topics` that are missing.
-pub async fn reset_keeping_topics(
+pub(super) async fn reset_keeping_topics(
     parts: &Arc<BrokerParts>,
     topics: &[TopicAtStart],
     spared: &SortedSet<String>,
-) -> Result<(), FaultError> {
+) -> Result<(), ActionError> {
     let cause =
         "a broker does not respond, or a partition has no leader or too few replicas in sync";
     // Steps wait for replication, so they must not share connections with other requests.
@@ -69,7 +69,7 @@ pub async fn reset_keeping_topics(
             match all_steps(parts, &clients, spared).await {
                 Ok(()) => break,
                 Err(StepError::Retry) => sleep(RESTART_DELAY).await,
-                Err(StepError::Failed(reason)) => return Err(FaultError::Conflict(reason)),
+                Err(StepError::Failed(reason)) => return Err(ActionError::Conflict(reason)),
             }
         }
         info!("Emptied all topics on demand");
@@ -124,7 +124,7 @@ pub async fn respond_to_reset(
     order: &RawTaggedField,
 ) -> Option<RawTaggedField> {
     let order = serde_json::from_slice(&order.data).ok()?;
-    let mut stopping = parts.faults.as_ref()?.stopping.subscribe();
+    let mut stopping = parts.resets.as_ref()?.stopping.subscribe();
     let result = tokio::select! {
         biased;
         () = async { drop(stopping.wait_for(|stopping| *stopping).await) } => None,

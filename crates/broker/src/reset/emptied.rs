@@ -26,28 +26,28 @@ pub(super) struct Emptied {
 }
 
 pub(super) fn begin(parts: &BrokerParts, timeout: Duration) {
-    if let Some(faults) = &parts.faults {
-        faults.emptied.lock().in_progress_until = parts.clock.monotonic() + timeout;
+    if let Some(resets) = &parts.resets {
+        resets.emptied.lock().in_progress_until = parts.clock.monotonic() + timeout;
     }
 }
 
 /// Replaces what is known of the previous reset.
 pub(super) fn finish(parts: &BrokerParts) {
-    let Some(faults) = &parts.faults else { return };
+    let Some(resets) = &parts.resets else { return };
     let replicas = parts.partitions.online();
     let ends =
         replicas.iter().filter_map(|it| Some((key(parts, it)?, it.offsets().log_start))).collect();
-    *faults.emptied.lock() = Emptied { ends, in_progress_until: Duration::ZERO };
+    *resets.emptied.lock() = Emptied { ends, in_progress_until: Duration::ZERO };
 }
 
 /// Where a consumer goes on, if a reset has deleted `offset`. `None` once more has been deleted in
 /// another way: a test that does so wants the error.
 #[cold]
 pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Option<Offset> {
-    let faults = parts.faults.as_ref()?;
+    let resets = parts.resets.as_ref()?;
     let key = key(parts, partition)?;
     let start = partition.offsets().log_start;
-    let emptied = faults.emptied.lock();
+    let emptied = resets.emptied.lock();
     let is_of_reset = parts.clock.monotonic() < emptied.in_progress_until
         || emptied.ends.get(&key) >= Some(&start);
     ((Offset::ZERO..start).contains(&offset) && is_of_reset).then_some(start)

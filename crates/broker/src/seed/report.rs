@@ -1,7 +1,4 @@
-//! Notes which topics the clients of a seeded broker read, and reports on topics for [`super::loaded`].
-//!
-//! A consumer needs no group, and keeps its position while it is paused or disconnected. So a topic
-//! counts as read from the first request that could give a position until it is emptied.
+//! Reports the state of topics on this broker, for [`super::loaded`].
 
 use std::sync::Arc;
 
@@ -9,64 +6,15 @@ use ottla_coordinator::group::command::{FetchOffsets, List};
 use ottla_groups::Kind;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_partition::Partition;
-use ottla_protocol::apis::Api;
-use ottla_system::sys::hash::HashMap;
-use ottla_types::{SortedMap, SortedSet, TopicId};
+use ottla_types::{SortedMap, SortedSet};
 
-use super::loaded::{Readers, Replica, TopicReport};
+use super::loaded::{Replica, TopicReport};
 use crate::BrokerParts;
+use crate::reset::readers::Readers;
 use crate::steps::StepResult;
 
-/// It has no more entries than the cluster has had topics and replicas at a time.
-#[derive(Debug, Default)]
-pub(super) struct ReadTopics {
-    requested: HashMap<TopicId, Readers>,
-    /// The bytes that each replica had sent to consumers when it was emptied. A fetch that has waited
-    /// since before then gets the new records without another request.
-    sent: HashMap<(TopicId, i32), u64>,
-}
-
-/// For each topic of a client's request.
-pub fn note_request(parts: &BrokerParts, api: Api, topic: Option<&str>) {
-    let readers = match api {
-        Api::Fetch | Api::ListOffsets | Api::OffsetFetch => Readers::Consumers,
-        Api::ShareFetch => Readers::ShareGroups,
-        _ => return,
-    };
-    let (Some(faults), Some(_), Some(name)) = (&parts.faults, parts.seed.get(), topic) else {
-        return;
-    };
-    let requested = &mut faults.read_topics.lock().requested;
-    // Under the lock, so that it has each topic that is noted and not deleted.
-    let image = parts.image.borrow();
-    let Some(topic) = image.topic(name) else { return };
-    let known = requested.entry(topic.id).or_default();
-    *known = readers.max(*known);
-    if requested.len() > image.topics.len() {
-        requested.retain(|id, _| image.topic_by_id(*id).is_some());
-    }
-}
-
-/// After all topics but `spared` were emptied: no position is past their new starts.
-pub(super) fn forget(parts: &BrokerParts, spared: &SortedSet<String>) {
-    let Some(faults) = &parts.faults else { return };
-    let image = Arc::clone(&parts.image.borrow());
-    let is_spared = |id| image.topic_by_id(id).is_some_and(|it| spared.contains(&*it.name));
-    let mut emptied = Vec::new();
-    for replica in parts.partitions.online() {
-        if let Some(topic) = image.topic(&replica.name().topic).filter(|it| !is_spared(it.id)) {
-            let sent = replica.figures().traffic.bytes_out;
-            emptied.push(((topic.id, replica.name().partition), sent));
-        }
-    }
-    let mut read = faults.read_topics.lock();
-    read.requested.retain(|id, _| is_spared(*id));
-    read.sent.retain(|(id, _), _| is_spared(*id));
-    read.sent.extend(emptied);
-}
-
 /// What this broker knows of these topics. `with_groups` also counts the commits of groups with members.
-pub(crate) async fn report(
+pub(super) async fn report(
     parts: &BrokerParts,
     topics: Vec<String>,
     with_groups: bool,
@@ -85,8 +33,8 @@ pub(crate) async fn report(
         }
     }
     // A broker without failures on demand refuses each reset.
-    let Some(faults) = &parts.faults else { return Ok(Vec::new()) };
-    let read = faults.read_topics.lock();
+    let Some(resets) = &parts.resets else { return Ok(Vec::new()) };
+    let read = resets.read_topics.lock();
     for (name, bytes) in sent {
         let key = image.topic(&name.topic).map(|it| (it.id, name.partition));
         if bytes != key.and_then(|key| read.sent.get(&key).copied()).unwrap_or(0)

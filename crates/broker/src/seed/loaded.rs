@@ -18,19 +18,11 @@ use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType, Settin
 use ottla_types::{BrokerId, Sort as _, SortedMap};
 use serde::{Deserialize, Serialize};
 
-use super::actions::ResetKind;
+use crate::reset::ResetKind;
+use crate::reset::readers::Readers;
 
 /// By name.
 pub type LoadedTopics = SortedMap<String, Arc<LoadedTopic>>;
-
-/// Who may have read a topic since its load. A later variant rules out more.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
-pub enum Readers {
-    #[default]
-    None,
-    Consumers,
-    ShareGroups,
-}
 
 /// Each write, deletion and compaction changes one of these.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]

@@ -19,9 +19,8 @@ use ottla_protocol::ErrorCode;
 use ottla_system::sys::clock::sleep;
 use ottla_types::TopicPartition;
 
-use super::RETRY_DELAY;
-use super::coordinators::end_share_sessions;
 use crate::ends::ends;
+use crate::on_demand::{RETRY_DELAY, end_share_sessions};
 use crate::steps::{StepError, StepResult};
 use crate::{Broadcast, BrokerParts};
 

@@ -1,0 +1,150 @@
+//! The full reset, which deletes all topics and creates the configured ones again.
+//!
+//! It runs on the active controller, and then waits until the other brokers show the change.
+
+use std::sync::Arc;
+
+use ottla_config::topics_at_start::TopicAtStart;
+use ottla_config::{Config, keys};
+use ottla_coordinator::GROUP_TOPIC;
+use ottla_coordinator::share::SHARE_STATE_TOPIC;
+use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_metadata::controller::{CreateTopic, CreateTopics, DeleteTopics, TopicRef};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::{ApiError, ErrorCode};
+use ottla_system::sys::clock::sleep;
+use ottla_system::sys::hash::HashSet;
+use ottla_system::sys::tasks::blocking;
+use ottla_tiering::record::METADATA_TOPIC as REMOTE_METADATA_TOPIC;
+use ottla_types::{Sort as _, SortedSet, TopicId};
+use tracing::info;
+
+use crate::BrokerParts;
+use crate::on_demand::{
+    ActionError, NO_QUORUM, RETRY_DELAY, check_active, check_retriable, everywhere, in_time,
+};
+
+/// Number of topics in one deletion; the controller limits the records of a command.
+pub const TOPICS_PER_DELETION: usize = 5000;
+/// The same for a creation, which has a record for each partition and setting.
+pub const TOPICS_PER_CREATION: usize =
+    ottla_metadata::controller::RehearseSeed::TOPICS_PER_CREATION;
+
+/// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
+const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
+
+pub fn is_internal(topic: &str) -> bool {
+    [GROUP_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
+}
+
+/// `[P]` True for the topics that describe something which a reset cannot reach.
+///
+/// | topic | why it stays |
+/// |---|---|
+/// | the registry's | serializers cache ids and do not register again, so each id must stay readable |
+/// | tiered storage's | it is the only list of the objects that the deleted topics have in the store |
+pub fn survives_reset(config: &Config, topic: &str) -> bool {
+    [DEFAULT_SCHEMAS_TOPIC, REMOTE_METADATA_TOPIC].contains(&topic)
+        || topic == config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)
+}
+
+/// Deletes all topics but those of `survives_reset` and `spared`, and creates `topics` again.
+///
+/// Groups, transactions and share state end with their internal topics, which the next client that
+/// needs them creates again. After a crash in between, the next start creates the missing topics.
+pub(super) async fn reset(
+    parts: &Arc<BrokerParts>,
+    topics: &[TopicAtStart],
+    spared: &SortedSet<String>,
+) -> Result<(), ActionError> {
+    in_time(NO_QUORUM, async {
+        let (mut deleted, mut created) = (HashSet::default(), HashSet::default());
+        // Repeated if a client has created one of the topics first, with other settings.
+        loop {
+            check_active(parts).await?;
+            match replace_topics(parts, topics, spared, &mut deleted, &mut created).await {
+                Ok(()) => break,
+                Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
+                Err(error) => check_retriable(&error).await?,
+            }
+        }
+        let is_visible = move |seen: &MetadataResponse| {
+            let ids = || seen.topics.iter().map(|topic| &topic.topic_id);
+            !ids().any(|id| deleted.contains(id))
+                && ids().filter(|id| created.contains(*id)).count() == created.len()
+        };
+        everywhere(parts, None, Arc::new(is_visible)).await;
+        // Otherwise thousands of resets would fill the disk within `file.delete.delay.ms`.
+        let store = Arc::clone(&parts.log_store);
+        drop(blocking(move || store.remove_deleted_now()));
+        info!("Reset to the topics at start, on demand");
+        Ok(())
+    })
+    .await
+}
+
+async fn replace_topics(
+    parts: &BrokerParts,
+    at_start: &[TopicAtStart],
+    spared: &SortedSet<String>,
+    deleted: &mut HashSet<TopicId>,
+    created: &mut HashSet<TopicId>,
+) -> Result<(), ApiError> {
+    let (config, image) = (parts.config.current(), parts.controller.image());
+    let mut old: Vec<_> = image.topics.values().collect();
+    let stays = |name: &str| survives_reset(&config, name) || spared.contains(name);
+    old.retain(|topic| !stays(&topic.name));
+    // Transactions end first, so that they write no markers to the new topics.
+    old.order_by_key(|topic| !is_internal(&topic.name));
+    deleted.extend(old.iter().map(|topic| topic.id));
+    created.clear();
+    for topics in old.chunks(TOPICS_PER_DELETION) {
+        let ids = topics.iter().map(|topic| TopicRef::Id(topic.id)).collect();
+        // The only error for a single topic is that it has been deleted already.
+        parts.controller.submit(DeleteTopics(ids)).await?;
+    }
+    let mut wanted: Vec<_> = at_start.iter().map(CreateTopic::from).collect();
+    wanted.retain(|topic| !stays(&topic.name) || image.topic(&topic.name).is_none());
+    create_topics(parts, wanted, created).await
+}
+
+/// Creates those of the topics at start that a test has deleted.
+pub(super) async fn restore_topics_at_start(
+    parts: &BrokerParts,
+    at_start: &[TopicAtStart],
+) -> Result<(), ActionError> {
+    loop {
+        check_active(parts).await?;
+        let image = parts.controller.image();
+        let mut wanted: Vec<_> = at_start.iter().map(CreateTopic::from).collect();
+        wanted.retain(|topic| image.topic(&topic.name).is_none());
+        match create_topics(parts, wanted, &mut HashSet::default()).await {
+            Ok(()) => return Ok(()),
+            Err(error) if error.code == ErrorCode::TopicAlreadyExists => sleep(RETRY_DELAY).await,
+            Err(error) => check_retriable(&error).await?,
+        }
+    }
+}
+
+async fn create_topics(
+    parts: &BrokerParts,
+    wanted: Vec<CreateTopic>,
+    created: &mut HashSet<TopicId>,
+) -> Result<(), ApiError> {
+    let mut results = Vec::new();
+    for topics in wanted.chunks(TOPICS_PER_CREATION) {
+        let command = CreateTopics { topics: topics.to_vec(), validate_only: false };
+        results.extend(parts.controller.submit(command).await?);
+    }
+    for result in results {
+        match result {
+            Ok(topic) => _ = created.insert(topic.id),
+            // The broker has started without it, too.
+            Err(error)
+                if error.code == ErrorCode::InvalidReplicationFactor
+                    && !parts.config.current().has_quorum_settings() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

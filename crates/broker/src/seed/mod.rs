@@ -1,0 +1,68 @@
+//! The broker's part in loading a seed folder.
+
+pub mod loaded;
+mod orders;
+mod report;
+mod writer;
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use ottla_config::Config;
+use ottla_config::seed::LOADING;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_system::sys::hash::HashMap;
+use ottla_types::{Offset, TopicId};
+use parking_lot::Mutex;
+
+pub use self::orders::{GroupOffset, TAG, respond};
+pub use self::writer::SeedWriter;
+use crate::BrokerParts;
+use crate::on_demand::ActionError;
+use crate::reset::{ResetKind, topics};
+
+/// What a node remembers of the last load of its seed. It stays empty unless resets are allowed.
+#[derive(Debug, Default)]
+pub struct SeedState {
+    /// The offset at which the seed's records end, by topic and partition.
+    ends: Mutex<HashMap<(TopicId, i32), Offset>>,
+    /// The topics that this node has loaded, and that a reset may not have to load again.
+    pub loaded: Mutex<loaded::LoadedTopics>,
+}
+
+pub type PendingReset<'a> = Pin<Box<dyn Future<Output = Result<(), ActionError>> + Send + 'a>>;
+
+/// The part of a node that knows the folder.
+pub trait Seed: fmt::Debug + Send + Sync {
+    /// True until the node serves clients.
+    fn is_waiting(&self) -> bool;
+
+    /// Resets the cluster, and loads the folder again.
+    fn reset<'a>(&'a self, parts: &'a Arc<BrokerParts>, kind: ResetKind) -> PendingReset<'a>;
+}
+
+/// True from the beginning of a load to its end, also after a kill.
+pub fn is_loading(image: &ClusterImage) -> bool {
+    has_mark(image, LOADING)
+}
+
+pub fn has_mark(image: &ClusterImage, key: &str) -> bool {
+    image.settings(&ConfigResource::all_brokers()).is_some_and(|it| it.contains_key(key))
+}
+
+/// The offset after the records that the last load or reset has written to a partition.
+pub fn end_of_seed(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    topic: &str,
+    partition: i32,
+) -> Option<Offset> {
+    let key = (image.topic(topic)?.id, partition);
+    parts.seeded.ends.lock().get(&key).copied()
+}
+
+/// True for the topics that a reset does not simply empty, and a seed therefore cannot have.
+pub fn is_internal(config: &Config, topic: &str) -> bool {
+    topics::is_internal(topic) || topics::survives_reset(config, topic)
+}

@@ -1,0 +1,194 @@
+//! Writes the records and offsets of a seed, on whichever broker they belong.
+//!
+//! One node reads the folder, and gives orders to the others. It is no producer: quotas, rules for
+//! failures, and a topic's limits for size and age would keep a copy from being exact.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_coordinator::group::command::{Commit, Identity, PartitionCommit};
+use ottla_partition::PartitionError;
+use ottla_protocol::{ErrorCode, RawTaggedField};
+use ottla_records::batch::batches;
+use ottla_records::validate::{FORMAT_2_FROM, ProducedBatch};
+use ottla_system::sys::clock::within;
+use ottla_system::sys::tasks::blocking;
+use ottla_types::{LeaderEpoch, Offset, TopicPartition};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::report;
+use crate::BrokerParts;
+use crate::error_code::partition_error;
+use crate::steps::{StepError, StepResult, applied, committed, keeps_leaders};
+
+/// The tagged field with an `Order` as a line of JSON and then its batches, or with its result.
+pub const TAG: u32 = 10_011;
+
+/// Of one order. It is long enough to sync gigabytes.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+/// A file system joins syncs that wait at the same time.
+const SYNC_THREADS: usize = 16;
+/// Of OffsetCommit.
+const COMMIT_VERSION: i16 = 9;
+
+/// A topic, a partition, an offset and its metadata. Earlier releases read a list of the first three.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct GroupOffset(
+    pub String,
+    pub i32,
+    pub i64,
+    #[serde(default, skip_serializing_if = "String::is_empty")] pub String,
+);
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(super) enum Step {
+    /// Changes nothing, so that a broker which serves clients refuses in time.
+    Begin,
+    /// To a topic and partition.
+    Append(String, i32),
+    /// A group, and topics with partitions and offsets.
+    Commit(String, Vec<GroupOffset>),
+    /// With the topics, partitions and offsets at which the seed ends.
+    Replicate(Vec<(String, i32, i64)>),
+    Sync,
+    /// Changes nothing; see [`report::report`].
+    Report {
+        topics: Vec<String>,
+        with_groups: bool,
+    },
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Order {
+    pub(super) step: Step,
+    /// The broker must know these metadata, or it could miss a topic or have an older one.
+    pub(super) metadata_offset: i64,
+}
+
+pub(super) fn failed(reason: impl ToString) -> StepError {
+    StepError::Failed(reason.to_string())
+}
+
+/// Carries out an order of another node. The caller checks that it has the right of brokers.
+pub async fn respond(parts: &BrokerParts, field: &RawTaggedField) -> Option<RawTaggedField> {
+    // Later orders belong to resets.
+    (parts.seed.get()?.is_waiting() || parts.resets.is_some()).then_some(())?;
+    let end = field.data.iter().position(|byte| *byte == b'\n')?;
+    let order = serde_json::from_slice(&field.data[..end]).ok()?;
+    let result = carry_out(parts, order, field.data.slice(end + 1..)).await;
+    Some(RawTaggedField { tag: TAG, data: serde_json::to_vec(&result).ok()?.into() })
+}
+
+/// Only an append and a report have a result. Earlier releases expect a number from the others.
+pub(super) async fn carry_out(
+    parts: &BrokerParts,
+    order: Order,
+    batches: Bytes,
+) -> StepResult<Value> {
+    let work = async {
+        applied(parts, Offset(order.metadata_offset)).await;
+        match order.step {
+            Step::Begin if parts.seed.get().is_some_and(|it| it.is_waiting()) => {}
+            Step::Begin => {
+                return Err(failed(format!("node {} serves clients already", parts.node_id)));
+            }
+            Step::Append(topic, partition) => {
+                return append(parts, &topic, partition, &batches).map(Value::from);
+            }
+            Step::Commit(group, offsets) => commit(parts, group.into(), offsets).await?,
+            Step::Replicate(ends) => replicate(parts, &ends).await?,
+            Step::Sync => sync(parts).await?,
+            Step::Report { topics, with_groups } => {
+                let report = report::report(parts, topics, with_groups).await?;
+                return serde_json::to_value(report).map_err(failed);
+            }
+        }
+        Ok(0.into())
+    };
+    within(TIMEOUT, Box::pin(work)).await.unwrap_or(Err(StepError::Retry))
+}
+
+fn append(parts: &BrokerParts, topic: &str, partition: i32, bytes: &Bytes) -> StepResult<i64> {
+    let log = parts.partitions.get(topic, partition).map_err(|_| StepError::Retry)?;
+    let mut first = None;
+    for batch in batches(bytes) {
+        let batch = bytes.slice_ref(batch.map_err(failed)?.bytes());
+        let batch = ProducedBatch::parse(&batch, FORMAT_2_FROM).map_err(failed)?;
+        let appended = log.append_copy(&batch).map_err(|error| of_partition(log.name(), &error))?;
+        first.get_or_insert(appended.info.first_offset);
+    }
+    Ok(first.unwrap_or_else(|| log.offsets().log_end).0)
+}
+
+fn of_partition(name: &TopicPartition, error: &PartitionError) -> StepError {
+    match partition_error(error) {
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::UnknownTopicOrPartition => StepError::Retry,
+        _ => failed(format!("{name}: {error}")),
+    }
+}
+
+async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<GroupOffset>) -> StepResult {
+    let image = Arc::clone(&parts.image.borrow());
+    let mut offsets = Vec::new();
+    for GroupOffset(topic, partition, offset, metadata) in all {
+        let topic = image.topic(&topic).ok_or(StepError::Retry)?;
+        offsets.push(PartitionCommit {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            partition,
+            offset: Offset(offset),
+            leader_epoch: LeaderEpoch::NONE,
+            metadata: metadata.into(),
+        });
+    }
+    let identity =
+        Identity { group: group.clone(), member: Arc::default(), instance: None, generation: -1 };
+    let command = Commit { identity, offsets, retention: None, version: COMMIT_VERSION };
+    let _ = parts.groups.loaded(&image, &group).await;
+    let errors = parts.groups.submit(&image, &group, command).await?.partitions;
+    let is_failure = |it: &ErrorCode| !matches!(it, ErrorCode::None | ErrorCode::UnknownMemberId);
+    errors
+        .into_iter()
+        .find(is_failure)
+        .map_or(Ok(()), |it| Err(failed(format!("group {group:?}: {it:?}"))))
+}
+
+async fn replicate(parts: &BrokerParts, ends: &[(String, i32, i64)]) -> StepResult {
+    let before = Arc::clone(&parts.image.borrow());
+    if parts.resets.is_some() {
+        let by_id = ends.iter().filter_map(|(topic, index, end)| {
+            Some(((before.topic(topic)?.id, *index), Offset(*end)))
+        });
+        *parts.seeded.ends.lock() = by_id.collect();
+    }
+    let mut images = parts.image.subscribe();
+    let mut led = parts.partitions.online();
+    led.retain(|replica| replica.is_leader());
+    tokio::select! {
+        biased;
+        () = committed(&led) => Ok(()),
+        () = async { drop(images.wait_for(|now| !keeps_leaders(&before, now)).await) } => Err(StepError::Retry),
+    }
+}
+
+async fn sync(parts: &BrokerParts) -> StepResult {
+    let mut written = parts.partitions.online();
+    written.retain(|replica| replica.offsets().log_end > replica.offsets().log_start);
+    let mut threads = Vec::new();
+    for share in written.chunks(written.len().div_ceil(SYNC_THREADS).max(1)) {
+        let share = share.to_vec();
+        threads.push(blocking(move || {
+            share
+                .iter()
+                .try_for_each(|it| it.sync_now().map_err(|error| of_partition(it.name(), &error)))
+        }));
+    }
+    for thread in threads {
+        thread.await.map_err(failed)??;
+    }
+    Ok(())
+}

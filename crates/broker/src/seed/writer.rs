@@ -1,0 +1,106 @@
+//! Sends the orders of the loading node to the brokers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_coordinator::{GROUP_TOPIC, shard_of};
+use ottla_metadata::cluster::ClusterImage;
+use ottla_network::client::NodeClients;
+use ottla_protocol::RawTaggedField;
+use ottla_types::{BrokerId, SortedMap, TopicPartition};
+use serde_json::Value;
+
+use super::loaded::Survey;
+use super::orders::{GroupOffset, Order, Step, TAG, TIMEOUT, carry_out, failed};
+use crate::BrokerParts;
+use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
+
+/// One attempt to write. After [`StepError::Retry`] nobody knows what is stored, so all begins again.
+pub struct SeedWriter<'p> {
+    parts: &'p BrokerParts,
+    pub image: Arc<ClusterImage>,
+    clients: NodeClients,
+}
+
+impl<'p> SeedWriter<'p> {
+    /// For the topics that exist now.
+    pub async fn new(parts: &'p BrokerParts) -> Self {
+        let image = parts.controller.image();
+        applied(parts, image.offset).await;
+        let transport = Arc::clone(parts.other_brokers.transport());
+        let clients = NodeClients::new(transport, format!("broker-{}", parts.node_id), TIMEOUT);
+        Self { parts, image, clients }
+    }
+
+    /// Fails unless all brokers hold their clients back.
+    pub async fn begin(&self) -> StepResult {
+        self.everywhere(Step::Begin).await
+    }
+
+    /// Returns the offset of the first record, or without batches the end of the log.
+    pub async fn append(&self, name: &TopicPartition, batches: Bytes) -> StepResult<i64> {
+        let step = Step::Append(name.topic.to_string(), name.partition);
+        let first = self.send(self.leader(&name.topic, name.partition)?, step, batches).await?;
+        serde_json::from_value(first).map_err(failed)
+    }
+
+    /// A group with members keeps its offsets.
+    pub async fn commit(&self, group: &str, offsets: Vec<GroupOffset>) -> StepResult {
+        let shards = self.image.topic(GROUP_TOPIC).map_or(0, |it| it.partitions.len());
+        let leader = self.leader(GROUP_TOPIC, shard_of(group, shards).ok_or(StepError::Retry)?)?;
+        self.send(leader, Step::Commit(group.to_owned(), offsets), Bytes::new()).await.map(drop)
+    }
+
+    /// Waits until consumers can read all that was appended, and it is on each replica's disk.
+    pub async fn finish(&self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
+        let ends = ends.iter().map(|(name, end)| (name.topic.to_string(), name.partition, *end));
+        self.everywhere(Step::Replicate(ends.collect())).await?;
+        self.everywhere(Step::Sync).await?;
+        // A new leader can lack what its predecessor had not committed.
+        keeps_leaders(&self.image, &self.parts.controller.image())
+            .then_some(())
+            .ok_or(StepError::Retry)
+    }
+
+    /// The state of these topics on all brokers. `with_groups` also asks where live groups have commits.
+    pub async fn survey(&self, topics: Vec<String>, with_groups: bool) -> StepResult<Survey> {
+        let step = Step::Report { topics, with_groups };
+        let mut reports = Vec::new();
+        for broker in self.brokers() {
+            let report = self.send(broker, step.clone(), Bytes::new()).await?;
+            reports.extend(serde_json::from_value::<Vec<_>>(report).map_err(failed)?);
+        }
+        let survey = Survey::new(self.parts.controller.image(), reports);
+        survey.has_brokers_of(&self.image).then_some(survey).ok_or(StepError::Retry)
+    }
+
+    fn brokers(&self) -> Vec<BrokerId> {
+        self.image.unfenced_brokers().map(|it| it.id).collect()
+    }
+
+    fn leader(&self, topic: &str, partition: i32) -> StepResult<BrokerId> {
+        self.image.partition(topic, partition).and_then(|it| it.leader).ok_or(StepError::Retry)
+    }
+
+    async fn everywhere(&self, step: Step) -> StepResult {
+        for broker in self.brokers() {
+            self.send(broker, step.clone(), Bytes::new()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, broker: BrokerId, step: Step, batches: Bytes) -> StepResult<Value> {
+        let order = Order { step, metadata_offset: self.image.offset.0 };
+        if broker == self.parts.node_id {
+            return carry_out(self.parts, order, batches).await;
+        }
+        let line = serde_json::to_vec(&order).map_err(failed)?;
+        let field = RawTaggedField { tag: TAG, data: [&line[..], b"\n", &batches].concat().into() };
+        let result = steps::call(self.parts, &self.clients, broker, field).await?;
+        result.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
+            Err(failed(format!(
+                "node {broker} refuses it; all brokers need the same ottla.seed.dir"
+            )))
+        })
+    }
+}
