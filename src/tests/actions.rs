@@ -249,7 +249,7 @@ pub fn consumer_heartbeat(member_epoch: i32) -> requests::ConsumerGroupHeartbeat
 }
 
 async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
-    Ok(ResetKind::Whole.run(parts, parts.config.current().topics_at_start()).await?)
+    Ok(ResetKind::Full.run(parts, parts.config.current().topics_at_start()).await?)
 }
 
 pub async fn reset_keeping_topics(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {

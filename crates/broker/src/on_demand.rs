@@ -82,7 +82,7 @@ pub(crate) type IsVisible = Arc<dyn Fn(&MetadataResponse) -> bool + Send + Sync>
 
 /// Waits until this node has applied the change, and the metadata of all other brokers show it: those
 /// of one topic, or of all. A broker that does not respond is not waited for.
-pub(crate) async fn everywhere(
+pub(crate) async fn wait_until_visible(
     parts: &Arc<BrokerParts>,
     topic: Option<&str>,
     is_visible: IsVisible,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::BrokerParts;
-use ottla_broker::seed::loaded::{LoadedTopics, Written};
+use ottla_broker::seed::loaded::{LoadedTopics, WrittenRecords};
 use ottla_broker::seed::{GroupOffset, SeedWriter};
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::topic::{Overrides, get, log_config};
@@ -19,19 +19,19 @@ use super::{metadata, on_thread, schemas};
 /// With the delay, they outlast the session of a broker that has died.
 pub const ATTEMPTS: usize = 40;
 pub const RETRY_DELAY: Duration = Duration::from_millis(500);
-pub const UNSTABLE: &str =
+pub const UNSTABLE_CLUSTER: &str =
     "a broker does not respond, or a partition has no leader or too few replicas in sync";
 
 /// So many chunks can wait between the thread that reads and the task that writes.
 const QUEUED_CHUNKS: usize = 4;
 
-pub struct Filled {
+pub struct LoadSummary {
     pub summary: String,
     pub warnings: Vec<String>,
 }
 
 /// What a load can leave out, and what it must know so that the next one can.
-pub struct Plan {
+pub struct LoadPlan {
     /// These have their records, and lack only the offsets of their groups.
     pub spared: LoadedTopics,
     /// See [`Folder::sources`].
@@ -43,9 +43,10 @@ pub struct Plan {
 }
 
 /// The first load.
-pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<Filled> {
+pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<LoadSummary> {
     let sources = sources(parts, folder).await;
-    let plan = Plan { spared: LoadedTopics::new(), sources, are_new: true, writes_schemas: true };
+    let plan =
+        LoadPlan { spared: LoadedTopics::new(), sources, are_new: true, writes_schemas: true };
     fill_as_planned(parts, folder, &plan).await
 }
 
@@ -62,8 +63,8 @@ pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<Str
 pub async fn fill_as_planned(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
-    plan: &Plan,
-) -> StepResult<Filled> {
+    plan: &LoadPlan,
+) -> StepResult<LoadSummary> {
     metadata::create(parts, folder, metadata::offsets_topic(folder, parts).as_slice()).await?;
     let writer = SeedWriter::new(parts).await;
     let config = parts.config.current();
@@ -71,7 +72,7 @@ pub async fn fill_as_planned(
     let targets = names.map(|name| Some((name.clone(), target(&writer.image, &config, name)?)));
     let targets: SortedMap<_, _> = targets.collect::<Option<_>>().ok_or(StepError::Retry)?;
     let mut written =
-        SortedMap::from_iter(targets.keys().map(|it| (it.clone(), Written::default())));
+        SortedMap::from_iter(targets.keys().map(|it| (it.clone(), WrittenRecords::default())));
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let now = parts.clock.wall();
     let source = Arc::clone(folder);
@@ -90,7 +91,7 @@ pub async fn fill_as_planned(
         let Some(topic) = written.get_mut(&*name.topic) else { continue };
         topic.add(name.partition, first, records);
         // A record without a timestamp has got `now`, and must be as young after each reset.
-        topic.is_unique |= newest >= Some(now);
+        topic.is_unrepeatable |= newest >= Some(now);
         let commit = |(group, read)| (group, name.partition, first + read);
         topic.commits.extend(groups.into_iter().map(commit));
         total += records as usize;
@@ -102,15 +103,15 @@ pub async fn fill_as_planned(
     let spared = plan.spared.iter().map(|(name, topic)| (name, &topic.written));
     let groups = finish(&writer, folder, written.iter().chain(spared).collect()).await?;
     let summary = summary(written.len(), folder.subjects.registry.subject_count(), total, groups);
-    remember(parts, &writer, folder, plan, written).await;
-    Ok(Filled { summary, warnings })
+    remember_topics(parts, &writer, folder, plan, written).await;
+    Ok(LoadSummary { summary, warnings })
 }
 
 /// Commits the offsets of groups, and returns the number of groups when all is on disk.
 async fn finish(
     writer: &SeedWriter<'_>,
     folder: &Folder,
-    topics: Vec<(&String, &Written)>,
+    topics: Vec<(&String, &WrittenRecords)>,
 ) -> StepResult<usize> {
     let mut offsets = SortedMap::<&str, Vec<_>>::new();
     let mut ends = SortedMap::new();
@@ -132,25 +133,28 @@ async fn finish(
 }
 
 /// Notes how the load leaves its topics. If that fails, the next reset loads them again.
-async fn remember(
+async fn remember_topics(
     parts: &BrokerParts,
     writer: &SeedWriter<'_>,
     folder: &Folder,
-    plan: &Plan,
-    written: SortedMap<String, Written>,
+    plan: &LoadPlan,
+    written: SortedMap<String, WrittenRecords>,
 ) {
     if parts.resets.is_none() {
         return;
     }
     let mut loaded = plan.spared.clone();
-    if let Ok(survey) = writer.survey(written.keys().cloned().collect(), false).await {
+    if let Ok(cluster_report) =
+        writer.cluster_report(written.keys().cloned().collect(), false).await
+    {
         let default = parts.config.current().get(keys::NUM_PARTITIONS);
         for (name, written) in written {
             let Some(source) = plan.sources.get(&name) else { continue };
-            let line = &folder.topics[&name].definition;
-            let partitions = if line.partitions > 0 { line.partitions } else { default };
+            let definition = &folder.topics[&name].definition;
+            let partitions =
+                if definition.partitions > 0 { definition.partitions } else { default };
             let created = plan.are_new.then_some(partitions);
-            let topic = survey.loaded(&writer.image, line, created, *source, written);
+            let topic = cluster_report.loaded(&writer.image, definition, created, *source, written);
             loaded.extend(topic.map(|topic| (name, Arc::new(topic))));
         }
     }
@@ -158,18 +162,19 @@ async fn remember(
 }
 
 fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {
-    let own = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-    target_for(&own, image.topic(name)?.partitions.len().try_into().ok()?, config)
+    let settings = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
+    target_for(&settings, image.topic(name)?.partitions.len().try_into().ok()?, config)
 }
 
 /// Also for a topic that does not exist yet.
-pub fn target_for(own: &Overrides, partitions: i32, config: &Config) -> Option<Target> {
-    let log = log_config(own, config);
+pub fn target_for(settings: &Overrides, partitions: i32, config: &Config) -> Option<Target> {
+    let log = log_config(settings, config);
     let largest = log.max_message_bytes.min(log.segment_bytes.try_into().unwrap_or(usize::MAX));
     Some(Target {
         partitions,
         is_compacted: log.cleanup_policy.compact,
         max_plain_bytes: if log.retention_bytes < 0 { largest } else { 0 },
-        has_append_time: get::<String>("message.timestamp.type", own, config)? == "LogAppendTime",
+        has_append_time: get::<String>("message.timestamp.type", settings, config)?
+            == "LogAppendTime",
     })
 }

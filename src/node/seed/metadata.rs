@@ -16,7 +16,7 @@ use ottla_coordinator::GROUP_TOPIC;
 use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_handlers::automatic_topic;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
-use ottla_metadata::controller::seed::{data_topics, stored};
+use ottla_metadata::controller::seed::{data_topics, stored_setting};
 use ottla_metadata::controller::{
     AlterSettings, Controller, DeleteTopics, IncrementalAlterConfigs, RehearseSeed, SettingChange,
     TopicRef,
@@ -32,7 +32,7 @@ use ottla_protocol::{ApiError, ErrorCode};
 use ottla_registry::TOPIC_CONFIGS;
 use ottla_system::sys::clock::within;
 
-use super::memory::{self, Changes};
+use super::marks::{self, Changes};
 use crate::node::StartError;
 
 /// How long a change waits to reach this node before it is sent again.
@@ -54,8 +54,9 @@ pub fn topics(folder: &Folder, config: &Config) -> Vec<TopicAtStart> {
     let all = folder.topics.values().map(|topic| {
         let mut new = topic.definition.clone();
         if topic.has_records() {
-            let own = new.settings.iter().find(|it| it.0 == "retention.ms");
-            let retention = own.map_or_else(|| retention_ms(config).to_string(), |it| it.1.clone());
+            let configured = new.settings.iter().find(|it| it.0 == "retention.ms");
+            let retention =
+                configured.map_or_else(|| retention_ms(config).to_string(), |it| it.1.clone());
             new.settings.push((SUSPENDED_RETENTION.to_owned(), retention));
         }
         new
@@ -124,14 +125,14 @@ pub async fn set_mark(parts: &BrokerParts, key: &'static str, is_set: bool) -> R
 }
 
 /// Ends a load: removes its mark, and remembers its folder in the same step.
-pub async fn remember(parts: &BrokerParts, print: &Fingerprint) -> Result<(), String> {
-    store(parts, &memory::end(&parts.controller.image(), print)).await
+pub async fn finish_load(parts: &BrokerParts, fingerprint: &Fingerprint) -> Result<(), String> {
+    store(parts, &marks::finish_load(&parts.controller.image(), fingerprint)).await
 }
 
 /// Changes the loader's settings of the cluster, all or none.
 pub async fn store(parts: &BrokerParts, changes: &Changes) -> Result<(), String> {
     let is_made = |image: &ClusterImage| {
-        changes.iter().all(|(key, value)| stored(image, key) == value.as_deref())
+        changes.iter().all(|(key, value)| stored_setting(image, key) == value.as_deref())
     };
     store_until(parts, changes, &is_made).await
 }

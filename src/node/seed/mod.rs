@@ -9,14 +9,14 @@
 //! The mark is in the cluster's metadata, so every broker sees that a load is running or was killed. The
 //! step that removes it also stores the folder's fingerprint, with which later starts compare theirs.
 
+mod decisions;
 mod fill;
-mod memory;
+mod marks;
 mod metadata;
 mod reload;
 mod reset;
 mod schemas;
 mod start;
-mod turn;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
@@ -44,11 +44,11 @@ use super::{StartError, gate};
 const STACK_BYTES: usize = 8 << 20;
 
 /// The seed of a node that starts, if it has one.
-pub struct Seeding(Option<Pending>);
+pub struct Seeding(Option<PendingLoad>);
 
-struct Pending {
+struct PendingLoad {
     folder: Arc<Folder>,
-    print: Fingerprint,
+    fingerprint: Fingerprint,
     seed: Arc<NodeSeed>,
     /// If it is dropped unused, the clients that wait are disconnected.
     opener: watch::Sender<bool>,
@@ -61,7 +61,7 @@ struct NodeSeed {
     /// It owns the broker's parts, which own this.
     started: OnceLock<Weak<Started>>,
     /// Two resets at once would load the records twice.
-    resetting: Mutex<Option<reset::LastRead>>,
+    resetting: Mutex<Option<reset::CachedFingerprint>>,
 }
 
 impl Seeding {
@@ -99,17 +99,17 @@ impl Seeding {
             resetting: Mutex::default(),
         });
         let folder = seed.read(config).await.map_err(start_error)?;
-        let print = fingerprint(&folder).await.map_err(start_error)?;
-        Ok(Self(Some(Pending { folder, print, seed, opener })))
+        let fingerprint = read_fingerprint(&folder).await.map_err(start_error)?;
+        Ok(Self(Some(PendingLoad { folder, fingerprint, seed, opener })))
     }
 
     /// Until the load has ended, only other brokers are served.
     pub fn hold_clients(&self, parts: &BrokerParts, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
-        let Some(Pending { seed, .. }) = &self.0 else { return inner };
+        let Some(PendingLoad { seed, .. }) = &self.0 else { return inner };
         parts.seed.get_or_init(|| Arc::clone(seed) as _);
         let is_open = seed.is_open.clone();
         Arc::new(move |connection, frame| {
-            if connection.listener.kind == ListenerKind::Controller || is_of_broker(&frame) {
+            if connection.listener.kind == ListenerKind::Controller || is_from_broker(&frame) {
                 return inner(connection, frame);
             }
             gate::pass_when_open(&inner, &is_open, connection, frame)
@@ -119,7 +119,7 @@ impl Seeding {
     /// Returns when clients are served, with the warnings that it has logged.
     pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
         let parts = &started.parts;
-        let Some(Pending { folder, print, seed, opener }) = self.0 else {
+        let Some(PendingLoad { folder, fingerprint, seed, opener }) = self.0 else {
             let config = parts.config.current();
             if config.node().is_broker && config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
                 metadata::set_mark(parts, seed::LOADING, false).await.map_err(start_error)?;
@@ -127,7 +127,7 @@ impl Seeding {
             return Ok(Vec::new());
         };
         seed.started.get_or_init(|| Arc::downgrade(started));
-        let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &print)).await;
+        let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &fingerprint)).await;
         let warnings = loaded.map_err(start_error)?;
         warnings.iter().for_each(|it| warn!("{it}"));
         let config = parts.config.current();
@@ -144,7 +144,7 @@ fn start_error(reason: String) -> StartError {
 }
 
 /// Not the health check and the like, which must wait as clients do.
-fn is_of_broker(frame: &[u8]) -> bool {
+fn is_from_broker(frame: &[u8]) -> bool {
     let id = gate::client_id(frame).filter(|id| id.starts_with(b"broker-"));
     id.and_then(|id| str::from_utf8(id).ok()).is_some_and(is_client_id_of_nodes)
 }
@@ -162,7 +162,7 @@ fn on_thread<T: Send + 'static>(
     async { thread.await.map_err(|error| error.to_string())? }
 }
 
-async fn fingerprint(folder: &Arc<Folder>) -> Result<Fingerprint, String> {
+async fn read_fingerprint(folder: &Arc<Folder>) -> Result<Fingerprint, String> {
     let folder = Arc::clone(folder);
     on_thread(move || folder.fingerprint()).await
 }
@@ -183,6 +183,6 @@ impl Seed for NodeSeed {
     }
 
     fn reset<'a>(&'a self, parts: &'a Arc<BrokerParts>, kind: ResetKind) -> PendingReset<'a> {
-        Box::pin(self.reload(parts, kind))
+        Box::pin(self.reset_to_folder(parts, kind))
     }
 }

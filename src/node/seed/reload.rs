@@ -13,15 +13,15 @@ use ottla_config::topic::log_config;
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_formats::folder::{Chunk, Folder};
 use ottla_metadata::cluster::ClusterImage;
-use ottla_metadata::controller::seed::{stored, vote_setting};
+use ottla_metadata::controller::seed::{stored_setting, vote_setting};
 use ottla_metadata::controller::{CreateTopic, RehearseSeed};
 use ottla_node::topics_at_start::{until_decided, wait_for_brokers};
 use ottla_system::sys::clock::within;
 use tracing::info;
 
+use super::decisions::{LocalSeed, VoteState, vote_state};
 use super::start::LOGGER;
-use super::turn::{Ballot, Own, ballot};
-use super::{fill, memory, metadata, on_thread};
+use super::{fill, marks, metadata, on_thread};
 
 /// The other brokers are asked again after this time, or when the ballot changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,7 +42,7 @@ pub async fn decide(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
-    own: Own<'_>,
+    local: LocalSeed<'_>,
 ) -> Result<Decision, String> {
     // A broker that returns to a running cluster does so at once, whatever its folder has.
     if let Err(StepError::Failed(reason)) = all_hold_clients(parts).await {
@@ -55,12 +55,12 @@ pub async fn decide(
     rehearse(parts, folder, topics).await.map_err(|reason| {
         format!("{}. The cluster keeps its data", reason.trim_end_matches('.'))
     })?;
-    cast(parts, own, own.digest).await?;
-    let Some(obstacle) = wait_for_votes(parts, own).await else { return Ok(Decision::Replace) };
+    cast_vote(parts, local, local.digest).await?;
+    let Some(obstacle) = wait_for_votes(parts, local).await else { return Ok(Decision::Replace) };
     // The mark may still come first. Once the withdrawal is in the log, it cannot.
-    cast(parts, own, WITHDRAWN).await?;
-    Ok(match ballot(&parts.controller.image(), own) {
-        Ballot::Closed => Decision::Replace,
+    cast_vote(parts, local, WITHDRAWN).await?;
+    Ok(match vote_state(&parts.controller.image(), local) {
+        VoteState::LoadStarted => Decision::Replace,
         _ => Decision::Keep(obstacle),
     })
 }
@@ -92,12 +92,12 @@ async fn rehearse(
         let created = result.map_err(|error| {
             folder.topic_error(&name, format!("topic {name} cannot be created: {error}"))
         })?;
-        let own =
+        let settings =
             topic.settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
-        let own = own.collect();
-        let target = fill::target_for(&own, created.partitions, &config);
+        let settings = settings.collect();
+        let target = fill::target_for(&settings, created.partitions, &config);
         let target = target.ok_or_else(|| format!("topic {name} has invalid settings"))?;
-        checks.push((name, target, log_config(&own, &config).segment_bytes));
+        checks.push((name, target, log_config(&settings, &config).segment_bytes));
     }
     let schemas_topic = config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let folder = Arc::clone(folder);
@@ -121,51 +121,52 @@ async fn rehearse(
 }
 
 /// Returns when this node sees its vote, or the load.
-async fn cast(parts: &BrokerParts, own: Own<'_>, digest: &str) -> Result<(), String> {
+async fn cast_vote(parts: &BrokerParts, local: LocalSeed<'_>, digest: &str) -> Result<(), String> {
     let (key, value) = vote_setting(parts.node_id, parts.incarnation_id, digest);
     let is_done = |image: &ClusterImage| {
-        stored(image, &key) == Some(&value) || ballot(image, own) == Ballot::Closed
+        stored_setting(image, &key) == Some(&value)
+            || vote_state(image, local) == VoteState::LoadStarted
     };
-    let changes = memory::Changes::from_iter([(key.clone(), Some(value.clone()))]);
+    let changes = marks::Changes::from_iter([(key.clone(), Some(value.clone()))]);
     metadata::store_until(parts, &changes, &is_done).await
 }
 
 /// Returns why the load does not begin, or `None` when it has.
-async fn wait_for_votes(parts: &BrokerParts, own: Own<'_>) -> Option<String> {
-    let patience = parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
-    let mut deadline = parts.clock.monotonic() + patience;
+async fn wait_for_votes(parts: &BrokerParts, local: LocalSeed<'_>) -> Option<String> {
+    let timeout = parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+    let mut deadline = parts.clock.monotonic() + timeout;
     let mut images = parts.controller.watch();
     let mut announced = None;
     loop {
         let image = parts.controller.image();
-        let state = ballot(&image, own);
+        let state = vote_state(&image, local);
         let awaited = match state {
-            Ballot::Closed => return None,
-            Ballot::Against(node) => {
+            VoteState::LoadStarted => return None,
+            VoteState::Against(node) => {
                 return Some(format!("node {node} has another folder, or has stopped waiting"));
             }
-            Ballot::Lacks(node) | Ballot::Agreed(node) => node,
+            VoteState::Missing(node) | VoteState::Unanimous(node) => node,
         };
         match all_hold_clients(parts).await {
             Err(StepError::Failed(reason)) => return Some(reason),
             // A refusal means that a vote was withdrawn, which the next image shows.
-            Ok(()) if state == Ballot::Agreed(own.node) => {
-                let mark = memory::beginning(&image, own.digest);
+            Ok(()) if state == VoteState::Unanimous(local.node) => {
+                let mark = marks::begin_load(&image, local.digest);
                 let _ = metadata::send_settings(&parts.controller, &mark).await;
             }
             // All are running, and one still checks a large folder.
             Ok(())
-                if state == Ballot::Lacks(awaited)
+                if state == VoteState::Missing(awaited)
                     && image.brokers.values().all(|it| !it.fenced) =>
             {
-                deadline = parts.clock.monotonic() + patience;
+                deadline = parts.clock.monotonic() + timeout;
             }
             Ok(()) | Err(StepError::Retry) => {}
         }
         if parts.clock.monotonic() >= deadline {
             return Some(format!("node {awaited} has not joined the reload"));
         }
-        let changes = async { images.wait_for(|it| ballot(it, own) != state).await.is_ok() };
+        let changes = async { images.wait_for(|it| vote_state(it, local) != state).await.is_ok() };
         match within(POLL_INTERVAL, changes).await {
             Some(false) => return Some("the metadata log is closed".to_owned()),
             None if announced.replace(awaited) != Some(awaited) => {

@@ -22,8 +22,8 @@ use ottla_system::sys::clock::sleep;
 use ottla_types::{SortedMap, SortedSet};
 use tracing::{info, warn};
 
-use super::fill::{self, Plan};
-use super::{NodeSeed, fingerprint, memory, metadata, on_thread};
+use super::fill::{self, LoadPlan};
+use super::{NodeSeed, marks, metadata, on_thread, read_fingerprint};
 
 /// Also in the log, since the caller may have stopped waiting.
 fn failed(reason: String) -> ActionError {
@@ -34,50 +34,53 @@ fn failed(reason: String) -> ActionError {
 
 /// The folder at the last reset.
 #[derive(Debug)]
-pub(super) struct LastRead {
+pub(super) struct CachedFingerprint {
     sources: SortedMap<String, u64>,
-    print: Fingerprint,
+    fingerprint: Fingerprint,
 }
 
-impl LastRead {
+impl CachedFingerprint {
     /// A fingerprint reads all records, which a reset must not do while no file has changed.
     async fn fingerprint<'l>(
         last: &'l mut Option<Self>,
         folder: &Arc<Folder>,
-        plan: &Plan,
+        plan: &LoadPlan,
     ) -> Result<&'l Fingerprint, String> {
         let covers_all = !plan.sources.is_empty() && plan.sources.len() == folder.topics.len();
         let read = match last.take().filter(|it| covers_all && it.sources == plan.sources) {
             Some(unchanged) => unchanged,
-            None => Self { sources: plan.sources.clone(), print: fingerprint(folder).await? },
+            None => {
+                Self { sources: plan.sources.clone(), fingerprint: read_fingerprint(folder).await? }
+            }
         };
-        Ok(&last.insert(read).print)
+        Ok(&last.insert(read).fingerprint)
     }
 }
 
 impl NodeSeed {
     /// The folder is read again, so that its parts fit together after an edit.
-    pub(super) async fn reload(
+    pub(super) async fn reset_to_folder(
         &self,
         parts: &Arc<BrokerParts>,
         kind: ResetKind,
     ) -> Result<(), ActionError> {
-        let mut last_read = self.resetting.lock().await;
+        let mut cached = self.resetting.lock().await;
         kind.check(parts).await?;
         let config = parts.config.current();
         let folder = self.read(&config).await.map_err(failed)?;
         let mut plan = plan(parts, &folder, kind).await;
-        let print = LastRead::fingerprint(&mut last_read, &folder, &plan).await.map_err(failed)?;
+        let fingerprint =
+            CachedFingerprint::fingerprint(&mut cached, &folder, &plan).await.map_err(failed)?;
         self.restore_schemas(&folder, kind).await.map_err(failed)?;
-        let own = metadata::topics(&folder, &config);
+        let seeded = metadata::topics(&folder, &config);
         let others =
             config.topics_at_start().iter().filter(|it| !folder.topics.contains_key(&it.name));
-        let topics = Vec::from_iter(own.iter().chain(others).cloned());
-        let marks = memory::resetting(&parts.controller.image(), print);
-        metadata::store(parts, &marks).await.map_err(failed)?;
+        let topics = Vec::from_iter(seeded.iter().chain(others).cloned());
+        let changes = marks::begin_reset(&parts.controller.image(), fingerprint);
+        metadata::store(parts, &changes).await.map_err(failed)?;
         for _ in 0..fill::ATTEMPTS {
             clear(parts, kind, &topics, &mut plan.spared).await?;
-            let changed = own.iter().filter(|it| !plan.spared.contains_key(&it.name));
+            let changed = seeded.iter().filter(|it| !plan.spared.contains_key(&it.name));
             let changed = Vec::from_iter(changed.cloned());
             let refill = async {
                 restore_definitions(parts, &changed).await?;
@@ -90,14 +93,14 @@ impl NodeSeed {
                             .await
                             .map_err(failed)?;
                     }
-                    info!("Loaded {} of the seed's {} topics again", changed.len(), own.len());
+                    info!("Loaded {} of the seed's {} topics again", changed.len(), seeded.len());
                     return metadata::set_mark(parts, RESETTING, false).await.map_err(failed);
                 }
                 Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
                 Err(StepError::Failed(reason)) => return Err(failed(reason)),
             }
         }
-        Err(failed(fill::UNSTABLE.to_owned()))
+        Err(failed(fill::UNSTABLE_CLUSTER.to_owned()))
     }
 
     async fn restore_schemas(&self, folder: &Arc<Folder>, kind: ResetKind) -> Result<(), String> {
@@ -107,27 +110,27 @@ impl NodeSeed {
         };
         let folder = Arc::clone(folder);
         // Clients that stay alive do not register their schemas again.
-        on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Whole))
+        on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Full))
             .await
     }
 }
 
 /// Spares, for now, the topics for which the folder has the same as at their load.
-async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> Plan {
+async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> LoadPlan {
     let sources = fill::sources(parts, folder).await;
     let mut spared = parts.seeded.loaded.lock().clone();
     spared.retain(|name, topic| sources.get(name).is_some_and(|source| topic.is_from(*source)));
     // Names such as `a.b` and `a_b` can only be created together.
-    let mut namesakes = SortedMap::<String, usize>::new();
+    let mut colliding_names = SortedMap::<String, usize>::new();
     folder
         .topics
         .keys()
-        .for_each(|name| *namesakes.entry(name.replace('.', "_")).or_default() += 1);
-    spared.retain(|name, _| namesakes[&name.replace('.', "_")] == 1);
+        .for_each(|name| *colliding_names.entry(name.replace('.', "_")).or_default() += 1);
+    spared.retain(|name, _| colliding_names[&name.replace('.', "_")] == 1);
     // The folder has got its first schemas or ids, so no registry runs that could restore them.
     let topic = parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let writes_schemas = parts.controller.image().topic(&topic).is_none();
-    Plan { spared, sources, are_new: kind == ResetKind::Whole, writes_schemas }
+    LoadPlan { spared, sources, are_new: kind == ResetKind::Full, writes_schemas }
 }
 
 /// The usual reset, for all but those of `spared` that are unchanged both before and after it.
@@ -155,8 +158,8 @@ async fn retain_unchanged(parts: &BrokerParts, kind: ResetKind, topics: &mut Loa
     }
     let writer = SeedWriter::new(parts).await;
     let names = topics.keys().cloned().collect();
-    let survey = writer.survey(names, kind == ResetKind::KeepingTopics).await;
-    topics.retain(|_, topic| survey.as_ref().is_ok_and(|it| it.can_spare(topic, kind)));
+    let cluster_report = writer.cluster_report(names, kind == ResetKind::KeepingTopics).await;
+    topics.retain(|_, topic| cluster_report.as_ref().is_ok_and(|it| it.can_spare(topic, kind)));
 }
 
 /// A topic that was kept can have other settings, or have been created again with fewer partitions.

@@ -15,36 +15,37 @@ use ottla_node::topics_at_start::wait_for_brokers;
 use ottla_system::sys::clock::{sleep, within};
 use tracing::{error, info};
 
-use super::fill::{self, Filled};
+use super::decisions::{LoadRole, LocalSeed, StartAction, load_role, start_action, topics_at_risk};
+use super::fill::{self, LoadSummary};
 use super::reload::{self, Decision};
-use super::turn::{Own, Turn, Verdict, endangered, turn, verdict};
-use super::{memory, metadata};
+use super::{marks, metadata};
 
 /// Its lines are also in the short log of a terminal.
 pub const LOGGER: &str = "ottla::server";
 
-const OPTION: &str = "--reseed (ottla.seed.reload.enable=true)";
+const RESEED_OPTION: &str = "--reseed (ottla.seed.reload.enable=true)";
 
 /// Returns warnings.
 pub async fn load_or_wait(
     parts: &BrokerParts,
     path: &Path,
     folder: &Arc<Folder>,
-    print: &Fingerprint,
+    fingerprint: &Fingerprint,
 ) -> Result<Vec<String>, String> {
     let shown = path.display();
     let config = parts.config.current();
     let mut topics = metadata::topics(folder, &config);
     topics.extend(metadata::schemas_topic(folder, &config));
-    let own = Own {
+    let local = LocalSeed {
         node: parts.node_id,
-        digest: &print.digest(),
+        digest: &fingerprint.digest(),
         is_empty: topics.is_empty(),
         may_reload: config.get(keys::OTTLA_SEED_RELOAD_ENABLE),
     };
     let image = parts.controller.image();
-    let others =
-        endangered(&image, &|name| folder.topics.contains_key(name) || is_internal(&config, name));
+    let others = topics_at_risk(&image, &|name| {
+        folder.topics.contains_key(name) || is_internal(&config, name)
+    });
     if !others.is_empty() {
         return Err(format!(
             "the cluster is marked with an unfinished load, but may have topics of its own: {}. To \
@@ -55,49 +56,49 @@ pub async fn load_or_wait(
         ));
     }
     let mut discarded = Vec::new();
-    match verdict(&image, own) {
+    match start_action(&image, local) {
         // What clients add from now on is on top of this seed, although it has nothing to load.
-        Verdict::NoData if own.is_empty && !is_loading(&image) => {
+        StartAction::NoData if local.is_empty && !is_loading(&image) => {
             metadata::set_mark(parts, RESETTING, false).await?;
-            metadata::remember(parts, print).await?;
+            metadata::finish_load(parts, fingerprint).await?;
             return Ok(vec![format!("The seed {shown} has no topics and no schemas")]);
         }
-        Verdict::NoData => {}
-        Verdict::Refuse => {
+        StartAction::NoData => {}
+        StartAction::Refuse => {
             return Err(format!(
-                "{OPTION} would discard data that no seed has filled, or a seed of an earlier \
+                "{RESEED_OPTION} would discard data that no seed has filled, or a seed of an earlier \
                  release, which left no proof. Start without that option to keep the data, or with \
                  an empty data directory"
             ));
         }
-        Verdict::Vote => {
+        StartAction::Vote => {
             let all = [&topics[..], metadata::offsets_topic(folder, parts).as_slice()].concat();
-            if let Decision::Keep(reason) = reload::decide(parts, folder, &all, own).await? {
-                return Ok(warnings(&image, path, folder, print, own, Some(&reason)));
+            if let Decision::Keep(reason) = reload::decide(parts, folder, &all, local).await? {
+                return Ok(warnings(&image, path, folder, fingerprint, local, Some(&reason)));
             }
-            let differences = memory::differences(&image, print);
+            let differences = marks::differences(&image, fingerprint);
             info!(target: LOGGER, "Discarding the data for the changed seed {shown}: {differences}");
             // `ottla run` and `ottla cluster` show only warnings.
             discarded.push(format!(
                 "--reseed has discarded the data, and loaded {shown} again: {differences}"
             ));
         }
-        Verdict::Unchanged | Verdict::WarnOfChange | Verdict::WarnOfOtherData => {
-            return Ok(warnings(&image, path, folder, print, own, None));
+        StartAction::Unchanged | StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
+            return Ok(warnings(&image, path, folder, fingerprint, local, None));
         }
     }
-    if wait_for_turn(parts, own).await? == Turn::Serve {
+    if wait_for_role(parts, local).await? == LoadRole::Serve {
         // The broker that has loaded may have another folder.
         return Ok([
             discarded,
-            warnings(&parts.controller.image(), path, folder, print, own, None),
+            warnings(&parts.controller.image(), path, folder, fingerprint, local, None),
         ]
         .concat());
     }
     info!(target: LOGGER, "Loading the seed {shown}");
-    let Filled { summary, warnings } = load(parts, folder, &topics, own).await?;
+    let LoadSummary { summary, warnings } = load(parts, folder, &topics, local).await?;
     // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
-    metadata::remember(parts, print).await?;
+    metadata::finish_load(parts, fingerprint).await?;
     info!(target: LOGGER, "Loaded {summary} from {shown}");
     Ok([&discarded[..], &folder.warnings, &warnings].concat())
 }
@@ -107,14 +108,14 @@ fn warnings(
     image: &ClusterImage,
     path: &Path,
     folder: &Folder,
-    print: &Fingerprint,
-    own: Own<'_>,
+    fingerprint: &Fingerprint,
+    local: LocalSeed<'_>,
     obstacle: Option<&str>,
 ) -> Vec<String> {
     let shown = path.display();
     let missing = folder.topics.keys().filter(|name| image.topic(name).is_none());
     let missing = Vec::from_iter(missing.map(String::as_str));
-    let lack = match missing.is_empty() {
+    let missing_note = match missing.is_empty() {
         true => String::new(),
         false => format!(
             " The cluster lacks {}, which a client may create with other partitions and settings.",
@@ -123,28 +124,28 @@ fn warnings(
     };
     let changed = |advice: &str| {
         format!(
-            "The seed {shown} has changed since its load: {}.{lack} {advice}",
-            memory::differences(image, print)
+            "The seed {shown} has changed since its load: {}.{missing_note} {advice}",
+            marks::differences(image, fingerprint)
         )
     };
-    let mut all = Vec::from_iter(match verdict(image, own) {
+    let mut all = Vec::from_iter(match start_action(image, local) {
         // As after a reset without the seed. Single topics are the user's own changes.
-        Verdict::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
+        StartAction::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
             Some(format!(
                 "All topics of the seed {shown} were deleted since its load. To start from it, use an empty data directory"
             ))
         }
-        Verdict::Unchanged | Verdict::NoData => None,
-        Verdict::WarnOfChange => Some(changed(&format!(
-            "To discard the cluster's data and load the folder, start with {OPTION}"
+        StartAction::Unchanged | StartAction::NoData => None,
+        StartAction::WarnOfChange => Some(changed(&format!(
+            "To discard the cluster's data and load the folder, start with {RESEED_OPTION}"
         ))),
-        Verdict::Vote => Some(changed(&format!(
+        StartAction::Vote => Some(changed(&format!(
             "It is not loaded now, because {}. Stop all brokers, and start them with the same \
-             folder and {OPTION}",
+             folder and {RESEED_OPTION}",
             obstacle.unwrap_or("another broker has loaded its own folder")
         ))),
-        Verdict::WarnOfOtherData | Verdict::Refuse => Some(format!(
-            "The seed {shown} is not loaded now, because the cluster has topics already.{lack} To \
+        StartAction::WarnOfOtherData | StartAction::Refuse => Some(format!(
+            "The seed {shown} is not loaded now, because the cluster has topics already.{missing_note} To \
              start from it, use --temporary or an empty data directory"
         )),
     });
@@ -157,20 +158,20 @@ fn warnings(
     all
 }
 
-async fn wait_for_turn(parts: &BrokerParts, own: Own<'_>) -> Result<Turn, String> {
-    let mut now = turn(&parts.controller.image(), own);
+async fn wait_for_role(parts: &BrokerParts, local: LocalSeed<'_>) -> Result<LoadRole, String> {
+    let mut now = load_role(&parts.controller.image(), local);
     let mut images = parts.controller.watch();
     // The other node may first wait so long for further ones.
     let timeout = 2 * parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
-    while let Turn::WaitFor { node, has_begun } = now {
+    while let LoadRole::WaitFor { node, has_begun } = now {
         let verb = if has_begun { "finish" } else { "load" };
         info!(target: LOGGER, "Waiting for node {node} to {verb} the seed");
         let next = async {
-            let image = images.wait_for(|it| turn(it, own) != now).await;
-            image.map(|it| turn(&it, own)).map_err(|_| "the metadata log is closed")
+            let image = images.wait_for(|it| load_role(it, local) != now).await;
+            image.map(|it| load_role(&it, local)).map_err(|_| "the metadata log is closed")
         };
         now = match within(timeout, next).await.transpose()? {
-            Some(Turn::WaitFor { has_begun: false, .. }) if has_begun => {
+            Some(LoadRole::WaitFor { has_begun: false, .. }) if has_begun => {
                 return Err(format!("node {node} has given up; its log says why"));
             }
             Some(next) => next,
@@ -189,14 +190,14 @@ async fn load(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
-    own: Own<'_>,
-) -> Result<Filled, String> {
+    local: LocalSeed<'_>,
+) -> Result<LoadSummary, String> {
     // So that they are asked whether they hold their clients back.
     let all = [topics, metadata::offsets_topic(folder, parts).as_slice()].concat();
     wait_for_brokers(&parts.controller, &parts.config.current(), &all).await;
-    let mut reason = fill::UNSTABLE.to_owned();
+    let mut reason = fill::UNSTABLE_CLUSTER.to_owned();
     for _ in 0..fill::ATTEMPTS {
-        match attempt(parts, folder, topics, own).await {
+        match attempt(parts, folder, topics, local).await {
             Ok(filled) => return Ok(filled),
             Err(StepError::Retry) => sleep(fill::RETRY_DELAY).await,
             Err(StepError::Failed(lasting)) => {
@@ -220,15 +221,15 @@ async fn attempt(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
-    own: Own<'_>,
-) -> StepResult<Filled> {
+    local: LocalSeed<'_>,
+) -> StepResult<LoadSummary> {
     SeedWriter::new(parts).await.begin().await?;
     // A broker without the seed may have served clients while this one waited.
     let image = parts.controller.image();
-    if turn(&image, own) != Turn::Load {
+    if load_role(&image, local) != LoadRole::Load {
         return Err(StepError::Failed("the cluster has got other topics meanwhile".into()));
     }
-    metadata::store(parts, &memory::beginning(&image, own.digest))
+    metadata::store(parts, &marks::begin_load(&image, local.digest))
         .await
         .map_err(StepError::Failed)?;
     metadata::delete_unfinished(parts).await.map_err(StepError::Failed)?;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tracing::info;
 
 use super::topics::restore_topics_at_start;
-use super::{emptied, leftovers, logs, readers};
+use super::{gaps, leftovers, logs, readers};
 use crate::BrokerParts;
 use crate::on_demand::{ActionError, TIMEOUT, in_time};
 use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
@@ -141,11 +141,11 @@ async fn carry_out(parts: &Arc<BrokerParts>, order: Order) -> StepResult {
         Step::Transactions => leftovers::end_transactions(parts).await?,
         Step::Groups => {
             leftovers::delete_abandoned_groups(parts).await?;
-            emptied::begin(parts, TIMEOUT);
+            gaps::begin(parts, TIMEOUT);
         }
         Step::Records => logs::delete_all_records(parts, &spared).await?,
         Step::Finish => {
-            emptied::finish(parts);
+            gaps::finish(parts);
             readers::forget(parts, &spared);
             logs::on_disk(parts, LogStore::write_log_starts_now).await?;
             leftovers::raise_commits(parts).await?;

@@ -42,7 +42,7 @@ pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
             if now.state == Ongoing && parts.clock.wall().0 - now.started.0 >= GRACE_MS {
                 // The next turn shows whether it has worked.
                 let _ = match now.timeout_ms {
-                    NO_TIMEOUT => coordinator.submit(&image, &id, successor(&id)).await?,
+                    NO_TIMEOUT => coordinator.submit(&image, &id, aborting_producer(&id)).await?,
                     _ => coordinator.submit(&image, &id, TimeOut(id.clone())).await?,
                 };
             }
@@ -53,7 +53,7 @@ pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
 }
 
 /// A two-phase commit never times out, but a new producer aborts it.
-fn successor(id: &Arc<str>) -> InitProducerId {
+fn aborting_producer(id: &Arc<str>) -> InitProducerId {
     InitProducerId {
         transactional_id: id.clone(),
         timeout_ms: 1,

@@ -1,6 +1,6 @@
 //! Resets a cluster between tests.
 
-pub mod emptied;
+pub mod gaps;
 pub mod keep_topics;
 mod leftovers;
 mod logs;
@@ -22,7 +22,7 @@ use crate::on_demand::{ActionError, NO_QUORUM, check_active, in_time};
 /// What a node remembers from one reset to the next. Only a node that allows resets has it.
 #[derive(Debug)]
 pub struct ResetState {
-    emptied: Mutex<emptied::Emptied>,
+    gaps: Mutex<gaps::ResetGaps>,
     pub(crate) read_topics: Mutex<readers::ReadTopics>,
     /// True once the node is stopping. A running step then ends, before the logs are closed.
     pub stopping: watch::Sender<bool>,
@@ -31,13 +31,13 @@ pub struct ResetState {
 impl Default for ResetState {
     fn default() -> Self {
         let stopping = watch::Sender::new(false);
-        Self { emptied: Mutex::default(), read_topics: Mutex::default(), stopping }
+        Self { gaps: Mutex::default(), read_topics: Mutex::default(), stopping }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResetKind {
-    Whole,
+    Full,
     KeepingTopics,
 }
 
@@ -60,14 +60,14 @@ impl ResetKind {
     ) -> Result<(), ActionError> {
         self.check(parts).await?;
         match self {
-            Self::Whole => topics::reset(parts, topics, spared).await,
+            Self::Full => topics::reset(parts, topics, spared).await,
             Self::KeepingTopics => keep_topics::reset_keeping_topics(parts, topics, spared).await,
         }
     }
 
     /// Fails unless this node can begin such a reset.
     pub async fn check(self, parts: &BrokerParts) -> Result<(), ActionError> {
-        if self == Self::Whole && !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
+        if self == Self::Full && !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
             let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
             return Err(ActionError::Conflict(text.to_owned()));
         }

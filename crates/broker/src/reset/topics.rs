@@ -21,7 +21,7 @@ use tracing::info;
 
 use crate::BrokerParts;
 use crate::on_demand::{
-    ActionError, NO_QUORUM, RETRY_DELAY, check_active, check_retriable, everywhere, in_time,
+    ActionError, NO_QUORUM, RETRY_DELAY, check_active, check_retriable, in_time, wait_until_visible,
 };
 
 /// Number of topics in one deletion; the controller limits the records of a command.
@@ -73,7 +73,7 @@ pub(super) async fn reset(
             !ids().any(|id| deleted.contains(id))
                 && ids().filter(|id| created.contains(*id)).count() == created.len()
         };
-        everywhere(parts, None, Arc::new(is_visible)).await;
+        wait_until_visible(parts, None, Arc::new(is_visible)).await;
         // Otherwise thousands of resets would fill the disk within `file.delete.delay.ms`.
         let store = Arc::clone(&parts.log_store);
         drop(blocking(move || store.remove_deleted_now()));

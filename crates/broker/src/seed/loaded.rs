@@ -26,7 +26,7 @@ pub type LoadedTopics = SortedMap<String, Arc<LoadedTopic>>;
 
 /// Each write, deletion and compaction changes one of these.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Replica {
+pub struct ReplicaState {
     pub partition: i32,
     pub node: i32,
     pub offsets: Range<i64>,
@@ -40,18 +40,18 @@ pub struct Replica {
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct TopicReport {
     pub readers: Readers,
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ReplicaState>,
 }
 
 /// What decides how any topic is created and stores records. A broker's epoch changes with a restart,
 /// in which it forgets who has read.
 #[derive(Debug, PartialEq, Eq)]
-struct Brokers {
+struct BrokersState {
     epochs: Vec<(BrokerId, i64)>,
     settings: Vec<[Arc<str>; 3]>,
 }
 
-impl Brokers {
+impl BrokersState {
     fn of(image: &ClusterImage) -> Self {
         let mut epochs = Vec::from_iter(image.unfenced_brokers().map(|it| (it.id, it.epoch)));
         let mut settings = Vec::new();
@@ -68,30 +68,30 @@ impl Brokers {
 
 #[derive(Debug, PartialEq, Eq)]
 struct TopicState {
-    brokers: Arc<Brokers>,
+    brokers: Arc<BrokersState>,
     /// With its id, and the replicas, leaders and epochs of its partitions.
     topic: Arc<Topic>,
     settings: Settings,
-    replicas: Vec<Replica>,
+    replicas: Vec<ReplicaState>,
 }
 
 /// What all brokers have reported.
 #[derive(Debug)]
-pub struct Survey {
+pub struct ClusterReport {
     image: Arc<ClusterImage>,
-    brokers: Arc<Brokers>,
+    brokers: Arc<BrokersState>,
     topics: SortedMap<String, TopicReport>,
 }
 
 /// What a load has written to a topic.
 #[derive(Clone, Debug, Default)]
-pub struct Written {
+pub struct WrittenRecords {
     /// The offsets of each partition that has got records or a group.
     pub partitions: SortedMap<i32, Range<i64>>,
     /// Groups with a partition and an offset.
     pub commits: Vec<(String, i32, i64)>,
     /// True if another load would write other records, or a client has written in between.
-    pub is_unique: bool,
+    pub is_unrepeatable: bool,
 }
 
 /// A topic as a load has left it.
@@ -102,25 +102,25 @@ pub struct LoadedTopic {
     /// The load has also created it.
     is_new: bool,
     state: TopicState,
-    pub written: Written,
+    pub written: WrittenRecords,
 }
 
-impl Written {
+impl WrittenRecords {
     /// Notes that `records` were appended from the offset `first` on.
     pub fn add(&mut self, partition: i32, first: i64, records: i64) {
         let offsets = self.partitions.entry(partition).or_insert(first..first);
-        self.is_unique |= offsets.end != first;
+        self.is_unrepeatable |= offsets.end != first;
         offsets.end = first + records;
     }
 
     /// True if the replica has these records, and no others.
-    fn is_all_of(&self, replica: &Replica) -> bool {
+    fn matches(&self, replica: &ReplicaState) -> bool {
         let written = self.partitions.get(&replica.partition);
         written.map_or(replica.offsets.is_empty(), |offsets| *offsets == replica.offsets)
     }
 }
 
-impl Survey {
+impl ClusterReport {
     /// `image` must not be older than the reports.
     pub fn new(image: Arc<ClusterImage>, reports: Vec<(String, TopicReport)>) -> Self {
         let mut topics = SortedMap::<_, TopicReport>::new();
@@ -132,7 +132,7 @@ impl Survey {
         for topic in topics.values_mut() {
             topic.replicas.order_by_key(|it| (it.partition, it.node));
         }
-        Self { brokers: Arc::new(Brokers::of(&image)), image, topics }
+        Self { brokers: Arc::new(BrokersState::of(&image)), image, topics }
     }
 
     fn state(&self, name: &str) -> Option<TopicState> {
@@ -161,12 +161,12 @@ impl Survey {
         definition: &TopicAtStart,
         created: Option<i32>,
         source: u64,
-        written: Written,
+        written: WrittenRecords,
     ) -> Option<LoadedTopic> {
         let state = self.state(&definition.name)?;
-        let is_exact = !written.is_unique
+        let is_exact = !written.is_unrepeatable
             && before.topic(&definition.name) == Some(&state.topic)
-            && state.replicas.iter().all(|it| written.is_all_of(it))
+            && state.replicas.iter().all(|it| written.matches(it))
             && has_only_settings_of(definition, &state.settings);
         let is_new = created == state.topic.partitions.len().try_into().ok()
             && state.replicas.iter().all(|it| it.offsets.start == 0);
@@ -174,15 +174,15 @@ impl Survey {
     }
 
     /// False if the brokers have changed since these metadata.
-    pub fn has_brokers_of(&self, before: &ClusterImage) -> bool {
-        *self.brokers == Brokers::of(before)
+    pub fn has_same_brokers(&self, before: &ClusterImage) -> bool {
+        *self.brokers == BrokersState::of(before)
     }
 
     /// True if clients cannot tell the topic from one that this kind of reset has loaded again.
     pub fn can_spare(&self, loaded: &LoadedTopic, kind: ResetKind) -> bool {
         let name = &*loaded.state.topic.name;
         let fits_kind = self.topics.get(name).is_some_and(|report| match kind {
-            ResetKind::Whole => loaded.is_new && report.readers < Readers::ShareGroups,
+            ResetKind::Full => loaded.is_new && report.readers < Readers::ShareGroups,
             ResetKind::KeepingTopics => report.readers == Readers::None,
         });
         fits_kind && self.state(name).as_ref() == Some(&loaded.state)

@@ -16,7 +16,7 @@ use ottla_system::sys::hash::HashMap;
 use ottla_types::{Offset, TopicId};
 use parking_lot::Mutex;
 
-pub use self::orders::{GroupOffset, TAG, respond};
+pub use self::orders::{GroupOffset, SEED_TAG, respond};
 pub use self::writer::SeedWriter;
 use crate::BrokerParts;
 use crate::on_demand::ActionError;

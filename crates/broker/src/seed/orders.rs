@@ -24,7 +24,7 @@ use crate::error_code::partition_error;
 use crate::steps::{StepError, StepResult, applied, committed, keeps_leaders};
 
 /// The tagged field with an `Order` as a line of JSON and then its batches, or with its result.
-pub const TAG: u32 = 10_011;
+pub const SEED_TAG: u32 = 10_011;
 
 /// Of one order. It is long enough to sync gigabytes.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
@@ -78,7 +78,7 @@ pub async fn respond(parts: &BrokerParts, field: &RawTaggedField) -> Option<RawT
     let end = field.data.iter().position(|byte| *byte == b'\n')?;
     let order = serde_json::from_slice(&field.data[..end]).ok()?;
     let result = carry_out(parts, order, field.data.slice(end + 1..)).await;
-    Some(RawTaggedField { tag: TAG, data: serde_json::to_vec(&result).ok()?.into() })
+    Some(RawTaggedField { tag: SEED_TAG, data: serde_json::to_vec(&result).ok()?.into() })
 }
 
 /// Only an append and a report have a result. Earlier releases expect a number from the others.
@@ -116,13 +116,14 @@ fn append(parts: &BrokerParts, topic: &str, partition: i32, bytes: &Bytes) -> St
     for batch in batches(bytes) {
         let batch = bytes.slice_ref(batch.map_err(failed)?.bytes());
         let batch = ProducedBatch::parse(&batch, FORMAT_2_FROM).map_err(failed)?;
-        let appended = log.append_copy(&batch).map_err(|error| of_partition(log.name(), &error))?;
+        let appended =
+            log.append_copy(&batch).map_err(|error| partition_failure(log.name(), &error))?;
         first.get_or_insert(appended.info.first_offset);
     }
     Ok(first.unwrap_or_else(|| log.offsets().log_end).0)
 }
 
-fn of_partition(name: &TopicPartition, error: &PartitionError) -> StepError {
+fn partition_failure(name: &TopicPartition, error: &PartitionError) -> StepError {
     match partition_error(error) {
         ErrorCode::NotLeaderOrFollower
         | ErrorCode::NotEnoughReplicas
@@ -182,9 +183,9 @@ async fn sync(parts: &BrokerParts) -> StepResult {
     for share in written.chunks(written.len().div_ceil(SYNC_THREADS).max(1)) {
         let share = share.to_vec();
         threads.push(blocking(move || {
-            share
-                .iter()
-                .try_for_each(|it| it.sync_now().map_err(|error| of_partition(it.name(), &error)))
+            share.iter().try_for_each(|it| {
+                it.sync_now().map_err(|error| partition_failure(it.name(), &error))
+            })
         }));
     }
     for thread in threads {

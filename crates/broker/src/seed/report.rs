@@ -8,7 +8,7 @@ use ottla_metadata::cluster::ClusterImage;
 use ottla_partition::Partition;
 use ottla_types::{SortedMap, SortedSet};
 
-use super::loaded::{Replica, TopicReport};
+use super::loaded::{ReplicaState, TopicReport};
 use crate::BrokerParts;
 use crate::reset::readers::Readers;
 use crate::steps::StepResult;
@@ -21,7 +21,7 @@ pub(super) async fn report(
 ) -> StepResult<Vec<(String, TopicReport)>> {
     let image = Arc::clone(&parts.image.borrow());
     let committed =
-        if with_groups { of_live_groups(parts, &image).await? } else { SortedSet::new() };
+        if with_groups { topics_of_live_groups(parts, &image).await? } else { SortedSet::new() };
     let mut reports =
         SortedMap::from_iter(topics.into_iter().map(|it| (it, TopicReport::default())));
     let mut sent = Vec::new();
@@ -51,13 +51,13 @@ pub(super) async fn report(
     Ok(reports.into_iter().collect())
 }
 
-fn replica(parts: &BrokerParts, partition: &Partition) -> Replica {
+fn replica(parts: &BrokerParts, partition: &Partition) -> ReplicaState {
     let figures = partition.figures();
     let offsets = figures.offsets;
     let is_compacted = partition.in_log(|log| log.marks().cleaned_to()) > Some(offsets.log_start);
     // A follower learns of the high watermark later.
     let is_readable = !figures.is_leader || offsets.last_stable == offsets.log_end;
-    Replica {
+    ReplicaState {
         partition: figures.name.partition,
         node: parts.node_id.0,
         offsets: offsets.log_start.0..offsets.log_end.0,
@@ -68,7 +68,7 @@ fn replica(parts: &BrokerParts, partition: &Partition) -> Replica {
 }
 
 /// The topics in which groups with members have commits. Those outlast a reset that keeps topics.
-async fn of_live_groups(
+async fn topics_of_live_groups(
     parts: &BrokerParts,
     image: &ClusterImage,
 ) -> StepResult<SortedSet<Arc<str>>> {

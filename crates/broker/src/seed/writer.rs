@@ -10,8 +10,8 @@ use ottla_protocol::RawTaggedField;
 use ottla_types::{BrokerId, SortedMap, TopicPartition};
 use serde_json::Value;
 
-use super::loaded::Survey;
-use super::orders::{GroupOffset, Order, Step, TAG, TIMEOUT, carry_out, failed};
+use super::loaded::ClusterReport;
+use super::orders::{GroupOffset, Order, SEED_TAG, Step, TIMEOUT, carry_out, failed};
 use crate::BrokerParts;
 use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
 
@@ -34,7 +34,7 @@ impl<'p> SeedWriter<'p> {
 
     /// Fails unless all brokers hold their clients back.
     pub async fn begin(&self) -> StepResult {
-        self.everywhere(Step::Begin).await
+        self.send_to_all(Step::Begin).await
     }
 
     /// Returns the offset of the first record, or without batches the end of the log.
@@ -54,8 +54,8 @@ impl<'p> SeedWriter<'p> {
     /// Waits until consumers can read all that was appended, and it is on each replica's disk.
     pub async fn finish(&self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
         let ends = ends.iter().map(|(name, end)| (name.topic.to_string(), name.partition, *end));
-        self.everywhere(Step::Replicate(ends.collect())).await?;
-        self.everywhere(Step::Sync).await?;
+        self.send_to_all(Step::Replicate(ends.collect())).await?;
+        self.send_to_all(Step::Sync).await?;
         // A new leader can lack what its predecessor had not committed.
         keeps_leaders(&self.image, &self.parts.controller.image())
             .then_some(())
@@ -63,15 +63,22 @@ impl<'p> SeedWriter<'p> {
     }
 
     /// The state of these topics on all brokers. `with_groups` also asks where live groups have commits.
-    pub async fn survey(&self, topics: Vec<String>, with_groups: bool) -> StepResult<Survey> {
+    pub async fn cluster_report(
+        &self,
+        topics: Vec<String>,
+        with_groups: bool,
+    ) -> StepResult<ClusterReport> {
         let step = Step::Report { topics, with_groups };
         let mut reports = Vec::new();
         for broker in self.brokers() {
             let report = self.send(broker, step.clone(), Bytes::new()).await?;
             reports.extend(serde_json::from_value::<Vec<_>>(report).map_err(failed)?);
         }
-        let survey = Survey::new(self.parts.controller.image(), reports);
-        survey.has_brokers_of(&self.image).then_some(survey).ok_or(StepError::Retry)
+        let cluster_report = ClusterReport::new(self.parts.controller.image(), reports);
+        cluster_report
+            .has_same_brokers(&self.image)
+            .then_some(cluster_report)
+            .ok_or(StepError::Retry)
     }
 
     fn brokers(&self) -> Vec<BrokerId> {
@@ -82,7 +89,7 @@ impl<'p> SeedWriter<'p> {
         self.image.partition(topic, partition).and_then(|it| it.leader).ok_or(StepError::Retry)
     }
 
-    async fn everywhere(&self, step: Step) -> StepResult {
+    async fn send_to_all(&self, step: Step) -> StepResult {
         for broker in self.brokers() {
             self.send(broker, step.clone(), Bytes::new()).await?;
         }
@@ -95,7 +102,8 @@ impl<'p> SeedWriter<'p> {
             return carry_out(self.parts, order, batches).await;
         }
         let line = serde_json::to_vec(&order).map_err(failed)?;
-        let field = RawTaggedField { tag: TAG, data: [&line[..], b"\n", &batches].concat().into() };
+        let field =
+            RawTaggedField { tag: SEED_TAG, data: [&line[..], b"\n", &batches].concat().into() };
         let result = steps::call(self.parts, &self.clients, broker, field).await?;
         result.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
             Err(failed(format!(

@@ -18,18 +18,21 @@ const BETWEEN_BROKERS: &str = "DOCKER";
 /// Takes back the lines of our files that need a listener which an override has left out.
 pub(super) fn follow_override(settings: &mut GivenSettings, warnings: &mut Vec<String>) {
     let lists = [LISTENERS, ADVERTISED, keys::LISTENER_SECURITY_PROTOCOL_MAP.name];
-    if let Some(lacking) = lists.into_iter().find(|key| lacks(settings, key, CONTAINERS)) {
+    if let Some(missing_from) =
+        lists.into_iter().find(|key| omits_listener(settings, key, CONTAINERS))
+    {
         for key in [LISTENERS, ADVERTISED] {
-            let is_listed = !lacks(settings, key, CONTAINERS);
+            let is_listed = !omits_listener(settings, key, CONTAINERS);
             let Some(list) = settings.get_mut(key).filter(|_| is_listed) else { continue };
-            let others = entries(&list.text).filter(|entry| !is_of(entry, CONTAINERS));
+            let others = entries(&list.text).filter(|entry| !is_entry_for(entry, CONTAINERS));
             list.text = others.collect::<Vec<_>>().join(",");
-            warnings.push(format!("{CONTAINERS} in {key} has no effect: it is not in {lacking}"));
+            warnings
+                .push(format!("{CONTAINERS} in {key} has no effect: it is not in {missing_from}"));
         }
     }
     let key = keys::INTER_BROKER_LISTENER_NAME.name;
     if settings.get(key).is_some_and(|given| given.text == BETWEEN_BROKERS)
-        && lacks(settings, ADVERTISED, BETWEEN_BROKERS)
+        && omits_listener(settings, ADVERTISED, BETWEEN_BROKERS)
     {
         settings.remove(key);
         warnings.push(format!("{key}={BETWEEN_BROKERS} has no effect: it is not in {ADVERTISED}"));
@@ -37,26 +40,29 @@ pub(super) fn follow_override(settings: &mut GivenSettings, warnings: &mut Vec<S
 }
 
 /// True if the list is set, and has no entry for the listener.
-fn lacks(settings: &GivenSettings, key: &str, listener: &str) -> bool {
-    settings.get(key).is_some_and(|list| !entries(&list.text).any(|entry| is_of(entry, listener)))
+fn omits_listener(settings: &GivenSettings, key: &str, listener: &str) -> bool {
+    settings
+        .get(key)
+        .is_some_and(|list| !entries(&list.text).any(|entry| is_entry_for(entry, listener)))
 }
 
-fn is_of(entry: &str, listener: &str) -> bool {
+fn is_entry_for(entry: &str, listener: &str) -> bool {
     entry.split_once(':').is_some_and(|(name, _)| name.trim().eq_ignore_ascii_case(listener))
 }
 
 /// If only one of the two ports has a listener, that listener on the other port.
 pub fn second_port(config: &Config) -> Option<Endpoint> {
     let node = node_in_compose(config)?;
-    let own = node.listeners.iter().find(|it| PORTS.contains(&it.port))?;
-    let port = other_port(own.port)?;
+    let listener_here = node.listeners.iter().find(|it| PORTS.contains(&it.port))?;
+    let port = other_port(listener_here.port)?;
     let mut all = node.listeners.iter().chain(&node.controller_listeners);
     let for_http = [keys::OTTLA_HTTP_LISTENER.name, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name];
     let serves_http = for_http
         .iter()
         .filter_map(|key| config.text(key))
         .any(|it| it.ends_with(&format!(":{port}")));
-    (!serves_http && all.all(|it| it.port != port)).then(|| Endpoint { port, ..own.clone() })
+    (!serves_http && all.all(|it| it.port != port))
+        .then(|| Endpoint { port, ..listener_here.clone() })
 }
 
 /// If this listener is for containers and the other port's is for the host, the host's address. A
@@ -64,15 +70,18 @@ pub fn second_port(config: &Config) -> Option<Endpoint> {
 pub fn address_for_host<'c>(config: &'c Config, listener: &str) -> Option<&'c Endpoint> {
     let node = node_in_compose(config)?;
     let advertised = |name: &str| node.advertised_listeners.iter().find(|it| it.listener == name);
-    let own = node.listeners.iter().find(|it| it.listener == listener)?;
-    let other = node.listeners.iter().find(|it| Some(it.port) == other_port(own.port))?;
-    let (told, for_host) = (advertised(listener)?, advertised(&other.listener)?);
+    let listener_here = node.listeners.iter().find(|it| it.listener == listener)?;
+    let other = node.listeners.iter().find(|it| Some(it.port) == other_port(listener_here.port))?;
+    let (advertised_here, for_host) = (advertised(listener)?, advertised(&other.listener)?);
     // Any other address may be one that the user has chosen for clients outside of the network.
-    let names_service = told.port == own.port
-        && told.host == advertised(&node.inter_broker_listener)?.host
-        && told.host.as_deref().is_some_and(|it| it != "localhost" && !it.contains(['.', ':']));
+    let names_service = advertised_here.port == listener_here.port
+        && advertised_here.host == advertised(&node.inter_broker_listener)?.host
+        && advertised_here
+            .host
+            .as_deref()
+            .is_some_and(|it| it != "localhost" && !it.contains(['.', ':']));
     let is_local = matches!(for_host.host.as_deref(), Some("localhost" | "127.0.0.1"));
-    (names_service && is_local && own.protocol == other.protocol).then_some(for_host)
+    (names_service && is_local && listener_here.protocol == other.protocol).then_some(for_host)
 }
 
 fn node_in_compose(config: &Config) -> Option<&NodeConfig> {

@@ -65,7 +65,7 @@ async fn for_other_node(
     request: &DescribeClusterRequest,
 ) -> Option<RawTaggedField> {
     let is_query = |it: &&RawTaggedField| {
-        matches!(it.tag, seed::TAG | RESET_TAG)
+        matches!(it.tag, seed::SEED_TAG | RESET_TAG)
             || it.tag >= FIRST_OWN_TAG && it.data.len() <= MAX_QUERY_BYTES
     };
     let query = request.unknown_tagged_fields.iter().find(is_query)?;
@@ -74,7 +74,7 @@ async fn for_other_node(
         .then_some(())?;
     match query.tag {
         RESET_TAG => respond_to_reset(context.broker, query).await,
-        seed::TAG => Box::pin(seed::respond(context.broker, query)).await,
+        seed::SEED_TAG => Box::pin(seed::respond(context.broker, query)).await,
         _ => context.broker.observer.respond(context.broker, query).await,
     }
 }

@@ -15,7 +15,7 @@ pub fn check<'k>(
     context: &RequestContext<'_>,
     keys: impl Iterator<Item = &'k str>,
 ) -> Result<(), ApiError> {
-    refuse(keys).or_else(|refusal| if is_of_broker(context) { Ok(()) } else { Err(refusal) })
+    refuse(keys).or_else(|refusal| if is_from_broker(context) { Ok(()) } else { Err(refusal) })
 }
 
 /// For keys that a client has chosen.
@@ -25,7 +25,7 @@ pub fn refuse<'k>(mut keys: impl Iterator<Item = &'k str>) -> Result<(), ApiErro
 }
 
 /// Without an authorizer, whoever takes a broker's client id can also register and fence brokers.
-pub fn is_of_broker(context: &RequestContext<'_>) -> bool {
+pub fn is_from_broker(context: &RequestContext<'_>) -> bool {
     let node = context.client_id.strip_prefix("broker-");
     let node = node.and_then(|rest| rest.strip_suffix("-to-controller"));
     context.is_for_controller()

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
-use ottla_broker::reset::emptied::gap_batch;
+use ottla_broker::reset::gaps::gap_batch;
 use ottla_partition::waiters::Isolation;
 use ottla_partition::{LogOffsetSnapshot, Readable};
 use ottla_protocol::messages::fetch_response::{

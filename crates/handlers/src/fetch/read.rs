@@ -8,7 +8,7 @@ use ottla_broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
 };
 use ottla_broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
-use ottla_broker::reset::emptied::{GAP_BATCH_FROM, gap_end};
+use ottla_broker::reset::gaps::{GAP_BATCH_FROM, gap_end};
 use ottla_partition::waiters::Isolation;
 use ottla_partition::{Limits, LogOffsetSnapshot, Partition, PartitionError, Position, Readable};
 use ottla_protocol::ErrorCode;

@@ -27,7 +27,7 @@ pub async fn handle(
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     if request.unknown_tagged_fields.iter().any(|field| field.tag == REHEARSAL_TAG)
-        && seed_keys::is_of_broker(context)
+        && seed_keys::is_from_broker(context)
     {
         return rehearse_seed(context, request.topics).await;
     }

@@ -28,26 +28,26 @@ pub fn data_topics(image: &ClusterImage) -> impl Iterator<Item = &Arc<Topic>> {
 }
 
 /// A value that the loader has stored for the whole cluster.
-pub fn stored<'i>(image: &'i ClusterImage, key: &str) -> Option<&'i str> {
+pub fn stored_setting<'i>(image: &'i ClusterImage, key: &str) -> Option<&'i str> {
     image.settings(&ConfigResource::all_brokers())?.get(key).map(|value| &**value)
 }
 
 /// The key and value with which a process votes for the digest of a folder.
-pub fn vote_setting(broker: BrokerId, process: Uuid, digest: &str) -> (String, String) {
+pub fn vote_setting(broker: BrokerId, incarnation_id: Uuid, digest: &str) -> (String, String) {
     (format!("{VOTE_PREFIX}{broker}"), format!("{process}:{digest}"))
 }
 
 /// The vote of a broker's present process.
 pub fn vote<'i>(image: &'i ClusterImage, broker: &BrokerRegistration) -> Option<&'i str> {
-    let (key, process) = vote_setting(broker.id, broker.incarnation_id, "");
-    stored(image, &key)?.strip_prefix(&process)
+    let (key, incarnation_id) = vote_setting(broker.id, broker.incarnation_id, "");
+    stored_setting(image, &key)?.strip_prefix(&incarnation_id)
 }
 
 impl ControllerMachine {
     /// Fenced brokers count too: one that is cut off from the controller goes on serving clients.
     pub(super) fn check_load(&self, digest: &str) -> Result<(), ApiError> {
         let image = &self.image;
-        if stored(image, LOADING).is_some() || data_topics(image).next().is_none() {
+        if stored_setting(image, LOADING).is_some() || data_topics(image).next().is_none() {
             return Ok(());
         }
         match image.brokers.values().find(|broker| vote(image, broker) != Some(digest)) {

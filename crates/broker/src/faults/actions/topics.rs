@@ -19,7 +19,7 @@ use tracing::info;
 use super::{FaultError, choices};
 use crate::BrokerParts;
 use crate::on_demand::{
-    NO_QUORUM, RETRY_DELAY, check_active, check_retriable, everywhere, in_time,
+    NO_QUORUM, RETRY_DELAY, check_active, check_retriable, in_time, wait_until_visible,
 };
 use crate::reset::topics::is_internal;
 
@@ -61,7 +61,7 @@ pub async fn move_leader(
             let mut partitions = seen.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.any(|it| it.partition_index == partition && it.leader_id == leader.0)
         };
-        everywhere(parts, Some(topic), Arc::new(is_visible)).await;
+        wait_until_visible(parts, Some(topic), Arc::new(is_visible)).await;
         info!("Moved the leader of {topic}-{partition} to node {leader} on demand");
         Ok(leader.0)
     })

@@ -74,7 +74,7 @@ impl Faults {
     /// Create all clients anew afterwards, or use [`Self::reset_keeping_topics`].
     pub async fn reset(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand");
-        self.reset_as(ResetKind::Whole).await
+        self.reset_as(ResetKind::Full).await
     }
 
     /// A reset for clients that stay alive. Topics lose their records, and their offsets go on. Open

@@ -9,12 +9,12 @@
 
 use ottla_config::seed::{DIGEST, LOADING, RESETTING};
 use ottla_metadata::cluster::ClusterImage;
-use ottla_metadata::controller::seed::{data_topics, stored, vote};
+use ottla_metadata::controller::seed::{data_topics, stored_setting, vote};
 use ottla_types::BrokerId;
 
 /// What a broker brings to its start.
 #[derive(Clone, Copy, Debug)]
-pub struct Own<'d> {
+pub struct LocalSeed<'d> {
     pub node: BrokerId,
     /// Of its folder.
     pub digest: &'d str,
@@ -24,7 +24,7 @@ pub struct Own<'d> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum LoadRole {
     /// The cluster has data, from the seed or not, or there is nothing to load.
     Serve,
     /// Any topics are left from a load that has not ended, or are to be replaced.
@@ -35,12 +35,14 @@ pub enum Turn {
     },
 }
 
-pub fn turn(image: &ClusterImage, own: Own<'_>) -> Turn {
-    let has_begun = stored(image, LOADING).is_some();
+pub fn load_role(image: &ClusterImage, local: LocalSeed<'_>) -> LoadRole {
+    let has_begun = stored_setting(image, LOADING).is_some();
     match loader(image) {
-        _ if !has_begun && (own.is_empty || data_topics(image).next().is_some()) => Turn::Serve,
-        Some(node) if node != own.node => Turn::WaitFor { node, has_begun },
-        _ => Turn::Load,
+        _ if !has_begun && (local.is_empty || data_topics(image).next().is_some()) => {
+            LoadRole::Serve
+        }
+        Some(node) if node != local.node => LoadRole::WaitFor { node, has_begun },
+        _ => LoadRole::Load,
     }
 }
 
@@ -50,7 +52,7 @@ fn loader(image: &ClusterImage) -> Option<BrokerId> {
 
 /// What a start does about the topics that a cluster has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum StartAction {
     /// There are none, or a load has begun: [`turn`] decides.
     NoData,
     Unchanged,
@@ -63,60 +65,67 @@ pub enum Verdict {
 
 /// Only the digest shows that a seed has filled a cluster. Earlier releases took the loader's other
 /// keys from any administrator.
-pub fn verdict(image: &ClusterImage, own: Own<'_>) -> Verdict {
-    let has_data = stored(image, LOADING).is_none() && data_topics(image).next().is_some();
+pub fn start_action(image: &ClusterImage, local: LocalSeed<'_>) -> StartAction {
+    let has_data = stored_setting(image, LOADING).is_none() && data_topics(image).next().is_some();
     // A reset that has not finished has left only a part of the folder.
-    let needs_repair = own.may_reload && stored(image, RESETTING).is_some();
-    let is_same = stored(image, DIGEST).map(|digest| digest == own.digest && !needs_repair);
-    match (has_data, is_same, own.may_reload) {
-        (false, _, _) => Verdict::NoData,
-        (true, Some(true), _) => Verdict::Unchanged,
-        (true, Some(false), false) => Verdict::WarnOfChange,
-        (true, Some(false), true) => Verdict::Vote,
-        (true, None, false) => Verdict::WarnOfOtherData,
-        (true, None, true) => Verdict::Refuse,
+    let needs_repair = local.may_reload && stored_setting(image, RESETTING).is_some();
+    let is_same =
+        stored_setting(image, DIGEST).map(|digest| digest == local.digest && !needs_repair);
+    match (has_data, is_same, local.may_reload) {
+        (false, _, _) => StartAction::NoData,
+        (true, Some(true), _) => StartAction::Unchanged,
+        (true, Some(false), false) => StartAction::WarnOfChange,
+        (true, Some(false), true) => StartAction::Vote,
+        (true, None, false) => StartAction::WarnOfOtherData,
+        (true, None, true) => StartAction::Refuse,
     }
 }
 
 /// The state of the vote, for a broker that takes part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ballot {
+pub enum VoteState {
     /// The load has begun, and may have ended.
-    Closed,
+    LoadStarted,
     /// This broker has another folder, or has withdrawn.
     Against(BrokerId),
-    Lacks(BrokerId),
+    Missing(BrokerId),
     /// This broker is to begin.
-    Agreed(BrokerId),
+    Unanimous(BrokerId),
 }
 
-pub fn ballot(image: &ClusterImage, own: Own<'_>) -> Ballot {
-    if verdict(image, own) != Verdict::Vote {
-        return Ballot::Closed;
+pub fn vote_state(image: &ClusterImage, local: LocalSeed<'_>) -> VoteState {
+    if start_action(image, local) != StartAction::Vote {
+        return VoteState::LoadStarted;
     }
-    let own_epoch = image.brokers.get(&own.node).map(|it| it.epoch);
-    let mut lacking = None;
+    let local_epoch = image.brokers.get(&local.node).map(|it| it.epoch);
+    let mut missing = None;
     for broker in image.brokers.values() {
         match vote(image, broker) {
-            Some(digest) if digest == own.digest => {}
+            Some(digest) if digest == local.digest => {}
             // One that is fenced, or was killed before this start, may be about to start again with
             // this folder. An older one that still runs sees this broker's vote, and withdraws.
-            Some(_) if !broker.fenced && Some(broker.epoch) > own_epoch => {
-                return Ballot::Against(broker.id);
+            Some(_) if !broker.fenced && Some(broker.epoch) > local_epoch => {
+                return VoteState::Against(broker.id);
             }
-            _ => lacking = lacking.or(Some(broker.id)),
+            _ => missing = missing.or(Some(broker.id)),
         }
     }
-    lacking.map_or_else(|| Ballot::Agreed(loader(image).unwrap_or(own.node)), Ballot::Lacks)
+    missing.map_or_else(
+        || VoteState::Unanimous(loader(image).unwrap_or(local.node)),
+        VoteState::Missing,
+    )
 }
 
 /// The topics that a load would delete without a certain order. Earlier releases marked a load with
 /// `true`, but also took that mark from administrators. It counts for the topics that a load creates.
-pub fn endangered<'i>(image: &'i ClusterImage, is_of_load: &dyn Fn(&str) -> bool) -> Vec<&'i str> {
+pub fn topics_at_risk<'i>(
+    image: &'i ClusterImage,
+    is_created_by_load: &dyn Fn(&str) -> bool,
+) -> Vec<&'i str> {
     let is_digest = |mark: &str| mark.len() == 16 && mark.bytes().all(|it| it.is_ascii_hexdigit());
     let names = data_topics(image).map(|topic| &*topic.name);
-    match stored(image, LOADING) {
-        Some("true") => names.filter(|name| !is_of_load(name)).collect(),
+    match stored_setting(image, LOADING) {
+        Some("true") => names.filter(|name| !is_created_by_load(name)).collect(),
         Some(mark) if !is_digest(mark) => names.collect(),
         _ => Vec::new(),
     }
@@ -136,7 +145,8 @@ mod tests {
     use super::*;
 
     const NEW: &str = "00000000000000aa";
-    const OWN: Own<'_> = Own { node: BrokerId(1), digest: NEW, is_empty: false, may_reload: true };
+    const LOCAL: LocalSeed<'_> =
+        LocalSeed { node: BrokerId(1), digest: NEW, is_empty: false, may_reload: true };
 
     /// Node 2 has registered first, and node 3 is fenced. Each process has the number of its node.
     fn image(topics: &[&str], settings: &[(&str, &str)]) -> ClusterImage {
@@ -164,7 +174,7 @@ mod tests {
 
     #[test]
     fn only_a_remembered_and_changed_folder_leads_to_a_vote() {
-        use Verdict::{NoData, Refuse, Unchanged, Vote, WarnOfChange, WarnOfOtherData};
+        use StartAction::{NoData, Refuse, Unchanged, Vote, WarnOfChange, WarnOfOtherData};
         for (topics, setting, without_option, with_option) in [
             (&[][..], (DIGEST, "old"), NoData, NoData),
             (&["t"], (LOADING, NEW), NoData, NoData),
@@ -173,9 +183,9 @@ mod tests {
             (&["t"], (SUSPENDED_RETENTION, "1"), WarnOfOtherData, Refuse),
         ] {
             let image = image(topics, &[setting]);
-            let verdicts =
-                [false, true].map(|may_reload| verdict(&image, Own { may_reload, ..OWN }));
-            assert_eq!(verdicts, [without_option, with_option], "{setting:?}");
+            let actions = [false, true]
+                .map(|may_reload| start_action(&image, LocalSeed { may_reload, ..LOCAL }));
+            assert_eq!(actions, [without_option, with_option], "{setting:?}");
         }
     }
 
@@ -183,22 +193,22 @@ mod tests {
     fn a_reload_needs_the_same_vote_of_all_present_processes() {
         let [one, two, three] = [1, 2, 3].map(BrokerId);
         for (node, votes, expected) in [
-            (one, [(1, NEW), (2, NEW), (3, NEW)], Ballot::Agreed(two)),
-            (two, [(1, "other"), (2, NEW), (3, NEW)], Ballot::Against(one)),
-            (one, [(1, NEW), (2, "other"), (3, NEW)], Ballot::Lacks(two)),
-            (one, [(1, NEW), (9, NEW), (3, NEW)], Ballot::Lacks(two)),
-            (one, [(1, NEW), (2, NEW), (3, "other")], Ballot::Lacks(three)),
+            (one, [(1, NEW), (2, NEW), (3, NEW)], VoteState::Unanimous(two)),
+            (two, [(1, "other"), (2, NEW), (3, NEW)], VoteState::Against(one)),
+            (one, [(1, NEW), (2, "other"), (3, NEW)], VoteState::Missing(two)),
+            (one, [(1, NEW), (9, NEW), (3, NEW)], VoteState::Missing(two)),
+            (one, [(1, NEW), (2, NEW), (3, "other")], VoteState::Missing(three)),
         ] {
-            let own = Own { node, ..OWN };
+            let local = LocalSeed { node, ..LOCAL };
             let votes = (1..).zip(votes).map(|(node, (process, digest))| {
                 vote_setting(BrokerId(node), Uuid::from_u128(process), digest)
             });
             let votes = Vec::from_iter(votes);
             let mut settings = Vec::from_iter(votes.iter().map(|(key, value)| (&**key, &**value)));
             settings.push((DIGEST, "old"));
-            assert_eq!(ballot(&image(&["t"], &settings), own), expected);
+            assert_eq!(vote_state(&image(&["t"], &settings), local), expected);
             settings.push((LOADING, NEW));
-            assert_eq!(ballot(&image(&["t"], &settings), own), Ballot::Closed);
+            assert_eq!(vote_state(&image(&["t"], &settings), local), VoteState::LoadStarted);
         }
     }
 
@@ -206,7 +216,7 @@ mod tests {
     fn a_mark_that_may_be_an_administrators_deletes_only_the_topics_of_a_load() {
         for (mark, expected) in [(NEW, &[][..]), ("true", &["mine"]), ("1", &["mine", "seeded"])] {
             let image = image(&["mine", "seeded"], &[(LOADING, mark)]);
-            assert_eq!(endangered(&image, &|name| name == "seeded"), expected);
+            assert_eq!(topics_at_risk(&image, &|name| name == "seeded"), expected);
         }
     }
 }

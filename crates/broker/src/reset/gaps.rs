@@ -18,7 +18,7 @@ use crate::BrokerParts;
 pub const GAP_BATCH_FROM: i16 = 5;
 
 #[derive(Debug, Default)]
-pub(super) struct Emptied {
+pub(super) struct ResetGaps {
     /// Up to where the last reset has emptied each replica of this node.
     ends: HashMap<(TopicId, i32), Offset>,
     /// Consumers fetch while the log starts move. Until this time any gap counts, also if the reset fails.
@@ -27,7 +27,7 @@ pub(super) struct Emptied {
 
 pub(super) fn begin(parts: &BrokerParts, timeout: Duration) {
     if let Some(resets) = &parts.resets {
-        resets.emptied.lock().in_progress_until = parts.clock.monotonic() + timeout;
+        resets.gaps.lock().in_progress_until = parts.clock.monotonic() + timeout;
     }
 }
 
@@ -37,7 +37,7 @@ pub(super) fn finish(parts: &BrokerParts) {
     let replicas = parts.partitions.online();
     let ends =
         replicas.iter().filter_map(|it| Some((key(parts, it)?, it.offsets().log_start))).collect();
-    *resets.emptied.lock() = Emptied { ends, in_progress_until: Duration::ZERO };
+    *resets.gaps.lock() = ResetGaps { ends, in_progress_until: Duration::ZERO };
 }
 
 /// Where a consumer goes on, if a reset has deleted `offset`. `None` once more has been deleted in
@@ -47,10 +47,10 @@ pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Op
     let resets = parts.resets.as_ref()?;
     let key = key(parts, partition)?;
     let start = partition.offsets().log_start;
-    let emptied = resets.emptied.lock();
-    let is_of_reset = parts.clock.monotonic() < emptied.in_progress_until
-        || emptied.ends.get(&key) >= Some(&start);
-    ((Offset::ZERO..start).contains(&offset) && is_of_reset).then_some(start)
+    let gaps = resets.gaps.lock();
+    let is_from_reset =
+        parts.clock.monotonic() < gaps.in_progress_until || gaps.ends.get(&key) >= Some(&start);
+    ((Offset::ZERO..start).contains(&offset) && is_from_reset).then_some(start)
 }
 
 /// A batch without records, which moves a consumer to the `end` of a gap that no record follows yet.
