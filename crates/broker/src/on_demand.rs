@@ -21,15 +21,16 @@ use tokio::task::JoinSet;
 use crate::BrokerParts;
 use crate::steps::applied;
 
-/// Maximum duration of an action. The HTTP server gives up later, with a less helpful error.
+/// The maximum duration of an action. The HTTP server gives up later, with a less helpful error.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long an action waits for another node, which a test may have paused.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause between attempts, and between checks whether an effect is visible.
+/// The pause between attempts, and between checks whether an effect is visible.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(1);
 
+/// The likely cause of a timeout in an action that waits for the controller.
 pub(crate) const NO_QUORUM: &str = "the controllers have no majority";
 
 /// The reason why a reset or another action has failed.
@@ -70,6 +71,8 @@ pub(crate) async fn check_active(parts: &BrokerParts) -> Result<(), ActionError>
     Ok(())
 }
 
+/// Pauses before the next attempt if the controller has moved or timed out. Any other error fails
+/// the action.
 pub(crate) async fn check_retriable(error: &ApiError) -> Result<(), ActionError> {
     if !matches!(error.code, ErrorCode::NotController | ErrorCode::RequestTimedOut) {
         return Err(ActionError::Conflict(format!("The controller refuses it: {error}")));
@@ -78,10 +81,12 @@ pub(crate) async fn check_retriable(error: &ApiError) -> Result<(), ActionError>
     Ok(())
 }
 
+/// A function that tells whether a broker's Metadata response shows a change.
 pub(crate) type IsVisible = Arc<dyn Fn(&MetadataResponse) -> bool + Send + Sync>;
 
-/// Waits until this node has applied the change, and the metadata of all other brokers show it: those
-/// of one topic, or of all. A broker that does not respond is not waited for.
+/// Waits until this node has applied a change, and all other brokers show it in their Metadata
+/// responses. It asks them about `topic`, or about all topics. It does not wait for a broker that
+/// does not respond.
 pub(crate) async fn wait_until_visible(
     parts: &Arc<BrokerParts>,
     topic: Option<&str>,
@@ -106,12 +111,12 @@ pub(crate) async fn wait_until_visible(
         });
     }
     applied(parts, image.offset).await;
-    // A later change can hide this one for good.
+    // The wait is limited, because a later change can undo this one before a broker shows it.
     within(5 * PEER_TIMEOUT, others.join_all()).await;
 }
 
-/// Submits a command to the shard of `key`, as soon as that has a leader and is loaded. `None` if
-/// the coordinator's topic does not exist yet.
+/// Submits a command to the coordinator shard of `key`, as soon as that shard has a leader and is
+/// loaded. Returns `None` if the coordinator's topic does not exist yet.
 pub(crate) async fn submit<M: ShardMachine, C: TypedCommand<M> + Clone>(
     parts: &BrokerParts,
     coordinator: &Coordinator<M>,
@@ -134,12 +139,13 @@ pub(crate) async fn submit<M: ShardMachine, C: TypedCommand<M> + Clone>(
     }
 }
 
+/// Turns a coordinator's error code into the failure of an action.
 pub(crate) fn coordinator_error(error: ErrorCode) -> ActionError {
     ActionError::Unavailable(format!("The coordinator answers {error}."))
 }
 
-/// Releases the records of members of a share group, as the end of their connections does. The leaders
-/// of partitions hold the locks, and hear nothing from the coordinator.
+/// Releases the records that these members of a share group hold, as if their connections had
+/// closed. Partition leaders hold those locks, and the coordinator does not notify them.
 pub(crate) async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]) {
     let list = ListSharePartitions { group: group.into() };
     if !matches!(submit(parts, &parts.groups, group, list).await, Ok(Some(Ok(_)))) {

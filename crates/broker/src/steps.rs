@@ -1,5 +1,8 @@
-//! One node takes all brokers through steps, for a reset or a seed. Its orders travel in tagged fields
-//! of DescribeCluster.
+//! Helpers for resets and seed loads, in which one node leads all brokers through a series of
+//! steps.
+//!
+//! The leading node sends each step as an *order*: a private tagged field in a DescribeCluster
+//! request. The response carries the result in a field with the same tag.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,23 +22,27 @@ use crate::BrokerParts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
+/// The reason why a step has failed. Nodes exchange it as JSON, so the names must not change.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum StepError {
-    /// A leader is moving or loading, or a broker does not respond.
+    /// Another attempt may succeed: a leader is moving or loading, or a broker does not respond.
     Retry,
+    /// Another attempt would fail too. The text explains why.
     Failed(String),
 }
 
+/// The result of a step.
 pub type StepResult<T = ()> = Result<T, StepError>;
 
-/// A coordinator fails while it moves, loads, or lacks replicas.
+/// A coordinator's errors are temporary: it is moving, is loading, or has too few replicas in sync.
 impl From<ErrorCode> for StepError {
     fn from(_: ErrorCode) -> Self {
         Self::Retry
     }
 }
 
-/// Sends an order to another broker. `None` if that does not know or accept it.
+/// Sends an order to another broker and returns its reply. Returns `None` if the broker does not
+/// know the tag, or refuses the order.
 pub(crate) async fn call(
     parts: &BrokerParts,
     clients: &NodeClients,
@@ -48,7 +55,7 @@ pub(crate) async fn call(
     let request = DescribeCluster { unknown_tagged_fields: vec![order], ..Default::default() };
     let mut images = parts.image.subscribe();
     let is_fenced = |image: &Arc<ClusterImage>| image.broker(broker).is_none_or(|it| it.fenced);
-    // A paused broker closes no connection.
+    // A paused broker keeps its connections open, so stop waiting when it is fenced.
     let response: Option<DescribeClusterResponse> = tokio::select! {
         biased;
         response = clients.call((&endpoint.host, endpoint.port), &request) => response.ok(),
@@ -58,7 +65,8 @@ pub(crate) async fn call(
     Ok(fields.into_iter().find(|it| it.tag == tag).map(|it| it.data))
 }
 
-/// True if each partition has had one leader all the time, so that no step has missed it.
+/// True if no partition has lost or changed its leader between the two images. Otherwise a step may
+/// have missed a partition.
 pub(crate) fn keeps_leaders(before: &ClusterImage, now: &ClusterImage) -> bool {
     before.topics.values().all(|topic| {
         let partitions = now.topic_by_id(topic.id).into_iter().flat_map(|it| &it.partitions);

@@ -1,4 +1,5 @@
-//! Stands in for seeds in a build without that feature, which refuses their setting.
+//! Replaces the seed module in a build without the `seed` feature. Such a build refuses
+//! `ottla.seed.dir`.
 
 use std::sync::Arc;
 
@@ -9,17 +10,21 @@ use ottla_network::Dispatcher;
 
 use super::StartError;
 
+/// A seed that is always absent.
 pub struct Seeding;
 
 impl Seeding {
+    /// Reads nothing.
     pub async fn open(_: &Config) -> Result<Self, StartError> {
         Ok(Self)
     }
 
+    /// Returns the dispatcher unchanged, since clients have no load to wait for.
     pub fn hold_clients(&self, _: &BrokerParts, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
         inner
     }
 
+    /// Loads nothing, and returns no warnings.
     pub async fn load(self, _: &Arc<Started>) -> Result<Vec<String>, StartError> {
         Ok(Vec::new())
     }

@@ -1,46 +1,55 @@
 //! Decides whether the seed is loaded, and by which broker. `[P]`
 //!
-//! It is the one with the oldest registration. Each broker sees all that have registered before it, so
-//! they agree without an election. A broker that was killed stays the oldest until it registers again,
-//! which shows that its process has ended.
+//! The broker with the oldest registration loads it. Each broker sees all brokers that registered
+//! before it, so they agree without an election. A broker that was killed remains the oldest until
+//! it registers again, which proves that its old process has ended.
 //!
-//! A cluster that has topics loads a folder only if all its brokers vote for that same one. So a broker
-//! that serves clients prevents it, and brokers with different folders cannot take turns.
+//! A cluster that has topics loads a folder only if all its brokers vote for the same folder. A
+//! broker that serves clients therefore prevents a reload, and brokers with different folders
+//! cannot overwrite each other's data.
 
 use ottla_config::seed::{DIGEST, LOADING, RESETTING};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::controller::seed::{data_topics, stored_setting, vote};
 use ottla_types::BrokerId;
 
-/// What a broker brings to its start.
+/// The facts about this broker and its seed folder that the decisions need.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalSeed<'d> {
+    /// The id of this broker.
     pub node: BrokerId,
-    /// Of its folder.
+    /// The hash of this broker's seed folder.
     pub digest: &'d str,
-    /// The folder leads to no topic.
+    /// True if loading the folder would create no topic.
     pub is_empty: bool,
+    /// True if the broker was started with `--reseed`.
     pub may_reload: bool,
 }
 
+/// This broker's role in loading the seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadRole {
-    /// The cluster has data, from the seed or not, or there is nothing to load.
+    /// The broker serves clients: the cluster already has data, or there is nothing to load.
     Serve,
-    /// Any topics are left from a load that has not ended, or are to be replaced.
+    /// The broker loads the seed. Any existing topics are left from an unfinished load, or are to
+    /// be replaced.
     Load,
+    /// The broker waits for another one to load the seed.
     WaitFor {
+        /// The broker that loads the seed.
         node: BrokerId,
+        /// True if that broker has set the mark of its load.
         has_begun: bool,
     },
 }
 
+/// Returns this broker's role, given the cluster's metadata.
 pub fn load_role(image: &ClusterImage, local: LocalSeed<'_>) -> LoadRole {
     let has_begun = stored_setting(image, LOADING).is_some();
+    if !has_begun && (local.is_empty || data_topics(image).next().is_some()) {
+        return LoadRole::Serve;
+    }
     match loader(image) {
-        _ if !has_begun && (local.is_empty || data_topics(image).next().is_some()) => {
-            LoadRole::Serve
-        }
         Some(node) if node != local.node => LoadRole::WaitFor { node, has_begun },
         _ => LoadRole::Load,
     }
@@ -50,21 +59,26 @@ fn loader(image: &ClusterImage) -> Option<BrokerId> {
     image.brokers.values().min_by_key(|it| it.epoch).map(|it| it.id)
 }
 
-/// What a start does about the topics that a cluster has.
+/// What a starting broker does about the cluster's existing topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartAction {
-    /// There are none, or a load has begun: [`turn`] decides.
+    /// The cluster has no topics, or a load has begun. [`load_role`] decides what happens next.
     NoData,
+    /// The cluster was loaded from this same folder, and keeps its data.
     Unchanged,
+    /// The folder has changed since it was loaded. The broker keeps the data and warns.
     WarnOfChange,
-    /// No seed has filled the cluster, or one of a release that did not remember it.
+    /// The data is not from a seed, or is from a release that stored no digest. The broker keeps
+    /// the data and warns.
     WarnOfOtherData,
+    /// `--reseed` would delete data that is not known to come from a seed, so the startup fails.
     Refuse,
+    /// The folder has changed and `--reseed` is set, so the broker votes for a reload.
     Vote,
 }
 
-/// Only the digest shows that a seed has filled a cluster. Earlier releases took the loader's other
-/// keys from any administrator.
+/// Decides what to do about existing topics. Only the digest proves that a cluster was seeded,
+/// because earlier releases let any administrator set the loader's other keys.
 pub fn start_action(image: &ClusterImage, local: LocalSeed<'_>) -> StartAction {
     let has_data = stored_setting(image, LOADING).is_none() && data_topics(image).next().is_some();
     // A reset that has not finished has left only a part of the folder.
@@ -81,18 +95,20 @@ pub fn start_action(image: &ClusterImage, local: LocalSeed<'_>) -> StartAction {
     }
 }
 
-/// The state of the vote, for a broker that takes part.
+/// The state of the vote on a reload, as a participating broker sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoteState {
     /// The load has begun, and may have ended.
     LoadStarted,
-    /// This broker has another folder, or has withdrawn.
+    /// The given broker has another folder, or has withdrawn its vote.
     Against(BrokerId),
+    /// The given broker has not voted for this folder yet.
     Missing(BrokerId),
-    /// This broker is to begin.
+    /// All brokers have voted for this folder, and the given broker must begin the load.
     Unanimous(BrokerId),
 }
 
+/// Counts the votes that are stored in the cluster's metadata.
 pub fn vote_state(image: &ClusterImage, local: LocalSeed<'_>) -> VoteState {
     if start_action(image, local) != StartAction::Vote {
         return VoteState::LoadStarted;
@@ -102,22 +118,27 @@ pub fn vote_state(image: &ClusterImage, local: LocalSeed<'_>) -> VoteState {
     for broker in image.brokers.values() {
         match vote(image, broker) {
             Some(digest) if digest == local.digest => {}
-            // One that is fenced, or was killed before this start, may be about to start again with
-            // this folder. An older one that still runs sees this broker's vote, and withdraws.
+            // Only a running broker that registered after this one counts as against. A fenced or
+            // older broker may be about to restart with this folder. If an older broker is still
+            // running, it sees this broker's vote and withdraws its own.
             Some(_) if !broker.fenced && Some(broker.epoch) > local_epoch => {
                 return VoteState::Against(broker.id);
             }
             _ => missing = missing.or(Some(broker.id)),
         }
     }
-    missing.map_or_else(
-        || VoteState::Unanimous(loader(image).unwrap_or(local.node)),
-        VoteState::Missing,
-    )
+    match missing {
+        Some(node) => VoteState::Missing(node),
+        None => VoteState::Unanimous(loader(image).unwrap_or(local.node)),
+    }
 }
 
-/// The topics that a load would delete without a certain order. Earlier releases marked a load with
-/// `true`, but also took that mark from administrators. It counts for the topics that a load creates.
+/// Returns the topics that finishing a marked load would delete, although the mark may not be the
+/// loader's.
+///
+/// A mark that holds a digest is always the loader's. Earlier releases used the value `true`, but
+/// also let administrators set it, so that value only allows deleting the topics that a load
+/// creates.
 pub fn topics_at_risk<'i>(
     image: &'i ClusterImage,
     is_created_by_load: &dyn Fn(&str) -> bool,
@@ -148,7 +169,8 @@ mod tests {
     const LOCAL: LocalSeed<'_> =
         LocalSeed { node: BrokerId(1), digest: NEW, is_empty: false, may_reload: true };
 
-    /// Node 2 has registered first, and node 3 is fenced. Each process has the number of its node.
+    /// Builds an image in which node 2 registered first and node 3 is fenced. Each broker's
+    /// incarnation id equals its node id.
     fn image(topics: &[&str], settings: &[(&str, &str)]) -> ClusterImage {
         let mut image = ClusterImage::empty("c");
         for (broker_epoch, node) in (0..).zip([2_u8, 1, 3]) {

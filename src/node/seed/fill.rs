@@ -1,4 +1,4 @@
-//! Writes the records and offsets of a folder to topics that exist.
+//! Writes a folder's records and committed offsets to topics that already exist.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,33 +16,40 @@ use tokio::sync::mpsc;
 
 use super::{metadata, on_thread, schemas};
 
-/// With the delay, they outlast the session of a broker that has died.
+/// The maximum number of attempts to load a folder. With [`RETRY_DELAY`], they last longer than the
+/// session of a broker that has died.
 pub const ATTEMPTS: usize = 40;
+/// The pause between two attempts.
 pub const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The reason that the user is given when all attempts have failed.
 pub const UNSTABLE_CLUSTER: &str =
     "a broker does not respond, or a partition has no leader or too few replicas in sync";
 
-/// So many chunks can wait between the thread that reads and the task that writes.
+/// The number of chunks that can wait between the reading thread and the writing task.
 const QUEUED_CHUNKS: usize = 4;
 
+/// What a finished load tells the user.
 pub struct LoadSummary {
+    /// A phrase with the numbers of topics, subjects, records and groups.
     pub summary: String,
+    /// The warnings about the folder's records.
     pub warnings: Vec<String>,
 }
 
-/// What a load can leave out, and what it must know so that the next one can.
+/// What a load can skip, and what it must record so that the next load can skip topics too.
 pub struct LoadPlan {
-    /// These have their records, and lack only the offsets of their groups.
+    /// The topics that still have their records. Only their committed offsets are written again.
     pub spared: LoadedTopics,
-    /// See [`Folder::sources`].
+    /// A hash of the files behind each topic; see [`Folder::sources`].
     pub sources: SortedMap<String, u64>,
-    /// The other topics were just created.
+    /// True if the topics that are not spared were just created.
     pub are_new: bool,
-    /// At a reset, the registry that runs restores its schemas.
+    /// True if the load writes the registry's topic. During a reset, the running registry restores
+    /// its schemas itself.
     pub writes_schemas: bool,
 }
 
-/// The first load.
+/// Fills newly created topics with the whole folder, at startup.
 pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<LoadSummary> {
     let sources = sources(parts, folder).await;
     let plan =
@@ -50,7 +57,8 @@ pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<LoadS
     fill_as_planned(parts, folder, &plan).await
 }
 
-/// Empty on a broker that has no resets.
+/// Returns a hash of the files behind each topic. Only resets need them, so the result is empty on
+/// a broker that does not allow resets.
 pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<String, u64> {
     if parts.resets.is_none() {
         return SortedMap::new();
@@ -60,6 +68,7 @@ pub async fn sources(parts: &BrokerParts, folder: &Arc<Folder>) -> SortedMap<Str
     on_thread(move || Ok(folder.sources(now))).await.unwrap_or_default()
 }
 
+/// Fills the topics that the plan does not spare, and commits the offsets of all groups.
 pub async fn fill_as_planned(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
@@ -107,7 +116,8 @@ pub async fn fill_as_planned(
     Ok(LoadSummary { summary, warnings })
 }
 
-/// Commits the offsets of groups, and returns the number of groups when all is on disk.
+/// Commits the offsets of groups and waits until everything is on disk. Returns the number of
+/// groups.
 async fn finish(
     writer: &SeedWriter<'_>,
     folder: &Folder,
@@ -132,7 +142,8 @@ async fn finish(
     writer.finish(&ends).await.map(|()| groups)
 }
 
-/// Notes how the load leaves its topics. If that fails, the next reset loads them again.
+/// Records the state in which the load leaves its topics. If that fails, the next reset loads them
+/// again.
 async fn remember_topics(
     parts: &BrokerParts,
     writer: &SeedWriter<'_>,
@@ -144,9 +155,7 @@ async fn remember_topics(
         return;
     }
     let mut loaded = plan.spared.clone();
-    if let Ok(cluster_report) =
-        writer.cluster_report(written.keys().cloned().collect(), false).await
-    {
+    if let Ok(report) = writer.cluster_report(written.keys().cloned().collect(), false).await {
         let default = parts.config.current().get(keys::NUM_PARTITIONS);
         for (name, written) in written {
             let Some(source) = plan.sources.get(&name) else { continue };
@@ -154,8 +163,10 @@ async fn remember_topics(
             let partitions =
                 if definition.partitions > 0 { definition.partitions } else { default };
             let created = plan.are_new.then_some(partitions);
-            let topic = cluster_report.loaded(&writer.image, definition, created, *source, written);
-            loaded.extend(topic.map(|topic| (name, Arc::new(topic))));
+            let topic = report.loaded(&writer.image, definition, created, *source, written);
+            if let Some(topic) = topic {
+                loaded.insert(name, Arc::new(topic));
+            }
         }
     }
     *parts.seeded.loaded.lock() = loaded;
@@ -166,7 +177,8 @@ fn target(image: &ClusterImage, config: &Config, name: &str) -> Option<Target> {
     target_for(&settings, image.topic(name)?.partitions.len().try_into().ok()?, config)
 }
 
-/// Also for a topic that does not exist yet.
+/// Describes how records must be written to a topic with these settings. The topic need not exist
+/// yet.
 pub fn target_for(settings: &Overrides, partitions: i32, config: &Config) -> Option<Target> {
     let log = log_config(settings, config);
     let largest = log.max_message_bytes.min(log.segment_bytes.try_into().unwrap_or(usize::MAX));

@@ -1,6 +1,8 @@
-//! What a cluster remembers of the folder that has filled it. `[P]`
+//! What a cluster stores about the folder that it has loaded, and about a load or reset in
+//! progress. `[P]`
 //!
-//! It is in the dynamic defaults of all brokers, which Kafka and earlier releases keep and ignore.
+//! These marks are dynamic default settings of all brokers. Kafka and earlier releases keep and
+//! ignore them.
 
 use ottla_config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, VOTE_PREFIX};
 use ottla_formats::folder::Fingerprint;
@@ -8,25 +10,27 @@ use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_metadata::controller::seed::stored_setting;
 use ottla_types::SortedMap;
 
-/// A setting can have 32,767 bytes.
+/// The size of one piece of a stored fingerprint. A setting's value can have at most 32,767 bytes.
 const PIECE_BYTES: usize = 32_000;
-/// Together about 20,000 names. Beyond that, a change is still noticed, but not named.
+/// The maximum number of pieces, which is enough for about 20,000 names. A change in a larger
+/// folder is still noticed, but the warning cannot name what has changed.
 const MAX_PIECES: usize = 32;
 
-/// In place of a digest, and equal to none.
+/// The digest of a cluster whose data comes from more than one version of the folder. It equals no
+/// folder's digest.
 const MIXTURE: &str = "mixture";
 
-/// New values of keys, which change together. `None` removes one.
+/// New values for settings that change together. `None` removes a setting.
 pub type Changes = SortedMap<String, Option<String>>;
 
-/// Marks the beginning of a load, from which on the cluster has no folder's contents.
+/// Returns the changes that mark the beginning of a load, and forget the previous folder.
 pub fn begin_load(image: &ClusterImage, digest: &str) -> Changes {
     let mut changes = forget_folder(image);
     changes.insert(LOADING.to_owned(), Some(digest.to_owned()));
     changes
 }
 
-/// Remembers the folder, and removes the mark of its load.
+/// Returns the changes that store the folder's fingerprint, and remove the mark of its load.
 pub fn finish_load(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     let mut changes = Changes::new();
     let digest = fingerprint.digest();
@@ -34,7 +38,7 @@ pub fn finish_load(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
         changes = forget_folder(image);
         changes.insert(DIGEST.to_owned(), Some(digest));
         let text = fingerprint.to_text(MAX_PIECES * PIECE_BYTES);
-        debug_assert!(text.is_ascii(), "it is cut anywhere");
+        debug_assert!(text.is_ascii(), "the pieces must not split a character");
         for (index, piece) in text.as_bytes().chunks(PIECE_BYTES).enumerate() {
             let piece = String::from_utf8_lossy(piece).into_owned();
             changes.insert(format!("{CONTENTS_PREFIX}{index}"), Some(piece));
@@ -44,8 +48,11 @@ pub fn finish_load(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     changes
 }
 
-/// Marks the beginning of a reset. It is no load: it can keep topics, partitions and schemas. So after
-/// one with another folder, the cluster has neither, and data that no seed has filled stays just that.
+/// Returns the changes that mark the beginning of a reset.
+///
+/// Unlike a load, a reset can keep topics, partitions and schemas. After a reset with a changed
+/// folder, the cluster therefore matches neither version of the folder. A cluster without a digest
+/// does not get one, so `--reseed` still refuses to delete its data.
 pub fn begin_reset(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     let mut changes = Changes::from_iter([(RESETTING.to_owned(), Some("true".to_owned()))]);
     if stored_setting(image, DIGEST).is_some_and(|digest| digest != fingerprint.digest()) {
@@ -61,7 +68,7 @@ fn forget_folder(image: &ClusterImage) -> Changes {
     keys.filter(|key| describes_folder(key)).map(|key| (key.to_string(), None)).collect()
 }
 
-/// How the folder differs from the remembered one.
+/// Describes how the folder differs from the one that the cluster has loaded.
 pub fn differences(image: &ClusterImage, fingerprint: &Fingerprint) -> String {
     let pieces =
         (0..).map_while(|index| stored_setting(image, &format!("{CONTENTS_PREFIX}{index}")));

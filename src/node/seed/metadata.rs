@@ -1,6 +1,7 @@
-//! The topics of a seed, and the changes of the cluster's metadata that its load makes.
+//! The topics of a seed, and the changes that a load makes to the cluster's metadata.
 //!
-//! The loading broker need not be the active controller, so each change is a command and a request.
+//! The loading broker need not be the active controller. Each change is therefore either submitted
+//! as a local command, or sent to the controller as a request.
 
 use std::time::Duration;
 
@@ -35,14 +36,14 @@ use ottla_system::sys::clock::within;
 use super::marks::{self, Changes};
 use crate::node::StartError;
 
-/// How long a change waits to reach this node before it is sent again.
+/// How long this node waits to see a change before it sends the change again.
 const RESEND_DELAY: Duration = Duration::from_millis(500);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Operations of IncrementalAlterConfigs.
+/// The codes of the operations in IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Refuses topics that the broker or its registry writes.
+/// Refuses a folder with topics that only the broker or its registry may write.
 pub fn check_names(folder: &Folder, config: &Config) -> Result<(), String> {
     match folder.topics.keys().find(|name| is_internal(config, name)) {
         Some(name) => Err(folder.topic_error(name, format!("{name} is internal"))),
@@ -50,13 +51,15 @@ pub fn check_names(folder: &Folder, config: &Config) -> Result<(), String> {
     }
 }
 
+/// Returns the definitions of the folder's topics. Retention by age is suspended for each topic
+/// that has records.
 pub fn topics(folder: &Folder, config: &Config) -> Vec<TopicAtStart> {
     let all = folder.topics.values().map(|topic| {
         let mut new = topic.definition.clone();
         if topic.has_records() {
-            let configured = new.settings.iter().find(|it| it.0 == "retention.ms");
-            let retention =
-                configured.map_or_else(|| retention_ms(config).to_string(), |it| it.1.clone());
+            let configured = new.settings.iter().find(|(key, _)| key == "retention.ms");
+            let retention = configured
+                .map_or_else(|| retention_ms(config).to_string(), |(_, value)| value.clone());
             new.settings.push((SUSPENDED_RETENTION.to_owned(), retention));
         }
         new
@@ -64,7 +67,9 @@ pub fn topics(folder: &Folder, config: &Config) -> Vec<TopicAtStart> {
     all.collect()
 }
 
-/// As a registry would create it. A registry that found it missing beside other topics would warn.
+/// Returns the definition of the registry's topic, if the node runs a registry or the folder has
+/// schemas. The load creates it because a registry warns if other topics exist and its own does
+/// not.
 pub fn schemas_topic(folder: &Folder, config: &Config) -> Option<TopicAtStart> {
     let is_needed = crate::node::registry::address(config).is_some()
         || folder.subjects.registry.records().next().is_some();
@@ -76,9 +81,12 @@ pub fn schemas_topic(folder: &Folder, config: &Config) -> Option<TopicAtStart> {
     })
 }
 
-/// As the first group would create it.
+/// Returns the definition of `__consumer_offsets` as the first group would create it, if the folder
+/// has committed offsets.
 pub fn offsets_topic(folder: &Folder, parts: &BrokerParts) -> Option<TopicAtStart> {
-    folder.topics.values().find(|it| it.has_offsets())?;
+    if !folder.topics.values().any(|topic| topic.has_offsets()) {
+        return None;
+    }
     let brokers = parts.controller.image().unfenced_brokers().count();
     let topic = automatic_topic(GROUP_TOPIC, &parts.config.current(), brokers);
     Some(TopicAtStart {
@@ -93,7 +101,7 @@ pub fn offsets_topic(folder: &Folder, parts: &BrokerParts) -> Option<TopicAtStar
     })
 }
 
-/// Creates those that are missing.
+/// Creates the topics that do not exist yet.
 pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart]) -> StepResult {
     let config = parts.config.current();
     for topics in topics.chunks(RehearseSeed::TOPICS_PER_CREATION) {
@@ -102,7 +110,7 @@ pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart
             StepError::Failed(folder.topic_error(name, error.to_string()))
         })?;
     }
-    // Some refusals are only a warning there.
+    // `create_now` only logs a warning for some refusals, so check that every topic exists.
     let image = parts.controller.image();
     match topics.iter().find(|it| image.topic(&it.name).is_none()) {
         Some(it) => Err(StepError::Failed(
@@ -112,6 +120,7 @@ pub async fn create(parts: &BrokerParts, folder: &Folder, topics: &[TopicAtStart
     }
 }
 
+/// A function that tells whether an image shows a change.
 type IsMade<'a> = &'a (dyn Fn(&ClusterImage) -> bool + Sync);
 
 #[derive(Clone, Copy)]
@@ -120,16 +129,17 @@ enum Change<'a> {
     DeleteUnfinished,
 }
 
+/// Sets or removes one mark, and waits until this node sees the change.
 pub async fn set_mark(parts: &BrokerParts, key: &'static str, is_set: bool) -> Result<(), String> {
     store(parts, &Changes::from_iter([(key.to_owned(), is_set.then(|| "true".to_owned()))])).await
 }
 
-/// Ends a load: removes its mark, and remembers its folder in the same step.
+/// Ends a load: removes its mark and stores the folder's fingerprint, in one atomic change.
 pub async fn finish_load(parts: &BrokerParts, fingerprint: &Fingerprint) -> Result<(), String> {
     store(parts, &marks::finish_load(&parts.controller.image(), fingerprint)).await
 }
 
-/// Changes the loader's settings of the cluster, all or none.
+/// Changes the loader's settings atomically, and waits until this node sees the new values.
 pub async fn store(parts: &BrokerParts, changes: &Changes) -> Result<(), String> {
     let is_made = |image: &ClusterImage| {
         changes.iter().all(|(key, value)| stored_setting(image, key) == value.as_deref())
@@ -137,7 +147,8 @@ pub async fn store(parts: &BrokerParts, changes: &Changes) -> Result<(), String>
     store_until(parts, changes, &is_made).await
 }
 
-/// The same for a change that another broker may undo before this one has seen it.
+/// Changes the settings like [`store`], but waits until `is_made` is true. Use it for a change that
+/// another broker may undo before this node has seen it.
 pub async fn store_until(
     parts: &BrokerParts,
     changes: &Changes,
@@ -146,13 +157,13 @@ pub async fn store_until(
     Change::Settings(changes, is_made).make(&parts.controller).await
 }
 
-/// Deletes the topics of a load that has not ended.
+/// Deletes all topics if the cluster has the mark of an unfinished load.
 pub async fn delete_unfinished(parts: &BrokerParts) -> Result<(), String> {
     Change::DeleteUnfinished.make(&parts.controller).await
 }
 
 impl Change<'_> {
-    /// Repeats it until this node sees its effect.
+    /// Sends the change repeatedly until this node sees its effect.
     async fn make(self, controller: &Controller) -> Result<(), String> {
         let mut images = controller.watch();
         let repeated = async {
@@ -193,7 +204,7 @@ impl Change<'_> {
     }
 }
 
-/// A single attempt.
+/// Sends changes of settings to the controller once, without retrying.
 pub async fn send_settings(controller: &Controller, changes: &Changes) -> Result<(), ApiError> {
     if controller.is_active() {
         let changes = changes.iter().map(|(key, value)| {
@@ -226,7 +237,7 @@ pub async fn send_settings(controller: &Controller, changes: &Changes) -> Result
         .try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref()))
 }
 
-/// By id, so that a late request cannot delete the topics of the next attempt.
+/// Deletes topics by id, so that a delayed request cannot delete the topics of the next attempt.
 async fn send_deletion(controller: &Controller, image: &ClusterImage) -> Result<(), ApiError> {
     debug_assert!(is_loading(image), "only the mark allows it");
     let ids = Vec::from_iter(data_topics(image).map(|it| it.id).take(TOPICS_PER_DELETION));

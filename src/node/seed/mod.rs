@@ -1,13 +1,15 @@
-//! A cluster without topics loads a folder before it serves clients, and again at each reset.
+//! Loads a seed folder into a cluster without topics before clients are served, and again at each
+//! reset.
 //!
 //! ```text
-//! start ─▶ turn: who loads? ─▶ mark ─▶ topics ─▶ fill ─▶ remove the mark ─▶ clients
-//! changed folder ─▶ rehearsal ─▶ votes ─▶ mark ─▶ delete all topics ─▶ as above
-//! reset ─▶ schemas ─▶ the usual reset ────────▶ fill
+//! first start    ─▶ choose the loader ─▶ set the mark ─▶ create topics ─▶ fill ─▶ remove the mark
+//! changed folder ─▶ rehearse ─▶ vote ─▶ set the mark ─▶ delete all topics ─▶ continue as above
+//! reset          ─▶ restore schemas ─▶ the usual reset ─▶ fill
 //! ```
 //!
-//! The mark is in the cluster's metadata, so every broker sees that a load is running or was killed. The
-//! step that removes it also stores the folder's fingerprint, with which later starts compare theirs.
+//! The *mark* is a setting in the cluster's metadata, so every broker can see that a load is
+//! running or was killed. The change that removes the mark also stores the folder's fingerprint. At
+//! later startups, a broker compares its folder with that fingerprint.
 
 mod decisions;
 mod fill;
@@ -40,32 +42,37 @@ use tracing::warn;
 
 use super::{StartError, gate};
 
-/// Parsers of schemas recurse, up to their limits.
+/// The stack size of the thread that reads the folder. Schema parsers recurse up to their depth
+/// limits.
 const STACK_BYTES: usize = 8 << 20;
 
-/// The seed of a node that starts, if it has one.
+/// The seed of a node that is starting, if it has one.
 pub struct Seeding(Option<PendingLoad>);
 
+/// A folder that has been read but not loaded yet.
 struct PendingLoad {
     folder: Arc<Folder>,
     fingerprint: Fingerprint,
     seed: Arc<NodeSeed>,
-    /// If it is dropped unused, the clients that wait are disconnected.
+    /// Sending `true` lets the waiting clients in. Dropping it before that disconnects them.
     opener: watch::Sender<bool>,
 }
 
+/// What a running node keeps of its seed, in order to load it again at a reset.
 #[derive(Debug)]
 struct NodeSeed {
     path: PathBuf,
     is_open: watch::Receiver<bool>,
-    /// It owns the broker's parts, which own this.
+    /// The running node. The reference is weak because the node owns this struct.
     started: OnceLock<Weak<Started>>,
-    /// Two resets at once would load the records twice.
+    /// A reset holds this lock while it runs, because two resets at once would load the records
+    /// twice.
     resetting: Mutex<Option<reset::CachedFingerprint>>,
 }
 
 impl Seeding {
-    /// Finds most mistakes of a folder before the node writes anything.
+    /// Reads the configured folder, if any. This finds most mistakes before the node writes
+    /// anything.
     pub async fn open(config: &Config) -> Result<Self, StartError> {
         let Some(path) = seed::folder(config) else {
             if config.get(keys::OTTLA_SEED_RELOAD_ENABLE) {
@@ -103,7 +110,8 @@ impl Seeding {
         Ok(Self(Some(PendingLoad { folder, fingerprint, seed, opener })))
     }
 
-    /// Until the load has ended, only other brokers are served.
+    /// Wraps a dispatcher so that clients wait until the load has ended. Other brokers are served
+    /// at once.
     pub fn hold_clients(&self, parts: &BrokerParts, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
         let Some(PendingLoad { seed, .. }) = &self.0 else { return inner };
         parts.seed.get_or_init(|| Arc::clone(seed) as _);
@@ -116,7 +124,8 @@ impl Seeding {
         })
     }
 
-    /// Returns when clients are served, with the warnings that it has logged.
+    /// Loads the seed if that is needed, and then lets clients in. Returns the warnings that it has
+    /// logged.
     pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
         let parts = &started.parts;
         let Some(PendingLoad { folder, fingerprint, seed, opener }) = self.0 else {
@@ -138,18 +147,20 @@ impl Seeding {
     }
 }
 
-/// A new variant would break programs that match on all of them.
+/// Reports a failed load as a storage error. A new variant of `StartError` would break programs
+/// that match on all variants.
 fn start_error(reason: String) -> StartError {
     StartError::Storage(format!("the seed cannot be loaded: {reason}"))
 }
 
-/// Not the health check and the like, which must wait as clients do.
+/// True if another broker sent this request. A node's own tools, such as the health check, must
+/// wait like any client.
 fn is_from_broker(frame: &[u8]) -> bool {
     let id = gate::client_id(frame).filter(|id| id.starts_with(b"broker-"));
     id.and_then(|id| str::from_utf8(id).ok()).is_some_and(is_client_id_of_nodes)
 }
 
-/// Begins work that reads files and parses schemas.
+/// Starts work that reads files and parses schemas, on a thread with a large stack.
 fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> impl Future<Output = Result<T, String>> {

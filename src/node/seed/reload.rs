@@ -1,6 +1,8 @@
-//! What comes before a changed folder may replace a cluster's data: a rehearsal of the whole load, and
-//! the vote of all brokers. Nothing here deletes anything. Its end is the mark of a load, after which
-//! all goes on as after a load that was killed.
+//! The checks before `--reseed` may replace a cluster's data with a changed folder: a rehearsal of
+//! the whole load, and a vote of all brokers.
+//!
+//! Nothing here deletes data. If the checks pass, this module sets the mark of a load. Startup then
+//! continues as it does after a load that was killed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,28 +25,30 @@ use super::decisions::{LocalSeed, VoteState, vote_state};
 use super::start::LOGGER;
 use super::{fill, marks, metadata, on_thread};
 
-/// The other brokers are asked again after this time, or when the ballot changes.
+/// The other brokers are asked again after this time, or as soon as the votes change.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A broker that is still starting leaves the question unanswered.
+/// How long to wait for the other brokers. A broker that is still starting does not respond.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
-/// In place of a digest.
+/// The value that a broker stores in place of a digest to withdraw its vote.
 const WITHDRAWN: &str = "withdrawn";
 
+/// Whether the changed folder replaces the cluster's data.
 pub enum Decision {
     /// The load has begun, here or on another broker.
     Replace,
-    /// With the reason.
+    /// The cluster keeps its data, for this reason.
     Keep(String),
 }
 
-/// `topics` are all that the load creates. An error is a mistake in the folder, or the like.
+/// Checks the folder and holds the vote. `topics` are all topics that the load would create. An
+/// error, such as a mistake in the folder, stops the startup and keeps the data.
 pub async fn decide(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],
     local: LocalSeed<'_>,
 ) -> Result<Decision, String> {
-    // A broker that returns to a running cluster does so at once, whatever its folder has.
+    // A broker that rejoins a running cluster must not be delayed, whatever its folder contains.
     if let Err(StepError::Failed(reason)) = all_hold_clients(parts).await {
         return Ok(Decision::Keep(reason));
     }
@@ -57,7 +61,7 @@ pub async fn decide(
     })?;
     cast_vote(parts, local, local.digest).await?;
     let Some(obstacle) = wait_for_votes(parts, local).await else { return Ok(Decision::Replace) };
-    // The mark may still come first. Once the withdrawal is in the log, it cannot.
+    // Another broker can still begin the load until the withdrawal is in the metadata log.
     cast_vote(parts, local, WITHDRAWN).await?;
     Ok(match vote_state(&parts.controller.image(), local) {
         VoteState::LoadStarted => Decision::Replace,
@@ -73,7 +77,7 @@ async fn all_hold_clients(parts: &BrokerParts) -> StepResult {
     }
 }
 
-/// Finds all that would make the load fail.
+/// Runs the load without writing anything, to find every mistake that would make it fail.
 async fn rehearse(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
@@ -120,7 +124,8 @@ async fn rehearse(
     .await
 }
 
-/// Returns when this node sees its vote, or the load.
+/// Stores this broker's vote. Returns when this node sees the vote, or sees that the load has
+/// begun.
 async fn cast_vote(parts: &BrokerParts, local: LocalSeed<'_>, digest: &str) -> Result<(), String> {
     let (key, value) = vote_setting(parts.node_id, parts.incarnation_id, digest);
     let is_done = |image: &ClusterImage| {
@@ -131,7 +136,8 @@ async fn cast_vote(parts: &BrokerParts, local: LocalSeed<'_>, digest: &str) -> R
     metadata::store_until(parts, &changes, &is_done).await
 }
 
-/// Returns why the load does not begin, or `None` when it has.
+/// Waits for the other votes. Returns `None` when the load has begun, or else the reason why it
+/// cannot begin.
 async fn wait_for_votes(parts: &BrokerParts, local: LocalSeed<'_>) -> Option<String> {
     let timeout = parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
     let mut deadline = parts.clock.monotonic() + timeout;
@@ -149,12 +155,12 @@ async fn wait_for_votes(parts: &BrokerParts, local: LocalSeed<'_>) -> Option<Str
         };
         match all_hold_clients(parts).await {
             Err(StepError::Failed(reason)) => return Some(reason),
-            // A refusal means that a vote was withdrawn, which the next image shows.
+            // The controller refuses the mark only if a vote was withdrawn. The next image shows that.
             Ok(()) if state == VoteState::Unanimous(local.node) => {
                 let mark = marks::begin_load(&image, local.digest);
                 let _ = metadata::send_settings(&parts.controller, &mark).await;
             }
-            // All are running, and one still checks a large folder.
+            // All brokers are running, and one is still checking a large folder, so keep waiting.
             Ok(())
                 if state == VoteState::Missing(awaited)
                     && image.brokers.values().all(|it| !it.fenced) =>
@@ -169,7 +175,8 @@ async fn wait_for_votes(parts: &BrokerParts, local: LocalSeed<'_>) -> Option<Str
         let changes = async { images.wait_for(|it| vote_state(it, local) != state).await.is_ok() };
         match within(POLL_INTERVAL, changes).await {
             Some(false) => return Some("the metadata log is closed".to_owned()),
-            None if announced.replace(awaited) != Some(awaited) => {
+            None if announced != Some(awaited) => {
+                announced = Some(awaited);
                 info!(target: LOGGER, "Waiting for node {awaited} to join the reload of the seed");
             }
             _ => {}

@@ -1,6 +1,6 @@
-//! The reset of a seeded cluster, which runs on its active controller.
+//! Resets a seeded cluster to the contents of its folder. This runs on the active controller.
 //!
-//! It loads only the topics that may have changed; `seed::loaded` has the rules.
+//! It loads only the topics that may have changed; `ottla_broker::seed::loaded` has the rules.
 
 use std::sync::{Arc, Weak};
 
@@ -25,14 +25,15 @@ use tracing::{info, warn};
 use super::fill::{self, LoadPlan};
 use super::{NodeSeed, marks, metadata, on_thread, read_fingerprint};
 
-/// Also in the log, since the caller may have stopped waiting.
+/// Builds the error of a failed reset, and logs it too, because the caller may have stopped
+/// waiting.
 fn failed(reason: String) -> ActionError {
     let text = format!("The seed cannot be loaded: {reason}.");
     warn!("{text}");
     ActionError::Conflict(text)
 }
 
-/// The folder at the last reset.
+/// The folder's fingerprint at the last reset, with the hashes that show whether it is still valid.
 #[derive(Debug)]
 pub(super) struct CachedFingerprint {
     sources: SortedMap<String, u64>,
@@ -40,7 +41,8 @@ pub(super) struct CachedFingerprint {
 }
 
 impl CachedFingerprint {
-    /// A fingerprint reads all records, which a reset must not do while no file has changed.
+    /// Returns the folder's fingerprint. Computing it reads all records, so the last result is
+    /// reused while no file has changed.
     async fn fingerprint<'l>(
         last: &'l mut Option<Self>,
         folder: &Arc<Folder>,
@@ -58,7 +60,8 @@ impl CachedFingerprint {
 }
 
 impl NodeSeed {
-    /// The folder is read again, so that its parts fit together after an edit.
+    /// Resets the cluster and loads the folder. It reads the folder again, so that topics, schemas
+    /// and records still fit together after an edit.
     pub(super) async fn reset_to_folder(
         &self,
         parts: &Arc<BrokerParts>,
@@ -109,31 +112,33 @@ impl NodeSeed {
             return Ok(());
         };
         let folder = Arc::clone(folder);
-        // Clients that stay alive do not register their schemas again.
+        // Only a full reset deletes the schemas that a test has added, because running clients do
+        // not register their schemas again.
         on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Full))
             .await
     }
 }
 
-/// Spares, for now, the topics for which the folder has the same as at their load.
+/// Plans to spare the topics whose files have not changed since they were loaded. [`clear`] later
+/// drops the topics that a test has changed from the plan.
 async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> LoadPlan {
     let sources = fill::sources(parts, folder).await;
     let mut spared = parts.seeded.loaded.lock().clone();
     spared.retain(|name, topic| sources.get(name).is_some_and(|source| topic.is_from(*source)));
-    // Names such as `a.b` and `a_b` can only be created together.
+    // Names such as `a.b` and `a_b` collide, so they can only be created in the same request.
     let mut colliding_names = SortedMap::<String, usize>::new();
-    folder
-        .topics
-        .keys()
-        .for_each(|name| *colliding_names.entry(name.replace('.', "_")).or_default() += 1);
+    for name in folder.topics.keys() {
+        *colliding_names.entry(name.replace('.', "_")).or_default() += 1;
+    }
     spared.retain(|name, _| colliding_names[&name.replace('.', "_")] == 1);
-    // The folder has got its first schemas or ids, so no registry runs that could restore them.
+    // Without the registry's topic no registry is running, so the load must write any schemas itself.
     let topic = parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let writes_schemas = parts.controller.image().topic(&topic).is_none();
     LoadPlan { spared, sources, are_new: kind == ResetKind::Full, writes_schemas }
 }
 
-/// The usual reset, for all but those of `spared` that are unchanged both before and after it.
+/// Runs the usual reset. A topic stays in `spared` only if it is unchanged both before and after
+/// that reset.
 async fn clear(
     parts: &Arc<BrokerParts>,
     kind: ResetKind,
@@ -144,7 +149,7 @@ async fn clear(
     loop {
         let names: SortedSet<_> = spared.keys().cloned().collect();
         kind.run_sparing(parts, topics, &names).await?;
-        // An aborted transaction writes markers, and clients go on meanwhile.
+        // Check again: aborting a transaction writes markers, and clients may still be writing.
         retain_unchanged(parts, kind, spared).await;
         if spared.len() == names.len() {
             return Ok(());
@@ -158,11 +163,12 @@ async fn retain_unchanged(parts: &BrokerParts, kind: ResetKind, topics: &mut Loa
     }
     let writer = SeedWriter::new(parts).await;
     let names = topics.keys().cloned().collect();
-    let cluster_report = writer.cluster_report(names, kind == ResetKind::KeepingTopics).await;
-    topics.retain(|_, topic| cluster_report.as_ref().is_ok_and(|it| it.can_spare(topic, kind)));
+    let report = writer.cluster_report(names, kind == ResetKind::KeepingTopics).await;
+    topics.retain(|_, topic| report.as_ref().is_ok_and(|it| it.can_spare(topic, kind)));
 }
 
-/// A topic that was kept can have other settings, or have been created again with fewer partitions.
+/// Restores the settings and partition counts of topics. After a reset that keeps topics, a topic
+/// may have settings that a test has changed, or may have been recreated with fewer partitions.
 async fn restore_definitions(parts: &BrokerParts, all: &[TopicAtStart]) -> StepResult {
     let refused = |error: ApiError| StepError::Failed(error.to_string());
     let image = parts.controller.image();

@@ -1,4 +1,4 @@
-//! Writes the registry's topic, where no registry has done so.
+//! Writes the folder's schemas to the registry's topic, when no running registry does that.
 
 use ottla_broker::BrokerParts;
 use ottla_broker::seed::SeedWriter;
@@ -7,8 +7,9 @@ use ottla_formats::folder::Folder;
 
 use super::metadata;
 
-/// It follows the records, whose ids it reserves. That can need the topic also on a broker without a
-/// registry, since one may be turned on later, or run as a process of its own.
+/// Writes the schemas. Call it after the records are loaded, because it also reserves the schema
+/// ids that they use. Even a broker without a registry may need the topic for that, since a
+/// registry can be turned on later or run as a separate process.
 pub async fn write(parts: &BrokerParts, folder: &Folder) -> StepResult {
     folder.reserve_used_ids();
     let Some(topic) = metadata::schemas_topic(folder, &parts.config.current()) else {

@@ -1,4 +1,4 @@
-//! The load at the start, which is whole or undone.
+//! Loads the seed at startup. A load either completes or is undone.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,12 +20,13 @@ use super::fill::{self, LoadSummary};
 use super::reload::{self, Decision};
 use super::{marks, metadata};
 
-/// Its lines are also in the short log of a terminal.
+/// The logger whose lines also appear in the short log on a terminal.
 pub const LOGGER: &str = "ottla::server";
 
 const RESEED_OPTION: &str = "--reseed (ottla.seed.reload.enable=true)";
 
-/// Returns warnings.
+/// Loads the folder, waits for another broker to load it, or leaves the cluster's data as it is.
+/// Returns warnings for the user.
 pub async fn load_or_wait(
     parts: &BrokerParts,
     path: &Path,
@@ -57,7 +58,7 @@ pub async fn load_or_wait(
     }
     let mut discarded = Vec::new();
     match start_action(&image, local) {
-        // What clients add from now on is on top of this seed, although it has nothing to load.
+        // There is nothing to load, but the cluster still counts as seeded, so `--reseed` works later.
         StartAction::NoData if local.is_empty && !is_loading(&image) => {
             metadata::set_mark(parts, RESETTING, false).await?;
             metadata::finish_load(parts, fingerprint).await?;
@@ -97,13 +98,14 @@ pub async fn load_or_wait(
     }
     info!(target: LOGGER, "Loading the seed {shown}");
     let LoadSummary { summary, warnings } = load(parts, folder, &topics, local).await?;
-    // Once this is sent, other brokers may serve clients, so nothing is undone or repeated.
+    // Other brokers may serve clients as soon as this is sent, so nothing may be undone after it.
     metadata::finish_load(parts, fingerprint).await?;
     info!(target: LOGGER, "Loaded {summary} from {shown}");
     Ok([&discarded[..], &folder.warnings, &warnings].concat())
 }
 
-/// For a broker that serves what the cluster has. `obstacle` has prevented a reload.
+/// Returns the warnings of a broker that serves the cluster's existing data instead of loading its
+/// folder. `obstacle` is the reason why a reload did not happen.
 fn warnings(
     image: &ClusterImage,
     path: &Path,
@@ -128,8 +130,8 @@ fn warnings(
             marks::differences(image, fingerprint)
         )
     };
-    let mut all = Vec::from_iter(match start_action(image, local) {
-        // As after a reset without the seed. Single topics are the user's own changes.
+    let warning = match start_action(image, local) {
+        // A reset without the seed deletes all topics. If only some are missing, the user deleted them.
         StartAction::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
             Some(format!(
                 "All topics of the seed {shown} were deleted since its load. To start from it, use an empty data directory"
@@ -148,7 +150,8 @@ fn warnings(
             "The seed {shown} is not loaded now, because the cluster has topics already.{missing_note} To \
              start from it, use --temporary or an empty data directory"
         )),
-    });
+    };
+    let mut all = Vec::from_iter(warning);
     if has_mark(image, RESETTING) {
         all.push(format!(
             "The cluster has only a part of the seed {shown}, because a reset has not finished. Run \
@@ -158,10 +161,11 @@ fn warnings(
     all
 }
 
+/// Waits while it is up to another broker to load the seed. Returns `Serve` or `Load`.
 async fn wait_for_role(parts: &BrokerParts, local: LocalSeed<'_>) -> Result<LoadRole, String> {
     let mut now = load_role(&parts.controller.image(), local);
     let mut images = parts.controller.watch();
-    // The other node may first wait so long for further ones.
+    // The loading node may itself wait one registration timeout for further brokers.
     let timeout = 2 * parts.config.current().millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
     while let LoadRole::WaitFor { node, has_begun } = now {
         let verb = if has_begun { "finish" } else { "load" };
@@ -192,7 +196,7 @@ async fn load(
     topics: &[TopicAtStart],
     local: LocalSeed<'_>,
 ) -> Result<LoadSummary, String> {
-    // So that they are asked whether they hold their clients back.
+    // Wait for the other brokers to register, so that `begin` can ask whether they serve clients.
     let all = [topics, metadata::offsets_topic(folder, parts).as_slice()].concat();
     wait_for_brokers(&parts.controller, &parts.config.current(), &all).await;
     let mut reason = fill::UNSTABLE_CLUSTER.to_owned();
@@ -206,7 +210,7 @@ async fn load(
             }
         }
     }
-    // At once: the other brokers end when the load is undone, and point to this log.
+    // Log the reason now: the other brokers exit when the load is undone, and refer to this log.
     if parts.controller.image().brokers.len() > 1 {
         error!("The load has failed: {reason}");
     }

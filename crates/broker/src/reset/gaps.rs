@@ -1,8 +1,9 @@
-//! Lets consumers pass over the records that a reset has deleted.
+//! Lets consumers skip the records that a reset has deleted.
 //!
-//! A consumer can be behind at a reset, or come back to an old commit. `OFFSET_OUT_OF_RANGE` would send
-//! it to the end with `auto.offset.reset=latest`, past the first records of the next test. So it sees
-//! a gap instead, as after compaction.
+//! A consumer can be behind when a reset happens, or resume from an old committed offset. With
+//! `auto.offset.reset=latest`, `OFFSET_OUT_OF_RANGE` would send it to the end of the log, past the
+//! first records of the next test. The broker therefore shows it a gap in the offsets instead, as
+//! after compaction.
 
 use std::time::Duration;
 
@@ -17,21 +18,24 @@ use crate::BrokerParts;
 /// The first version of Fetch that gets a [`gap_batch`]. kafka-python 2.0.2 sends version 4, and crashes on one.
 pub const GAP_BATCH_FROM: i16 = 5;
 
+/// The offsets that the last reset has deleted on this node.
 #[derive(Debug, Default)]
 pub(super) struct ResetGaps {
-    /// Up to where the last reset has emptied each replica of this node.
+    /// The log start offset of each replica right after the reset.
     ends: HashMap<(TopicId, i32), Offset>,
-    /// Consumers fetch while the log starts move. Until this time any gap counts, also if the reset fails.
+    /// Until this time, every deleted offset counts as deleted by a reset, because consumers keep
+    /// fetching while the reset runs. It is a deadline so that it also ends if the reset fails.
     in_progress_until: Duration,
 }
 
+/// Notes that a reset is about to delete records, and will end within `timeout`.
 pub(super) fn begin(parts: &BrokerParts, timeout: Duration) {
     if let Some(resets) = &parts.resets {
         resets.gaps.lock().in_progress_until = parts.clock.monotonic() + timeout;
     }
 }
 
-/// Replaces what is known of the previous reset.
+/// Stores the new log start offsets, in place of those of the previous reset.
 pub(super) fn finish(parts: &BrokerParts) {
     let Some(resets) = &parts.resets else { return };
     let replicas = parts.partitions.online();
@@ -40,8 +44,9 @@ pub(super) fn finish(parts: &BrokerParts) {
     *resets.gaps.lock() = ResetGaps { ends, in_progress_until: Duration::ZERO };
 }
 
-/// Where a consumer goes on, if a reset has deleted `offset`. `None` once more has been deleted in
-/// another way: a test that does so wants the error.
+/// Returns the offset at which a consumer continues, if a reset has deleted `offset`. Returns
+/// `None` once more records have been deleted in another way, because a test that deletes records
+/// expects `OFFSET_OUT_OF_RANGE`.
 #[cold]
 pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Option<Offset> {
     let resets = parts.resets.as_ref()?;
@@ -50,11 +55,13 @@ pub fn gap_end(parts: &BrokerParts, partition: &Partition, offset: Offset) -> Op
     let gaps = resets.gaps.lock();
     let is_from_reset =
         parts.clock.monotonic() < gaps.in_progress_until || gaps.ends.get(&key) >= Some(&start);
-    ((Offset::ZERO..start).contains(&offset) && is_from_reset).then_some(start)
+    let is_deleted = (Offset::ZERO..start).contains(&offset);
+    if is_deleted && is_from_reset { Some(start) } else { None }
 }
 
-/// A batch without records, which moves a consumer to the `end` of a gap that no record follows yet.
-/// One that reads until its position is the end of the log would wait for ever without it.
+/// Builds an empty batch that moves a consumer to the `end` of a gap, for the case that no record
+/// follows the gap yet. Without it, a consumer that reads up to the log end offset would wait
+/// forever.
 pub fn gap_batch(end: Offset) -> Bytes {
     let options = BatchOptions { base_offset: end + -1, ..BatchOptions::default() };
     // Only compression can fail.

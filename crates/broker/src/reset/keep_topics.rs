@@ -1,7 +1,10 @@
-//! The reset that clients survive: all that they cache stays valid. That is the ids, epochs and end
-//! offsets of topics, the sequence numbers and epochs of producers, and the generations of groups.
+//! The reset that keeps topics, so that clients can keep running.
 //!
-//! The active controller takes all brokers through each [`Step`] before it begins the next.
+//! Everything that a client caches stays valid: the ids, epochs and end offsets of topics, the
+//! sequence numbers and epochs of producers, and the generations of groups.
+//!
+//! The active controller waits until all brokers have finished a [`Step`] before it begins the
+//! next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,37 +25,46 @@ use crate::BrokerParts;
 use crate::on_demand::{ActionError, TIMEOUT, in_time};
 use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
 
-/// The tagged field of DescribeCluster with an `Order` or its `StepResult` as JSON.
+/// The tagged field of DescribeCluster that carries an `Order` in the request, and its `StepResult`
+/// in the response. Both are JSON.
 pub const RESET_TAG: u32 = 10_010;
 
-/// Pause before a reset begins again, because a broker or a leader is missing.
+/// The pause before a reset starts over because a broker or a leader is missing.
 const RESTART_DELAY: Duration = Duration::from_millis(50);
 
-/// Each can be repeated.
+/// The steps of a reset, in order. Each step can safely be repeated. Nodes exchange the names as
+/// JSON, so they must not change.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 enum Step {
-    /// Deletes nothing, so a broker that refuses resets does so in time.
+    /// Changes nothing. A broker that does not allow resets refuses here, before anything is
+    /// deleted.
     Begin,
-    /// Before the next two, since their end writes markers and commits.
+    /// Ends open transactions. It comes early, because ending a transaction writes markers and
+    /// commits offsets.
     Transactions,
+    /// Deletes the groups that have no connected members.
     Groups,
+    /// Deletes the records.
     Records,
-    /// Followers and coordinators can know the new log starts only now.
+    /// Stores the new log start offsets and moves committed offsets up to them. Followers and
+    /// coordinators know those offsets only after all leaders have finished the previous step.
     Finish,
 }
 
+/// A request to one broker to carry out a step.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 struct Order {
     step: Step,
-    /// The broker must know these metadata, or it could overlook a partition that it leads.
+    /// The broker first applies the metadata up to this offset. Otherwise it could overlook a
+    /// partition that it leads.
     metadata_offset: i64,
     /// The topics that keep their records.
     #[serde(default)]
     spared: Vec<String>,
 }
 
-/// Deletes all records but those of `spared`, open transactions, and groups without connected members.
-/// Creates those of `topics` that are missing.
+/// Deletes all records except those of the `spared` topics, ends open transactions, and deletes
+/// groups without connected members. It also creates any of `topics` that are missing.
 pub(super) async fn reset_keeping_topics(
     parts: &Arc<BrokerParts>,
     topics: &[TopicAtStart],
@@ -118,7 +130,8 @@ async fn send(
     })
 }
 
-/// Carries out a step for another node. The caller checks that it has the right of brokers.
+/// Carries out a step for another node. Returns `None` if resets are not allowed here, or the order
+/// cannot be parsed. The caller must check the ClusterAction permission.
 pub async fn respond_to_reset(
     parts: &Arc<BrokerParts>,
     order: &RawTaggedField,

@@ -1,4 +1,5 @@
-//! Ends what a test has left at the coordinators of this node, and spares what live clients use.
+//! Cleans up the transactions and groups that a test has left on this node's coordinators. Groups
+//! that running clients still use are kept.
 
 use std::sync::Arc;
 
@@ -24,10 +25,11 @@ use crate::on_demand::{RETRY_DELAY, end_share_sessions};
 use crate::steps::{StepError, StepResult};
 use crate::{Broadcast, BrokerParts};
 
-/// A transaction gets so long from its start to end by itself, because an abort fences its producer.
+/// A transaction has this long from its start to end by itself, because an abort fences its
+/// producer.
 const GRACE_MS: i64 = 1000;
 
-/// Returns when the transactions that are open now have their markers.
+/// Ends the transactions that are open now, and returns when their markers are written.
 pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
     let (coordinator, image) = (&parts.transactions, Arc::clone(&parts.image.borrow()));
     let open = [Ongoing, PrepareCommit, PrepareAbort];
@@ -40,7 +42,7 @@ pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
             && now.started == *started.get_or_insert(now.started)
         {
             if now.state == Ongoing && parts.clock.wall().0 - now.started.0 >= GRACE_MS {
-                // The next turn shows whether it has worked.
+                // The next iteration shows whether the abort has worked.
                 let _ = match now.timeout_ms {
                     NO_TIMEOUT => coordinator.submit(&image, &id, aborting_producer(&id)).await?,
                     _ => coordinator.submit(&image, &id, TimeOut(id.clone())).await?,
@@ -52,7 +54,8 @@ pub(super) async fn end_transactions(parts: &BrokerParts) -> StepResult {
     Ok(())
 }
 
-/// A two-phase commit never times out, but a new producer aborts it.
+/// Builds the command that aborts a two-phase commit. Such a transaction never times out, but a new
+/// producer with its transactional id aborts it.
 fn aborting_producer(id: &Arc<str>) -> InitProducerId {
     InitProducerId {
         transactional_id: id.clone(),
@@ -82,7 +85,8 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
         }
         if live.is_empty() {
             if listed.kind == Kind::Share {
-                // In a task of its own, since the group waits for its end even if the reset gives up.
+                // The group is blocked until the deletion ends, so it must finish even if the
+                // reset times out.
                 let deletion = delete_share_state(parts.clone(), image.clone(), group.clone());
                 tokio::spawn(deletion).await.map_err(|_| StepError::Retry)??;
             }
@@ -92,8 +96,9 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
     Ok(())
 }
 
-/// Moves the commits of the remaining groups past the deleted records. Sarama compares a commit with the
-/// log start by itself, and would jump to the end, past the next test's records.
+/// Moves the committed offsets of the remaining groups past the deleted records. Sarama itself
+/// compares a committed offset with the log start offset, and would otherwise jump to the end, past
+/// the next test's records.
 pub(super) async fn raise_commits(parts: &BrokerParts) -> StepResult {
     let (groups, image) = (&parts.groups, Arc::clone(&parts.image.borrow()));
     let (listed, leaders) = (groups.submit_to_all(&image, || List).await?, Broadcast::default());
@@ -122,10 +127,10 @@ async fn delete_share_state(
     let outcomes = parts.share_state.execute_all(change.operations.clone()).await;
     let changed = ShareStateChanged { group: group.clone(), changed: change.completed(&outcomes) };
     parts.groups.submit(&image, &group, changed).await?.map_err(|error| error.code)?;
-    outcomes.iter().all(Result::is_ok).then_some(()).ok_or(StepError::Retry)
+    if outcomes.iter().all(Result::is_ok) { Ok(()) } else { Err(StepError::Retry) }
 }
 
-/// Meanwhile, a client may have deleted the group or joined it.
+/// Accepts the errors which mean that a client has deleted or joined the group in the meantime.
 fn check(error: ErrorCode) -> StepResult {
     match error {
         ErrorCode::None | ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup => Ok(()),

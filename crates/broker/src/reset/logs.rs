@@ -12,7 +12,7 @@ use crate::BrokerParts;
 use crate::on_demand::PEER_TIMEOUT;
 use crate::steps::{StepError, StepResult, committed};
 
-/// Empties the partitions that this node leads, and waits until their followers have done so.
+/// Empties the partitions that this node leads, and waits until their followers are empty too.
 pub(super) async fn delete_all_records(
     parts: &BrokerParts,
     spared: &SortedSet<String>,
@@ -40,6 +40,7 @@ pub(super) async fn delete_all_records(
     Ok(())
 }
 
+/// Runs work on the log store in a thread that may wait for the disk.
 pub(super) async fn on_disk(
     parts: &BrokerParts,
     work: impl FnOnce(&LogStore) -> Result<(), String> + Send + 'static,

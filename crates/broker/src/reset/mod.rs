@@ -1,4 +1,10 @@
-//! Resets a cluster between tests.
+//! Resets a cluster between tests. There are two kinds of reset:
+//!
+//! - [`topics`] deletes all topics and creates the configured ones again. Clients must be recreated.
+//! - [`keep_topics`] empties the topics, so that clients can keep running.
+//!
+//! Fault injection offers both to tests. On a seeded broker, the seed's loader runs the reset and
+//! then writes the seed's records again.
 
 pub mod gaps;
 pub mod keep_topics;
@@ -23,6 +29,7 @@ use crate::on_demand::{ActionError, NO_QUORUM, check_active, in_time};
 #[derive(Debug)]
 pub struct ResetState {
     gaps: Mutex<gaps::ResetGaps>,
+    /// The topics that consumers have read since the last reset emptied them.
     pub(crate) read_topics: Mutex<readers::ReadTopics>,
     /// True once the node is stopping. A running step then ends, before the logs are closed.
     pub stopping: watch::Sender<bool>,
@@ -35,14 +42,17 @@ impl Default for ResetState {
     }
 }
 
+/// The two ways to reset a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResetKind {
+    /// Deletes all topics, groups and transactions.
     Full,
+    /// Deletes the records but keeps the topics, so that running clients continue to work.
     KeepingTopics,
 }
 
 impl ResetKind {
-    /// Afterwards `topics` exist, and are empty.
+    /// Resets the cluster. Afterwards `topics` exist and are empty.
     pub async fn run(
         self,
         parts: &Arc<BrokerParts>,
@@ -51,7 +61,8 @@ impl ResetKind {
         self.run_sparing(parts, topics, &SortedSet::new()).await
     }
 
-    /// As [`Self::run`], but the topics `spared` stay as they are. Their groups and transactions do not.
+    /// Resets the cluster like [`Self::run`], but leaves the `spared` topics and their records
+    /// untouched. Groups and transactions that use those topics are still reset.
     pub async fn run_sparing(
         self,
         parts: &Arc<BrokerParts>,
@@ -65,7 +76,7 @@ impl ResetKind {
         }
     }
 
-    /// Fails unless this node can begin such a reset.
+    /// Fails unless this node can begin this kind of reset.
     pub async fn check(self, parts: &BrokerParts) -> Result<(), ActionError> {
         if self == Self::Full && !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
             let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
@@ -79,7 +90,7 @@ impl ResetKind {
     }
 }
 
-/// True for a node that is only a controller, if it can tell that its brokers have a seed.
+/// True if this node is only a controller, and can tell that its brokers have a seed.
 fn is_seeded_controller(parts: &BrokerParts) -> bool {
     let config = parts.config.current();
     let has_records =

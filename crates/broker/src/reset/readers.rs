@@ -1,7 +1,9 @@
-//! Notes which topics the clients of a seeded broker read.
+//! Tracks which topics the clients of a seeded broker have read, so that a reset knows which topics
+//! it must load again.
 //!
-//! A consumer needs no group, and keeps its position while it is paused or disconnected. So a topic
-//! counts as read from the first request that could give a position until it is emptied.
+//! A consumer needs no group, and keeps its position while it is paused or disconnected. A topic
+//! therefore counts as read from the first request that could give a consumer a position, until a
+//! reset empties the topic.
 
 use std::sync::Arc;
 
@@ -12,25 +14,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::BrokerParts;
 
-/// Who may have read a topic since its load. A later variant rules out more.
+/// The kind of clients that may have read a topic since it was loaded. A later variant forces more
+/// kinds of reset to load the topic again. Nodes exchange the names as JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub enum Readers {
+    /// Nobody has read the topic.
     #[default]
     None,
+    /// A consumer may have a position in the topic.
     Consumers,
+    /// A share group has fetched from the topic.
     ShareGroups,
 }
 
-/// It has no more entries than the cluster has had topics and replicas at a time.
+/// The evidence that topics have been read. Its size is limited by the largest number of topics and
+/// replicas that the cluster has had at one time.
 #[derive(Debug, Default)]
 pub(crate) struct ReadTopics {
+    /// The topics that requests have named.
     pub(crate) requested: HashMap<TopicId, Readers>,
-    /// The bytes that each replica had sent to consumers when it was emptied. A fetch that has waited
-    /// since before then gets the new records without another request.
+    /// The number of bytes that each replica had sent to consumers when it was emptied. A fetch
+    /// that was already waiting then receives new records without a new request, and only this
+    /// number reveals it.
     pub(crate) sent: HashMap<(TopicId, i32), u64>,
 }
 
-/// For each topic of a client's request.
+/// Notes that a client's request names a topic. Call it once for each topic of the request.
 pub fn note_request(parts: &BrokerParts, api: Api, topic: Option<&str>) {
     let readers = match api {
         Api::Fetch | Api::ListOffsets | Api::OffsetFetch => Readers::Consumers,
@@ -41,7 +50,8 @@ pub fn note_request(parts: &BrokerParts, api: Api, topic: Option<&str>) {
         return;
     };
     let requested = &mut resets.read_topics.lock().requested;
-    // Under the lock, so that it has each topic that is noted and not deleted.
+    // Read the image while holding the lock. An older image could lack a topic that another thread
+    // has just noted, and the clean-up below would drop that topic.
     let image = parts.image.borrow();
     let Some(topic) = image.topic(name) else { return };
     let known = requested.entry(topic.id).or_default();
@@ -51,7 +61,8 @@ pub fn note_request(parts: &BrokerParts, api: Api, topic: Option<&str>) {
     }
 }
 
-/// After all topics but `spared` were emptied: no position is past their new starts.
+/// Marks all topics except the `spared` ones as unread. The reset has just emptied them, so no
+/// consumer has a position past their new log start offsets.
 pub(super) fn forget(parts: &BrokerParts, spared: &SortedSet<String>) {
     let Some(resets) = &parts.resets else { return };
     let image = Arc::clone(&parts.image.borrow());

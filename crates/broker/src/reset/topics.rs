@@ -24,20 +24,24 @@ use crate::on_demand::{
     ActionError, NO_QUORUM, RETRY_DELAY, check_active, check_retriable, in_time, wait_until_visible,
 };
 
-/// Number of topics in one deletion; the controller limits the records of a command.
+/// The maximum number of topics in one deletion. The controller limits the number of metadata
+/// records that a command writes.
 pub const TOPICS_PER_DELETION: usize = 5000;
-/// The same for a creation, which has a record for each partition and setting.
+/// The maximum number of topics in one creation, which writes a record for each partition and
+/// setting.
 pub const TOPICS_PER_CREATION: usize =
     ottla_metadata::controller::RehearseSeed::TOPICS_PER_CREATION;
 
-/// Where a schema registry that runs alone, also Confluent's, has its schemas by default.
+/// The topic in which a standalone schema registry, such as Confluent's, stores its schemas by
+/// default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
 
+/// True for the topics of the group, transaction and share coordinators.
 pub fn is_internal(topic: &str) -> bool {
     [GROUP_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
 }
 
-/// `[P]` True for the topics that describe something which a reset cannot reach.
+/// `[P]` True for the topics that no reset deletes, because they describe state outside the cluster.
 ///
 /// | topic | why it stays |
 /// |---|---|
@@ -48,10 +52,12 @@ pub fn survives_reset(config: &Config, topic: &str) -> bool {
         || topic == config.get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)
 }
 
-/// Deletes all topics but those of `survives_reset` and `spared`, and creates `topics` again.
+/// Deletes all topics except the `spared` ones and those that [survive a reset](survives_reset),
+/// and creates `topics` again.
 ///
-/// Groups, transactions and share state end with their internal topics, which the next client that
-/// needs them creates again. After a crash in between, the next start creates the missing topics.
+/// Deleting the internal topics also deletes all groups, transactions and share state. The next
+/// client that needs one of those topics creates it again. If the node crashes between deleting and
+/// creating, it creates the missing topics at its next startup.
 pub(super) async fn reset(
     parts: &Arc<BrokerParts>,
     topics: &[TopicAtStart],
@@ -59,7 +65,7 @@ pub(super) async fn reset(
 ) -> Result<(), ActionError> {
     in_time(NO_QUORUM, async {
         let (mut deleted, mut created) = (HashSet::default(), HashSet::default());
-        // Repeated if a client has created one of the topics first, with other settings.
+        // Start over if a client has created one of the topics first, perhaps with other settings.
         loop {
             check_active(parts).await?;
             match replace_topics(parts, topics, spared, &mut deleted, &mut created).await {
@@ -94,7 +100,7 @@ async fn replace_topics(
     let mut old: Vec<_> = image.topics.values().collect();
     let stays = |name: &str| survives_reset(&config, name) || spared.contains(name);
     old.retain(|topic| !stays(&topic.name));
-    // Transactions end first, so that they write no markers to the new topics.
+    // Delete the internal topics first, so that old transactions write no markers to new topics.
     old.order_by_key(|topic| !is_internal(&topic.name));
     deleted.extend(old.iter().map(|topic| topic.id));
     created.clear();
@@ -108,7 +114,7 @@ async fn replace_topics(
     create_topics(parts, wanted, created).await
 }
 
-/// Creates those of the topics at start that a test has deleted.
+/// Creates the configured topics that a test has deleted.
 pub(super) async fn restore_topics_at_start(
     parts: &BrokerParts,
     at_start: &[TopicAtStart],
@@ -139,7 +145,7 @@ async fn create_topics(
     for result in results {
         match result {
             Ok(topic) => _ = created.insert(topic.id),
-            // The broker has started without it, too.
+            // The broker skipped this topic at startup for the same reason.
             Err(error)
                 if error.code == ErrorCode::InvalidReplicationFactor
                     && !parts.config.current().has_quorum_settings() => {}

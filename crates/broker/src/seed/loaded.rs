@@ -1,13 +1,15 @@
-//! Decides which topics of a seed a reset can spare, because loading them again would change nothing. `[P]`
+//! Decides which topics of a seed a reset can spare, because loading them again would change
+//! nothing. `[P]`
 //!
-//! A load notes the state in which it leaves each topic. A reset spares a topic only if it finds that
-//! state again, so it needs no list of what tests can do. Each doubt means a load.
+//! A load records the state in which it leaves each topic. A reset spares a topic only if it finds
+//! the same state again, so it needs no list of everything that a test can do. When in doubt, it
+//! loads the topic again.
 //!
 //! | kind of reset | also loads a topic again if | because |
 //! |---|---|---|
-//! | whole | a reset that keeps topics has loaded it | its offsets and producers go on |
-//! | whole | a share group has fetched from it | leaders have its locks in memory |
-//! | keeping topics | a consumer may have a position in it | that consumer gets all records again, which needs new offsets |
+//! | full | a reset that keeps topics has loaded it | its offsets do not start at 0, and it remembers old producers |
+//! | full | a share group has fetched from it | the leaders hold that group's locks in memory |
+//! | keeping topics | a consumer may have a position in it | that consumer must get all records again, which needs new offsets |
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,30 +23,39 @@ use serde::{Deserialize, Serialize};
 use crate::reset::ResetKind;
 use crate::reset::readers::Readers;
 
-/// By name.
+/// The loaded topics, by name.
 pub type LoadedTopics = SortedMap<String, Arc<LoadedTopic>>;
 
-/// Each write, deletion and compaction changes one of these.
+/// The state of one replica. Every write, deletion and compaction changes one of its fields. Nodes
+/// exchange the field names as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct ReplicaState {
+    /// The index of the partition.
     pub partition: i32,
+    /// The id of the broker that has the replica.
     pub node: i32,
+    /// The range from the log start offset to the log end offset.
     pub offsets: Range<i64>,
+    /// The size of the log.
     pub bytes: u64,
+    /// The number of segments in the log.
     pub segments: usize,
-    /// Not if it is damaged or compacted, or leads and has records that not all consumers can read.
+    /// False if the replica is offline, damaged or compacted, or if it is the leader and has
+    /// records that not all consumers can read.
     pub is_intact: bool,
 }
 
 /// What one broker knows of a topic.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct TopicReport {
+    /// The clients that may have read the topic from this broker.
     pub readers: Readers,
+    /// The topic's replicas on this broker.
     pub replicas: Vec<ReplicaState>,
 }
 
-/// What decides how any topic is created and stores records. A broker's epoch changes with a restart,
-/// in which it forgets who has read.
+/// The brokers and their settings, which affect how every topic is created and stores records. It
+/// includes the broker epochs, because a broker that restarts forgets which topics were read.
 #[derive(Debug, PartialEq, Eq)]
 struct BrokersState {
     epochs: Vec<(BrokerId, i64)>,
@@ -55,8 +66,11 @@ impl BrokersState {
     fn of(image: &ClusterImage) -> Self {
         let mut epochs = Vec::from_iter(image.unfenced_brokers().map(|it| (it.id, it.epoch)));
         let mut settings = Vec::new();
-        for (resource, all) in image.configs.iter().filter(|it| it.0.kind == ResourceType::Broker) {
-            for (key, value) in all.iter().filter(|it| !is_loader_key(it.0)) {
+        for (resource, values) in image.configs.iter() {
+            if resource.kind != ResourceType::Broker {
+                continue;
+            }
+            for (key, value) in values.iter().filter(|(key, _)| !is_loader_key(key)) {
                 settings.push([&resource.name, key, value].map(Arc::clone));
             }
         }
@@ -66,16 +80,17 @@ impl BrokersState {
     }
 }
 
+/// Everything about a topic that must be unchanged for a reset to spare it.
 #[derive(Debug, PartialEq, Eq)]
 struct TopicState {
     brokers: Arc<BrokersState>,
-    /// With its id, and the replicas, leaders and epochs of its partitions.
+    /// The topic's id, and the replicas, leaders and epochs of its partitions.
     topic: Arc<Topic>,
     settings: Settings,
     replicas: Vec<ReplicaState>,
 }
 
-/// What all brokers have reported.
+/// The combined reports of all brokers.
 #[derive(Debug)]
 pub struct ClusterReport {
     image: Arc<ClusterImage>,
@@ -86,22 +101,23 @@ pub struct ClusterReport {
 /// What a load has written to a topic.
 #[derive(Clone, Debug, Default)]
 pub struct WrittenRecords {
-    /// The offsets of each partition that has got records or a group.
+    /// The offsets written to each partition that has records or a committed offset.
     pub partitions: SortedMap<i32, Range<i64>>,
-    /// Groups with a partition and an offset.
+    /// The committed offsets, each with its group and partition.
     pub commits: Vec<(String, i32, i64)>,
-    /// True if another load would write other records, or a client has written in between.
+    /// True if another load would write different records, or a client has written in between.
     pub is_unrepeatable: bool,
 }
 
 /// A topic as a load has left it.
 #[derive(Debug)]
 pub struct LoadedTopic {
-    /// Stands for all in the folder that decides the topic's contents.
+    /// A hash of everything in the folder that determines the topic's contents.
     source: u64,
-    /// The load has also created it.
+    /// True if the load has also created the topic.
     is_new: bool,
     state: TopicState,
+    /// The records and committed offsets that the load has written.
     pub written: WrittenRecords,
 }
 
@@ -121,7 +137,7 @@ impl WrittenRecords {
 }
 
 impl ClusterReport {
-    /// `image` must not be older than the reports.
+    /// Combines the reports of all brokers. `image` must not be older than the reports.
     pub fn new(image: Arc<ClusterImage>, reports: Vec<(String, TopicReport)>) -> Self {
         let mut topics = SortedMap::<_, TopicReport>::new();
         for (name, report) in reports {
@@ -145,7 +161,10 @@ impl ClusterReport {
             })
         });
         let settings = self.image.configs.get(&ConfigResource::topic(name)).cloned();
-        (has_leaders && replicas.iter().all(|it| it.is_intact)).then(|| TopicState {
+        if !has_leaders || replicas.iter().any(|replica| !replica.is_intact) {
+            return None;
+        }
+        Some(TopicState {
             brokers: Arc::clone(&self.brokers),
             topic,
             settings: settings.unwrap_or_default(),
@@ -153,8 +172,11 @@ impl ClusterReport {
         })
     }
 
-    /// The topic at the end of a load that began with the metadata `before`. `None` unless all of it is the
-    /// work of that load: a reset serves clients meanwhile. `created` is its number of partitions, if it is new.
+    /// Records the state of a topic at the end of a load that began with the metadata `before`.
+    /// Returns `None` if anything else has changed the topic, which can happen because clients are
+    /// served during a reset.
+    ///
+    /// `created` is the number of partitions, if the load has created the topic.
     pub fn loaded(
         &self,
         before: &ClusterImage,
@@ -170,15 +192,15 @@ impl ClusterReport {
             && has_only_settings_of(definition, &state.settings);
         let is_new = created == state.topic.partitions.len().try_into().ok()
             && state.replicas.iter().all(|it| it.offsets.start == 0);
-        is_exact.then_some(LoadedTopic { source, is_new, state, written })
+        if is_exact { Some(LoadedTopic { source, is_new, state, written }) } else { None }
     }
 
-    /// False if the brokers have changed since these metadata.
+    /// True if the brokers and their settings are the same as in `before`.
     pub fn has_same_brokers(&self, before: &ClusterImage) -> bool {
         *self.brokers == BrokersState::of(before)
     }
 
-    /// True if clients cannot tell the topic from one that this kind of reset has loaded again.
+    /// True if clients could not tell the topic from one that this kind of reset has loaded again.
     pub fn can_spare(&self, loaded: &LoadedTopic, kind: ResetKind) -> bool {
         let name = &*loaded.state.topic.name;
         let fits_kind = self.topics.get(name).is_some_and(|report| match kind {
@@ -190,6 +212,7 @@ impl ClusterReport {
 }
 
 impl LoadedTopic {
+    /// True if the topic was loaded from folder contents with this hash.
     pub fn is_from(&self, source: u64) -> bool {
         self.source == source
     }
@@ -198,5 +221,5 @@ impl LoadedTopic {
 fn has_only_settings_of(definition: &TopicAtStart, settings: &Settings) -> bool {
     let wanted = definition.settings.iter().map(|(key, value)| (&**key, &**value));
     let present = settings.iter().map(|(key, value)| (&**key, &**value));
-    SortedMap::from_iter(wanted) == present.filter(|it| !is_loader_key(it.0)).collect()
+    SortedMap::from_iter(wanted) == present.filter(|(key, _)| !is_loader_key(key)).collect()
 }

@@ -1,4 +1,8 @@
 //! The broker's part in loading a seed folder.
+//!
+//! One node reads the folder; that code is in `src/node/seed/` of the main crate. It uses a
+//! [`SeedWriter`] to send records and committed offsets to the brokers that lead their partitions.
+//! [`loaded`] decides which topics a later reset does not have to load again.
 
 pub mod loaded;
 mod orders;
@@ -31,27 +35,29 @@ pub struct SeedState {
     pub loaded: Mutex<loaded::LoadedTopics>,
 }
 
+/// The future that [`Seed::reset`] returns.
 pub type PendingReset<'a> = Pin<Box<dyn Future<Output = Result<(), ActionError>> + Send + 'a>>;
 
-/// The part of a node that knows the folder.
+/// The interface to the code that reads the seed folder, which lives in a higher crate.
 pub trait Seed: fmt::Debug + Send + Sync {
-    /// True until the node serves clients.
+    /// True until the load has ended and the node serves clients.
     fn is_waiting(&self) -> bool;
 
     /// Resets the cluster, and loads the folder again.
     fn reset<'a>(&'a self, parts: &'a Arc<BrokerParts>, kind: ResetKind) -> PendingReset<'a>;
 }
 
-/// True from the beginning of a load to its end, also after a kill.
+/// True if a load has begun and has not finished, even if its node was killed.
 pub fn is_loading(image: &ClusterImage) -> bool {
     has_mark(image, LOADING)
 }
 
+/// True if the loader has stored this key in the cluster's metadata.
 pub fn has_mark(image: &ClusterImage, key: &str) -> bool {
     image.settings(&ConfigResource::all_brokers()).is_some_and(|it| it.contains_key(key))
 }
 
-/// The offset after the records that the last load or reset has written to a partition.
+/// Returns the offset after the seed's records in a partition, as of the last load or reset.
 pub fn end_of_seed(
     parts: &BrokerParts,
     image: &ClusterImage,
@@ -62,7 +68,7 @@ pub fn end_of_seed(
     parts.seeded.ends.lock().get(&key).copied()
 }
 
-/// True for the topics that a reset does not simply empty, and a seed therefore cannot have.
+/// True for the topics that a seed must not contain, because a reset does not simply empty them.
 pub fn is_internal(config: &Config, topic: &str) -> bool {
     topics::is_internal(topic) || topics::survives_reset(config, topic)
 }

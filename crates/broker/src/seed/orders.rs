@@ -1,7 +1,7 @@
-//! Writes the records and offsets of a seed, on whichever broker they belong.
+//! The orders that the loading node sends to brokers, and how a broker carries them out.
 //!
-//! One node reads the folder, and gives orders to the others. It is no producer: quotas, rules for
-//! failures, and a topic's limits for size and age would keep a copy from being exact.
+//! The loader does not use Produce requests. Quotas, injected failures, and a topic's limits on the
+//! size and age of records would keep the copy from being exact.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,17 +23,19 @@ use crate::BrokerParts;
 use crate::error_code::partition_error;
 use crate::steps::{StepError, StepResult, applied, committed, keeps_leaders};
 
-/// The tagged field with an `Order` as a line of JSON and then its batches, or with its result.
+/// The tagged field of DescribeCluster that carries an `Order`. In a request it holds one line of
+/// JSON followed by record batches. In the response it holds the result as JSON.
 pub const SEED_TAG: u32 = 10_011;
 
-/// Of one order. It is long enough to sync gigabytes.
+/// The time limit for one order. It is long enough to sync gigabytes to disk.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
-/// A file system joins syncs that wait at the same time.
+/// The number of threads that sync logs. A file system combines syncs that wait at the same time.
 const SYNC_THREADS: usize = 16;
-/// Of OffsetCommit.
+/// The version of the OffsetCommit request whose rules apply to the seed's offsets.
 const COMMIT_VERSION: i16 = 9;
 
-/// A topic, a partition, an offset and its metadata. Earlier releases read a list of the first three.
+/// A committed offset: the topic, the partition, the offset and its metadata. It is a tuple because
+/// earlier releases read a JSON list of the first three.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct GroupOffset(
     pub String,
@@ -42,46 +44,54 @@ pub struct GroupOffset(
     #[serde(default, skip_serializing_if = "String::is_empty")] pub String,
 );
 
+/// The work that an order asks for. Nodes exchange the names as JSON, so they must not change.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) enum Step {
-    /// Changes nothing, so that a broker which serves clients refuses in time.
+    /// Changes nothing. A broker that already serves clients refuses here, before anything is
+    /// written.
     Begin,
-    /// To a topic and partition.
+    /// Appends the order's batches to this topic and partition.
     Append(String, i32),
-    /// A group, and topics with partitions and offsets.
+    /// Commits these offsets for this group.
     Commit(String, Vec<GroupOffset>),
-    /// With the topics, partitions and offsets at which the seed ends.
+    /// Waits until the followers have all records. The list gives the topic, partition and offset
+    /// at which the seed ends.
     Replicate(Vec<(String, i32, i64)>),
+    /// Flushes all logs to disk.
     Sync,
-    /// Changes nothing; see [`report::report`].
-    Report {
-        topics: Vec<String>,
-        with_groups: bool,
-    },
+    /// Changes nothing, and returns the result of [`report::report`].
+    Report { topics: Vec<String>, with_groups: bool },
 }
 
+/// A request to one broker to carry out a step.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Order {
     pub(super) step: Step,
-    /// The broker must know these metadata, or it could miss a topic or have an older one.
+    /// The broker first applies the metadata up to this offset. Otherwise it could miss a topic, or
+    /// write to a deleted topic of the same name.
     pub(super) metadata_offset: i64,
 }
 
+/// Builds the error for a failure that another attempt would not fix.
 pub(super) fn failed(reason: impl ToString) -> StepError {
     StepError::Failed(reason.to_string())
 }
 
-/// Carries out an order of another node. The caller checks that it has the right of brokers.
+/// Carries out an order from another node. Returns `None` if this broker accepts no orders now, or
+/// the order cannot be parsed. The caller must check the ClusterAction permission.
 pub async fn respond(parts: &BrokerParts, field: &RawTaggedField) -> Option<RawTaggedField> {
-    // Later orders belong to resets.
-    (parts.seed.get()?.is_waiting() || parts.resets.is_some()).then_some(())?;
+    // Once the broker serves clients, only a reset has a reason to send orders.
+    if !parts.seed.get()?.is_waiting() && parts.resets.is_none() {
+        return None;
+    }
     let end = field.data.iter().position(|byte| *byte == b'\n')?;
     let order = serde_json::from_slice(&field.data[..end]).ok()?;
     let result = carry_out(parts, order, field.data.slice(end + 1..)).await;
     Some(RawTaggedField { tag: SEED_TAG, data: serde_json::to_vec(&result).ok()?.into() })
 }
 
-/// Only an append and a report have a result. Earlier releases expect a number from the others.
+/// Carries out an order on this broker. Only `Append` and `Report` have a result. The other steps
+/// return 0, because earlier releases expect a number.
 pub(super) async fn carry_out(
     parts: &BrokerParts,
     order: Order,
@@ -151,11 +161,12 @@ async fn commit(parts: &BrokerParts, group: Arc<str>, all: Vec<GroupOffset>) -> 
     let command = Commit { identity, offsets, retention: None, version: COMMIT_VERSION };
     let _ = parts.groups.loaded(&image, &group).await;
     let errors = parts.groups.submit(&image, &group, command).await?.partitions;
+    // A group with members answers UnknownMemberId, and keeps its offsets.
     let is_failure = |it: &ErrorCode| !matches!(it, ErrorCode::None | ErrorCode::UnknownMemberId);
-    errors
-        .into_iter()
-        .find(is_failure)
-        .map_or(Ok(()), |it| Err(failed(format!("group {group:?}: {it:?}"))))
+    match errors.into_iter().find(is_failure) {
+        Some(error) => Err(failed(format!("group {group:?}: {error:?}"))),
+        None => Ok(()),
+    }
 }
 
 async fn replicate(parts: &BrokerParts, ends: &[(String, i32, i64)]) -> StepResult {

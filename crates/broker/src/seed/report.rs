@@ -13,7 +13,8 @@ use crate::BrokerParts;
 use crate::reset::readers::Readers;
 use crate::steps::StepResult;
 
-/// What this broker knows of these topics. `with_groups` also counts the commits of groups with members.
+/// Describes these topics as this broker sees them. With `with_groups`, a topic also counts as read
+/// if a group with members has committed an offset in it.
 pub(super) async fn report(
     parts: &BrokerParts,
     topics: Vec<String>,
@@ -32,7 +33,7 @@ pub(super) async fn report(
             sent.push((name.clone(), partition.figures().traffic.bytes_out));
         }
     }
-    // A broker without failures on demand refuses each reset.
+    // A broker that does not allow resets does not track readers, so it cannot vouch for any topic.
     let Some(resets) = &parts.resets else { return Ok(Vec::new()) };
     let read = resets.read_topics.lock();
     for (name, bytes) in sent {
@@ -44,9 +45,12 @@ pub(super) async fn report(
         }
     }
     for (name, report) in &mut reports {
-        let requested = image.topic(name).and_then(|it| read.requested.get(&it.id)).copied();
-        let of_group = committed.contains(&**name).then_some(Readers::Consumers);
-        report.readers = requested.into_iter().chain(of_group).fold(report.readers, Ord::max);
+        if let Some(readers) = image.topic(name).and_then(|topic| read.requested.get(&topic.id)) {
+            report.readers = report.readers.max(*readers);
+        }
+        if committed.contains(&**name) {
+            report.readers = report.readers.max(Readers::Consumers);
+        }
     }
     Ok(reports.into_iter().collect())
 }
@@ -55,7 +59,7 @@ fn replica(parts: &BrokerParts, partition: &Partition) -> ReplicaState {
     let figures = partition.figures();
     let offsets = figures.offsets;
     let is_compacted = partition.in_log(|log| log.marks().cleaned_to()) > Some(offsets.log_start);
-    // A follower learns of the high watermark later.
+    // Only the leader is checked, because a follower learns the high watermark later.
     let is_readable = !figures.is_leader || offsets.last_stable == offsets.log_end;
     ReplicaState {
         partition: figures.name.partition,
@@ -67,7 +71,8 @@ fn replica(parts: &BrokerParts, partition: &Partition) -> ReplicaState {
     }
 }
 
-/// The topics in which groups with members have commits. Those outlast a reset that keeps topics.
+/// Returns the topics in which groups with members have committed offsets. A reset that keeps
+/// topics does not delete those offsets.
 async fn topics_of_live_groups(
     parts: &BrokerParts,
     image: &ClusterImage,

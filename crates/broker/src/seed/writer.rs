@@ -15,15 +15,17 @@ use super::orders::{GroupOffset, Order, SEED_TAG, Step, TIMEOUT, carry_out, fail
 use crate::BrokerParts;
 use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
 
-/// One attempt to write. After [`StepError::Retry`] nobody knows what is stored, so all begins again.
+/// Writes a seed to the cluster, in one attempt. After [`StepError::Retry`] it is unknown what was
+/// stored, so the caller must empty the topics and start over with a new writer.
 pub struct SeedWriter<'p> {
     parts: &'p BrokerParts,
+    /// The metadata at the start of the attempt.
     pub image: Arc<ClusterImage>,
     clients: NodeClients,
 }
 
 impl<'p> SeedWriter<'p> {
-    /// For the topics that exist now.
+    /// Creates a writer for the topics that exist now.
     pub async fn new(parts: &'p BrokerParts) -> Self {
         let image = parts.controller.image();
         applied(parts, image.offset).await;
@@ -32,37 +34,41 @@ impl<'p> SeedWriter<'p> {
         Self { parts, image, clients }
     }
 
-    /// Fails unless all brokers hold their clients back.
+    /// Fails if any broker already serves clients.
     pub async fn begin(&self) -> StepResult {
         self.send_to_all(Step::Begin).await
     }
 
-    /// Returns the offset of the first record, or without batches the end of the log.
+    /// Appends batches to a partition. Returns the offset of the first record, or the log end
+    /// offset if there are no batches.
     pub async fn append(&self, name: &TopicPartition, batches: Bytes) -> StepResult<i64> {
         let step = Step::Append(name.topic.to_string(), name.partition);
         let first = self.send(self.leader(&name.topic, name.partition)?, step, batches).await?;
         serde_json::from_value(first).map_err(failed)
     }
 
-    /// A group with members keeps its offsets.
+    /// Commits offsets for a group. A group that has members keeps its current offsets.
     pub async fn commit(&self, group: &str, offsets: Vec<GroupOffset>) -> StepResult {
         let shards = self.image.topic(GROUP_TOPIC).map_or(0, |it| it.partitions.len());
         let leader = self.leader(GROUP_TOPIC, shard_of(group, shards).ok_or(StepError::Retry)?)?;
         self.send(leader, Step::Commit(group.to_owned(), offsets), Bytes::new()).await.map(drop)
     }
 
-    /// Waits until consumers can read all that was appended, and it is on each replica's disk.
+    /// Waits until consumers can read all appended records, and every replica has them on disk.
+    /// `ends` gives the offset at which the seed ends in each partition.
     pub async fn finish(&self, ends: &SortedMap<TopicPartition, i64>) -> StepResult {
         let ends = ends.iter().map(|(name, end)| (name.topic.to_string(), name.partition, *end));
         self.send_to_all(Step::Replicate(ends.collect())).await?;
         self.send_to_all(Step::Sync).await?;
-        // A new leader can lack what its predecessor had not committed.
-        keeps_leaders(&self.image, &self.parts.controller.image())
-            .then_some(())
-            .ok_or(StepError::Retry)
+        // A new leader can lack records that the old leader had not replicated yet.
+        if !keeps_leaders(&self.image, &self.parts.controller.image()) {
+            return Err(StepError::Retry);
+        }
+        Ok(())
     }
 
-    /// The state of these topics on all brokers. `with_groups` also asks where live groups have commits.
+    /// Asks all brokers for the state of these topics. With `with_groups`, a topic also counts as
+    /// read if a group with members has committed an offset in it.
     pub async fn cluster_report(
         &self,
         topics: Vec<String>,
@@ -74,11 +80,8 @@ impl<'p> SeedWriter<'p> {
             let report = self.send(broker, step.clone(), Bytes::new()).await?;
             reports.extend(serde_json::from_value::<Vec<_>>(report).map_err(failed)?);
         }
-        let cluster_report = ClusterReport::new(self.parts.controller.image(), reports);
-        cluster_report
-            .has_same_brokers(&self.image)
-            .then_some(cluster_report)
-            .ok_or(StepError::Retry)
+        let report = ClusterReport::new(self.parts.controller.image(), reports);
+        if report.has_same_brokers(&self.image) { Ok(report) } else { Err(StepError::Retry) }
     }
 
     fn brokers(&self) -> Vec<BrokerId> {
