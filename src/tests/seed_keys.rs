@@ -1,4 +1,4 @@
-//! The settings that the loader of a seed stores are out of the reach of clients.
+//! Tests that clients can neither see nor change the settings that the loader of a seed stores.
 
 use ottla_config::Config;
 use ottla_config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION};
@@ -14,11 +14,15 @@ use ottla_protocol::messages::{
 use crate::node::Broker;
 use crate::testing::node::Node;
 
-/// INVALID_CONFIG.
+/// The code of the error INVALID_CONFIG.
 const REFUSED: i16 = 40;
+/// The codes of the operations in IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
 const TOPIC: (ResourceType, &str) = (ResourceType::Topic, "t");
 const BROKERS: (ResourceType, &str) = (ResourceType::Broker, "");
 
+/// Creates the topic `t` with one setting, and returns the error code.
 fn create(client: &mut Client, key: &str) -> i16 {
     let value = Some("1".into());
     let configs =
@@ -38,6 +42,7 @@ fn call<Q: Request>(client: &mut Client, version: i16, request: &Q) -> Q::Respon
     client.call(version, request)
 }
 
+/// Replaces all settings of a resource with AlterConfigs, and returns the error code.
 fn replace(client: &mut Client, (kind, name): (ResourceType, &str), key: &str) -> i16 {
     let value = Some("1".into());
     let resources = vec![legacy::AlterConfigsResource {
@@ -50,6 +55,7 @@ fn replace(client: &mut Client, (kind, name): (ResourceType, &str), key: &str) -
     call(client, 2, &request).responses[0].error_code
 }
 
+/// Changes one setting with IncrementalAlterConfigs, and returns the error code.
 fn alter(client: &mut Client, (kind, name): (ResourceType, &str), key: &str, operation: i8) -> i16 {
     let resources = vec![incremental::AlterConfigsResource {
         resource_type: kind.code(),
@@ -67,7 +73,7 @@ fn alter(client: &mut Client, (kind, name): (ResourceType, &str), key: &str, ope
 }
 
 #[test]
-fn no_request_of_a_client_changes_them() {
+fn no_request_of_a_client_changes_the_loaders_settings() {
     let node = Node::start(&[]);
     let mut clients = [node.client(), Client::connect(node.controller_address())];
     for client in &mut clients {
@@ -82,20 +88,22 @@ fn no_request_of_a_client_changes_them() {
             (BROKERS, "ottla.seed.later"),
         ] {
             assert_eq!(replace(client, resource, key), REFUSED, "{key}");
-            assert_eq!([0, 1].map(|it| alter(client, resource, key, it)), [REFUSED; 2], "{key}");
+            for operation in [SET, DELETE] {
+                assert_eq!(alter(client, resource, key, operation), REFUSED, "{key}");
+            }
         }
     }
 }
 
 #[test]
-fn no_topic_of_the_configuration_has_them() {
+fn a_configured_topic_cannot_have_the_loaders_settings() {
     let topics = format!("t:1 {SUSPENDED_RETENTION}=1");
     let error = Config::from_overrides(&[("ottla.create.topics", &topics)]).err().unwrap();
     assert!(error.to_string().contains("only the load of a seed"), "{error}");
 }
 
 #[tokio::test]
-async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
+async fn the_loaders_settings_are_hidden_and_survive_alter_configs() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::from_overrides(&[
         ("log.dirs", dir.path().to_str().unwrap()),
@@ -108,7 +116,7 @@ async fn they_are_hidden_and_outlast_a_replacement_of_all_settings() {
     let resources = vec![AlterSettings { resource: resource.clone(), changes }];
     controller.submit(IncrementalAlterConfigs { resources, validate_only: false }).await.unwrap();
     let mut client = Client::connect(broker.addresses()[0]);
-    // With eligible leader replicas, a replacement must have this one.
+    // With eligible leader replicas enabled, AlterConfigs must include `min.insync.replicas`.
     assert_eq!(replace(&mut client, BROKERS, "min.insync.replicas"), 0);
     assert!(controller.image().settings(&resource).unwrap().contains_key(RESETTING));
     for name in ["", "1"] {

@@ -1,6 +1,7 @@
-//! Whether clients have used a node at all, which `ottla run` tells at its end.
+//! Tracks whether any client has used this node. `ottla run` reports that when it ends.
 //!
-//! The recorder cannot tell that: it forgets, and knows little while hints are off.
+//! The recorder cannot answer this question, because it drops old entries and records little while
+//! hints are off.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,17 +11,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::Diagnostics;
 
-/// The most that any client has done. The node's own work does not count, such as the load of a seed.
+/// The most that any client has done. The node's own work, such as loading a seed, does not count.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Usage {
+    /// No client has connected.
     None,
+    /// A client has connected, but none has written or read a record.
     Connected,
-    /// It has written or read a record.
+    /// A client has written or read a record.
     Records,
 }
 
 impl Usage {
-    /// Unknown if the node has no events, or clients may have used another broker of its cluster.
+    /// Returns how clients have used this node. Returns `None` if that is unknown, because the node
+    /// emits no events or clients may have used another broker of the cluster.
     pub fn of(broker: &BrokerParts) -> Option<Self> {
         if !broker.is_observed || broker.image.borrow().brokers.len() > 1 {
             return None;
@@ -34,6 +38,7 @@ impl Usage {
     }
 }
 
+/// The flags from which [`Usage`] is computed. Once set, they stay set.
 #[derive(Debug, Default)]
 pub(crate) struct UsageFlags {
     has_clients: AtomicBool,
@@ -41,9 +46,10 @@ pub(crate) struct UsageFlags {
 }
 
 impl UsageFlags {
+    /// Updates the flags for an event, if a client has caused it.
     #[inline]
     pub fn note(&self, origin: &Origin<'_>, event: &Event<'_>) {
-        // After the first record, a request costs one load, and no core writes here again.
+        // After the first record, each event costs only one atomic load and writes nothing.
         if self.has_records.load(Ordering::Relaxed) || !origin.is_of_client() {
             return;
         }
@@ -58,6 +64,7 @@ impl UsageFlags {
         }
     }
 
+    /// Records that a client has connected.
     pub fn note_client(&self) {
         self.has_clients.store(true, Ordering::Relaxed);
     }

@@ -1,29 +1,34 @@
-//! Lets the host's port lead to either port of the container in our Compose files. `[P]`
+//! Makes both port layouts of Ottla's Compose files work. `[P]`
 //!
-//! Those files have had the host's listener on 9092, and now have it on 29092, with `CONTAINERS` on
-//! 9092. An override replaces only some of their lines, so a node can get a mixture of both layouts.
-//! These rules apply only with `OTTLA_ACCEPT_BOTH_PORTS`, which the files set.
+//! Older files put the listener for the host on the container's port 9092. Current files put it on
+//! 29092, and use 9092 for the `CONTAINERS` listener. A user's override file replaces only some
+//! lines, so a node can end up with a mixture of both layouts. The rules here apply only with
+//! `OTTLA_ACCEPT_BOTH_PORTS=true`, which the Compose files set.
 
 use crate::listeners::Endpoint;
 use crate::sources::GivenSettings;
 use crate::without_file::{ADVERTISED, LISTENERS, entries};
 use crate::{Config, NodeConfig, keys};
 
+/// The environment variable that turns these rules on.
 pub(super) const VARIABLE: &str = "OTTLA_ACCEPT_BOTH_PORTS";
 
 const PORTS: [u16; 2] = [9092, 29092];
 const CONTAINERS: &str = "CONTAINERS";
 const BETWEEN_BROKERS: &str = "DOCKER";
 
-/// Takes back the lines of our files that need a listener which an override has left out.
+/// Drops the settings of our Compose files that refer to a listener which the user's override has
+/// left out, and adds a warning for each.
 pub(super) fn follow_override(settings: &mut GivenSettings, warnings: &mut Vec<String>) {
     let lists = [LISTENERS, ADVERTISED, keys::LISTENER_SECURITY_PROTOCOL_MAP.name];
     if let Some(missing_from) =
         lists.into_iter().find(|key| omits_listener(settings, key, CONTAINERS))
     {
         for key in [LISTENERS, ADVERTISED] {
-            let is_listed = !omits_listener(settings, key, CONTAINERS);
-            let Some(list) = settings.get_mut(key).filter(|_| is_listed) else { continue };
+            if omits_listener(settings, key, CONTAINERS) {
+                continue;
+            }
+            let Some(list) = settings.get_mut(key) else { continue };
             let others = entries(&list.text).filter(|entry| !is_entry_for(entry, CONTAINERS));
             list.text = others.collect::<Vec<_>>().join(",");
             warnings
@@ -39,7 +44,7 @@ pub(super) fn follow_override(settings: &mut GivenSettings, warnings: &mut Vec<S
     }
 }
 
-/// True if the list is set, and has no entry for the listener.
+/// True if the setting `key` is given, and its list has no entry for the listener.
 fn omits_listener(settings: &GivenSettings, key: &str, listener: &str) -> bool {
     settings
         .get(key)
@@ -50,7 +55,8 @@ fn is_entry_for(entry: &str, listener: &str) -> bool {
     entry.split_once(':').is_some_and(|(name, _)| name.trim().eq_ignore_ascii_case(listener))
 }
 
-/// If only one of the two ports has a listener, that listener on the other port.
+/// Returns an extra endpoint to listen on. If only one of the ports 9092 and 29092 is in use, its
+/// listener also accepts connections on the other port.
 pub fn second_port(config: &Config) -> Option<Endpoint> {
     let node = node_in_compose(config)?;
     let listener_here = node.listeners.iter().find(|it| PORTS.contains(&it.port))?;
@@ -61,12 +67,16 @@ pub fn second_port(config: &Config) -> Option<Endpoint> {
         .iter()
         .filter_map(|key| config.text(key))
         .any(|it| it.ends_with(&format!(":{port}")));
-    (!serves_http && all.all(|it| it.port != port))
-        .then(|| Endpoint { port, ..listener_here.clone() })
+    if serves_http || all.any(|listener| listener.port == port) {
+        return None;
+    }
+    Some(Endpoint { port, ..listener_here.clone() })
 }
 
-/// If this listener is for containers and the other port's is for the host, the host's address. A
-/// client that comes through a published port cannot resolve the service's name, and is told this.
+/// Returns the address advertised to the host, if `listener` is meant for other containers and the
+/// listener on the other port is meant for the host. A client that connects through a published
+/// port cannot resolve the Compose service's name, so the broker advertises this address to it
+/// instead.
 pub fn address_for_host<'c>(config: &'c Config, listener: &str) -> Option<&'c Endpoint> {
     let node = node_in_compose(config)?;
     let advertised = |name: &str| node.advertised_listeners.iter().find(|it| it.listener == name);
@@ -81,13 +91,18 @@ pub fn address_for_host<'c>(config: &'c Config, listener: &str) -> Option<&'c En
             .as_deref()
             .is_some_and(|it| it != "localhost" && !it.contains(['.', ':']));
     let is_local = matches!(for_host.host.as_deref(), Some("localhost" | "127.0.0.1"));
-    (names_service && is_local && listener_here.protocol == other.protocol).then_some(for_host)
+    let has_same_protocol = listener_here.protocol == other.protocol;
+    if names_service && is_local && has_same_protocol { Some(for_host) } else { None }
 }
 
 fn node_in_compose(config: &Config) -> Option<&NodeConfig> {
-    config.container()?.accepts_both_ports.then(|| config.node())
+    if config.container()?.accepts_both_ports { Some(config.node()) } else { None }
 }
 
 fn other_port(port: u16) -> Option<u16> {
-    PORTS.into_iter().find(|other| PORTS.contains(&port) && *other != port)
+    match PORTS {
+        [first, second] if port == first => Some(second),
+        [first, second] if port == second => Some(first),
+        _ => None,
+    }
 }

@@ -1,4 +1,4 @@
-//! The topics that were created automatically.
+//! Records which topics were created automatically, and when.
 
 use std::sync::Arc;
 
@@ -15,16 +15,19 @@ impl Weigh for Timestamp {
 }
 
 impl Recorder {
+    /// Records that a topic was created automatically just now. Internal topics are ignored.
     pub fn add_auto_created(&self, topic: &str) {
         if is_internal_topic(topic) {
             return;
         }
-        let (now, mut topics) = (self.clock.wall(), self.auto_created.lock());
+        let now = self.clock.wall();
+        let mut topics = self.auto_created.lock();
         let index = topics.find_or_add(topic, &self.budget, || (topic.into(), now));
         topics.update(index, self.clock.monotonic(), &self.budget, |time| *time = now);
     }
 
-    /// Those that were created at that time or later, with their times.
+    /// Returns the topics that were created automatically at `since` or later, with their creation
+    /// times.
     pub fn auto_created(&self, since: Timestamp) -> Vec<(Arc<str>, Timestamp)> {
         let topics = self.auto_created.lock();
         let all = topics.iter().map(|(topic, _, time)| (Arc::clone(topic), *time));

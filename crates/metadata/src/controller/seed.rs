@@ -1,8 +1,10 @@
-//! The controller's part when a seed folder is to replace a cluster's topics. `[P]`
+//! The controller's part in replacing a cluster's topics with a seed folder. `[P]`
 //!
-//! Each broker has the creation of the folder's topics rehearsed, and then votes for the folder. A vote
-//! is the promise to serve no client, and can be withdrawn. The mark of a load is the order to delete
-//! all topics, so it is refused without all votes. Thus the log decides which came first.
+//! Each broker first asks the controller to rehearse the creation of the folder's topics, and then
+//! votes for the folder. By voting, a broker promises to serve no clients until it withdraws the
+//! vote. Setting the mark of a load is the order to delete all topics, so the controller refuses it
+//! unless every broker has voted. If a withdrawal races with the mark, their order in the metadata
+//! log decides.
 
 use std::sync::Arc;
 
@@ -19,32 +21,36 @@ use crate::cluster::records::MetadataRecord;
 use crate::cluster::{BrokerRegistration, ClusterImage, ConfigResource, Topic};
 use crate::replicated::{Machine as _, Now};
 
-/// The tagged field that makes a broker's CreateTopics a [`RehearseSeed`].
+/// The tagged field that turns a broker's CreateTopics request into a [`RehearseSeed`].
 pub const REHEARSAL_TAG: u32 = 10_030;
 
-/// All but the one that a broker creates without any client.
+/// Returns all topics except the metadata topic of tiered storage, which a broker creates without
+/// any client.
 pub fn data_topics(image: &ClusterImage) -> impl Iterator<Item = &Arc<Topic>> {
     image.topics.values().filter(|it| &*it.name != REMOTE_LOG_METADATA)
 }
 
-/// A value that the loader has stored for the whole cluster.
+/// Returns a setting that the loader has stored for the whole cluster.
 pub fn stored_setting<'i>(image: &'i ClusterImage, key: &str) -> Option<&'i str> {
     image.settings(&ConfigResource::all_brokers())?.get(key).map(|value| &**value)
 }
 
-/// The key and value with which a process votes for the digest of a folder.
+/// Returns the key and value with which a broker votes for the folder with this digest. The value
+/// includes the incarnation id, so the vote lapses when the broker restarts.
 pub fn vote_setting(broker: BrokerId, incarnation_id: Uuid, digest: &str) -> (String, String) {
-    (format!("{VOTE_PREFIX}{broker}"), format!("{process}:{digest}"))
+    (format!("{VOTE_PREFIX}{broker}"), format!("{incarnation_id}:{digest}"))
 }
 
-/// The vote of a broker's present process.
+/// Returns the digest for which a broker's current process has voted, if it has voted.
 pub fn vote<'i>(image: &'i ClusterImage, broker: &BrokerRegistration) -> Option<&'i str> {
-    let (key, incarnation_id) = vote_setting(broker.id, broker.incarnation_id, "");
-    stored_setting(image, &key)?.strip_prefix(&incarnation_id)
+    let (key, prefix) = vote_setting(broker.id, broker.incarnation_id, "");
+    stored_setting(image, &key)?.strip_prefix(&prefix)
 }
 
 impl ControllerMachine {
-    /// Fenced brokers count too: one that is cut off from the controller goes on serving clients.
+    /// Fails if a load would delete topics and a broker has not voted for its folder. Fenced
+    /// brokers must vote too, because a broker that is cut off from the controller keeps serving
+    /// clients.
     pub(super) fn check_load(&self, digest: &str) -> Result<(), ApiError> {
         let image = &self.image;
         if stored_setting(image, LOADING).is_some() || data_topics(image).next().is_none() {
@@ -59,7 +65,8 @@ impl ControllerMachine {
         }
     }
 
-    /// Does on a copy of the metadata what a load would do, so that all rules apply as they will then.
+    /// Deletes all topics and creates the seed's topics in a copy of the metadata, so that the same
+    /// rules apply as in the real load. It returns the results and writes nothing.
     pub(super) fn rehearse_seed(&self, now: Now, seed: &RehearseSeed) -> Result<Written, ApiError> {
         let options = self.options.clone();
         let rules = Arc::clone(&self.rules);
