@@ -14,7 +14,7 @@ const SAFE_DIGITS: usize = 15;
 
 /// What the bytes of a record have besides its JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Details {
+pub struct EncodingDetails {
     /// Of Protobuf. By default, it is the one that is no part of another.
     pub message: Option<String>,
     /// Of a JSON document.
@@ -61,18 +61,21 @@ impl Schema {
         &self,
         payload: &[u8],
         patterns: &mut Patterns,
-    ) -> Result<(String, Details)> {
+    ) -> Result<(String, EncodingDetails)> {
         if let Parsed::Json(schema) = &self.0 {
             return schema.decode_editable(payload, patterns);
         }
         let json = self.decode_as(payload, Notation::Editable)?;
-        Ok((json, Details { message: self.message_of(payload), ..Details::default() }))
+        Ok((
+            json,
+            EncodingDetails { message: self.message_of(payload), ..EncodingDetails::default() },
+        ))
     }
 
     pub fn encode_editable(
         &self,
         json: &str,
-        details: &Details,
+        details: &EncodingDetails,
         patterns: &mut Patterns,
     ) -> Result<Encoded> {
         let message = details.message.as_deref();
@@ -96,7 +99,7 @@ impl Schema {
 
     /// Why these bytes were not written with this schema; `None` also if a limit keeps us from knowing.
     /// It costs less than decoding.
-    pub fn misfit(&self, payload: &[u8], patterns: &mut Patterns) -> Option<String> {
+    pub fn mismatch(&self, payload: &[u8], patterns: &mut Patterns) -> Option<String> {
         let checked = match &self.0 {
             Parsed::Avro(schema) => schema.check(payload),
             Parsed::Json(schema) => schema.check(payload, patterns),

@@ -21,7 +21,7 @@ mod tests;
 use std::fmt;
 
 pub use self::avro::long as avro_long;
-pub use self::editable::{Details, Style};
+pub use self::editable::{EncodingDetails, Style};
 pub use self::json_schema::Patterns;
 pub use self::limits::Budget;
 pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};

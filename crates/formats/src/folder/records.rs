@@ -46,7 +46,7 @@ impl Folder {
         };
         let mut warnings = Warnings { path, given: Vec::new() };
         let mut by_id = self.subjects.by_id(name);
-        // One warning is enough, so the first misfit ends the checks.
+        // One warning is enough, so the first mismatch ends the checks.
         let mut checks_bytes = self.subjects.registry.subject_count() > 0;
         let mut schemas = Part::BOTH.map(|part| PartSchema::of(&self.subjects, name, part));
         let unused_schema = self.subjects.loose.first().map(|subject| {
@@ -59,8 +59,8 @@ impl Folder {
             by_id.encode(&mut json)?.iter().for_each(|it| warnings.add(line, it));
             let mut buffers: [Buffers; 2] = Default::default();
             let mut record = json.record();
-            if checks_bytes && let Some(misfit) = misfit(&mut by_id, &json, &record) {
-                warnings.add(line, &misfit);
+            if checks_bytes && let Some(mismatch) = mismatch(&mut by_id, &json, &record) {
+                warnings.add(line, &mismatch);
                 checks_bytes = false;
             }
             for ((schema, form), buffers) in schemas.iter_mut().zip(json.forms).zip(&mut buffers) {
@@ -124,7 +124,7 @@ impl Subjects {
 }
 
 /// A warning about a part that is stored as it is written, and does not fit the schema of its id.
-fn misfit(
+fn mismatch(
     by_id: &mut SchemasById<'_>,
     json: &JsonRecord,
     record: &NewRecord<'_>,
@@ -132,7 +132,7 @@ fn misfit(
     let is_as_written = |part: &Part| {
         json.forms[*part as usize] != Form::Json && json.schemas[*part as usize].is_none()
     };
-    Part::BOTH.into_iter().filter(is_as_written).find_map(|part| by_id.misfit(part, record))
+    Part::BOTH.into_iter().filter(is_as_written).find_map(|part| by_id.mismatch(part, record))
 }
 
 /// Records without partition and key stay in their order, in partition 0.

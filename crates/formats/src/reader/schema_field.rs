@@ -7,7 +7,7 @@
 use std::io::Write as _;
 
 use ottla_schemas::json::Node;
-use ottla_schemas::{Details, Style};
+use ottla_schemas::{EncodingDetails, Style};
 
 use super::fields::unknown_field;
 use crate::escape::append_json_string;
@@ -18,7 +18,7 @@ const NAMES: [&str; 4] = ["id", "message", "style", "additionalProperties"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaField {
     pub id: SchemaId,
-    pub details: Details,
+    pub details: EncodingDetails,
 }
 
 impl SchemaField {
@@ -62,12 +62,12 @@ impl SchemaField {
             Node::Bool(is_set) => is_set,
             other => return Err(expected("true or false for additionalProperties", &other)),
         };
-        Ok(Self { id, details: Details { message, style, has_additional_properties } })
+        Ok(Self { id, details: EncodingDetails { message, style, has_additional_properties } })
     }
 
     /// Appends it as a further member of a record's object.
     pub fn append(&self, part: Part, out: &mut Vec<u8>) {
-        let Details { message, style, has_additional_properties } = &self.details;
+        let EncodingDetails { message, style, has_additional_properties } = &self.details;
         let quote = if matches!(self.id, SchemaId::Guid(_)) { "\"" } else { "" };
         let _ = write!(out, r#","{}_schema":{{"id":{quote}{}{quote}"#, part.name(), self.id);
         if let Some(message) = message {

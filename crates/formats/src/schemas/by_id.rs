@@ -104,7 +104,7 @@ impl<'r> SchemasById<'r> {
     }
 
     /// A warning if that part has the id of a known schema, but was not written with it.
-    pub fn misfit(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
+    pub fn mismatch(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
         let (id, payload) = part.split(record)?;
         // A number of eight bytes, as many keys are, begins like an id.
         let may_be_number = part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
@@ -112,10 +112,10 @@ impl<'r> SchemasById<'r> {
             return None;
         }
         let writer = self.decoder.schema(part, id).ok()?;
-        let reason = writer.schema.misfit(&payload, &mut self.patterns)?;
+        let reason = writer.schema.mismatch(&payload, &mut self.patterns)?;
         let mut fits_without = |suffix: &usize| {
             let key = payload.len().checked_sub(*suffix).map(|len| &payload[..len]);
-            key.is_some_and(|key| writer.schema.misfit(key, &mut self.patterns).is_none())
+            key.is_some_and(|key| writer.schema.mismatch(key, &mut self.patterns).is_none())
         };
         if part == Part::Key && WINDOW_BYTES.iter().any(&mut fits_without) {
             return None;

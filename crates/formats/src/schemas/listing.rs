@@ -17,7 +17,7 @@ const MAX_LISTED_BYTES: usize = 16 << 20;
 /// The versions of each subject, as the registry has described them.
 pub type Versions = SortedMap<String, Vec<Value>>;
 
-pub struct Subjects {
+pub struct SubjectList {
     /// In the registry's order.
     pub names: Vec<String>,
     /// If the list may lack some.
@@ -45,7 +45,7 @@ impl Listing<'_> {
         self.registry.get_each(&[path.to_owned()], self.is_stopping).pop().ok_or_else(malformed)?
     }
 
-    pub fn subjects(&self, with_deleted: bool) -> Result<Subjects, RegistryError> {
+    pub fn subjects(&self, with_deleted: bool) -> Result<SubjectList, RegistryError> {
         let path = if with_deleted { "/subjects?deleted=true" } else { "/subjects" };
         let mut names: Vec<String> = parse(&self.body(path)?)?;
         let mut known = SortedSet::from_iter(names.iter().cloned());
@@ -74,7 +74,7 @@ impl Listing<'_> {
         let warning = may_have_more.then(|| {
             format!("the registry lists exactly {} subjects and no further page, so some may be missing", names.len())
         });
-        Ok(Subjects { names, warning })
+        Ok(SubjectList { names, warning })
     }
 
     /// Apicurio 2 lists only the subjects among its first 1,000 artifacts, except in its own API.

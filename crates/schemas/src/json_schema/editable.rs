@@ -7,7 +7,7 @@ use crate::editable::fits_double;
 use crate::json::{self, Object, Value};
 use crate::limits::check_record_size;
 use crate::path::within;
-use crate::{Details, Patterns, Result, Style, bail};
+use crate::{EncodingDetails, Patterns, Result, Style, bail};
 
 /// The only member of an object that stands for a number.
 const NUMBER: &str = "$number";
@@ -19,7 +19,7 @@ impl Schema {
         &self,
         payload: &[u8],
         patterns: &mut Patterns,
-    ) -> Result<(String, Details)> {
+    ) -> Result<(String, EncodingDetails)> {
         let text = text_of(payload)?;
         let mut value = json::parse(text)?;
         let unlisted = check::check(self.nodes()?, &value, patterns)?;
@@ -36,13 +36,13 @@ impl Schema {
             }
         });
         let has_additional_properties = unlisted.is_some();
-        Ok((value.to_string(), Details { message: None, style, has_additional_properties }))
+        Ok((value.to_string(), EncodingDetails { message: None, style, has_additional_properties }))
     }
 
     pub fn encode_editable(
         &self,
         json: &str,
-        details: &Details,
+        details: &EncodingDetails,
         patterns: &mut Patterns,
     ) -> Result<Vec<u8>> {
         check_record_size(json.len())?;

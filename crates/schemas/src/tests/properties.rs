@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::Format::{Avro, Json};
-use crate::{Details, Notation, Patterns, SchemaError, Style};
+use crate::{EncodingDetails, Notation, Patterns, SchemaError, Style};
 
 // Grammars with one alternative in each word. `@` is any alternative, and `%` a digit.
 const AVRO: &str = "'null' 'boolean' 'int' 'long' 'float' 'double' 'bytes' 'string' 'R%'
@@ -131,14 +131,14 @@ fn editable_avro_gives_its_bytes_back_also_through_doubles() {
             }
             let decoded = schema.decode_editable(&bytes, patterns);
             if let Err(SchemaError::Invalid(reason)) = &decoded {
-                assert!(schema.misfit(&bytes, patterns).is_some(), "{reason}: {}", schema.text());
+                assert!(schema.mismatch(&bytes, patterns).is_some(), "{reason}: {}", schema.text());
             }
             // Other bytes are no serializer's, such as a decimal with needless zeros.
             let plain = schema.decode(&bytes).and_then(|json| schema.encode(&json, None));
             let (Ok((json, details)), true) = (decoded, plain.as_ref() == Ok(&bytes)) else {
                 continue;
             };
-            assert_eq!(schema.misfit(&bytes, patterns), None);
+            assert_eq!(schema.mismatch(&bytes, patterns), None);
             let again = schema.encode_editable(&through_doubles(&json), &details, patterns);
             assert_eq!(again.map(|it| it.bytes), plain, "{json} of {}", schema.text());
             texts += usize::from(Ok(json) != schema.decode(&bytes));
@@ -154,7 +154,7 @@ fn an_editable_document_gives_its_bytes_back_in_each_style() {
     let patterns = &mut Patterns::default();
     let schema = valid(Json, "{}");
     for style in Style::ALL.repeat(300) {
-        let details = Details { style, ..Details::default() };
+        let details = EncodingDetails { style, ..EncodingDetails::default() };
         let text = generate(rng, &grammar, 3);
         let bytes = schema.encode_editable(&text, &details, patterns).unwrap().bytes;
         let (json, details) = schema.decode_editable(&bytes, patterns).unwrap();
@@ -163,7 +163,7 @@ fn an_editable_document_gives_its_bytes_back_in_each_style() {
         // Only the spelling of a number can change, as from 1.0 to 1.
         let again = schema.encode_editable(&through_doubles(&json), &details, patterns).unwrap();
         let same = valid(Json, &format!("{{'const':{text}}}"));
-        assert_eq!(same.misfit(&again.bytes, patterns), None, "{text}");
+        assert_eq!(same.mismatch(&again.bytes, patterns), None, "{text}");
     }
 }
 

@@ -52,7 +52,7 @@ pub fn find<'t>(topics: impl Iterator<Item = &'t String>, groups: &[&str]) -> Ap
 
 /// What an export lacks of an application.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lack {
+pub struct MissingData {
     pub group: bool,
     pub topics: bool,
     /// `--exclude` matches some of its topics.
@@ -63,7 +63,7 @@ pub struct Lack {
     pub lost: bool,
 }
 
-impl Lack {
+impl MissingData {
     pub fn advice(self, group: &str) -> String {
         let options = [
             (self.group, format!("--group {group}")),

@@ -24,7 +24,7 @@ const LINES_AT_ONCE: usize = 1024;
 
 /// The keys or the values of a topic, without nulls.
 #[derive(Default)]
-struct Tally {
+struct PartCounts {
     all: usize,
     decoded: usize,
     /// Those in which nobody can read or replace a text.
@@ -36,7 +36,7 @@ struct Tally {
 struct TopicDecoder<'s> {
     topic: String,
     schemas: SchemasById<'s>,
-    tallies: [Tally; 2],
+    counts: [PartCounts; 2],
     /// Those that a node will give.
     warnings: Vec<String>,
 }
@@ -73,12 +73,12 @@ impl Export<'_> {
             let topic = self.decode_file(&subjects, name, &mut source, &mut target)?;
             drop(source);
             self.files.finish_rewrite(target)?;
-            let Some(TopicDecoder { topic, tallies, warnings, .. }) = topic else { continue };
+            let Some(TopicDecoder { topic, counts, warnings, .. }) = topic else { continue };
             warnings.iter().for_each(|warning| self.warn(&format!("in {topic}, {warning}")));
-            for (part, tally) in Part::BOTH.into_iter().zip(tallies) {
-                decoded += tally.decoded;
-                bytes += tally.bytes;
-                if let Tally { all, bytes, first: Some(first), .. } = tally {
+            for (part, count) in Part::BOTH.into_iter().zip(counts) {
+                decoded += count.decoded;
+                bytes += count.bytes;
+                if let PartCounts { all, bytes, first: Some(first), .. } = count {
                     let part = part.name();
                     self.tell(&format!("{topic}: {bytes} of {all} {part}s stay bytes; {first}."));
                 }
@@ -121,7 +121,7 @@ impl Export<'_> {
 impl<'s> TopicDecoder<'s> {
     fn new(subjects: &'s Subjects, topic: &str) -> Self {
         let schemas = subjects.by_id(topic);
-        Self { topic: topic.to_owned(), schemas, tallies: Default::default(), warnings: Vec::new() }
+        Self { topic: topic.to_owned(), schemas, counts: Default::default(), warnings: Vec::new() }
     }
 
     /// True if `line` now has the record with a decoded part.
@@ -149,11 +149,11 @@ impl<'s> TopicDecoder<'s> {
         }
         for (index, part) in Part::BOTH.into_iter().enumerate() {
             let Some(bytes) = part.of(&record) else { continue };
-            let tally = &mut self.tallies[index];
-            tally.all += 1;
+            let count = &mut self.counts[index];
+            count.all += 1;
             let reason = match &parts[index] {
                 _ if kept[index] => {
-                    tally.decoded += 1;
+                    count.decoded += 1;
                     continue;
                 }
                 None if is_text(bytes) => continue,
@@ -161,8 +161,8 @@ impl<'s> TopicDecoder<'s> {
                 Some(Err(reason)) => reason,
                 Some(Ok(_)) => &refusals[index],
             };
-            tally.bytes += 1;
-            tally.first.get_or_insert_with(|| {
+            count.bytes += 1;
+            count.first.get_or_insert_with(|| {
                 let [partition, offset] = [json.partition.map(i64::from), json.offset];
                 let [partition, offset] = [partition, offset].map(Option::unwrap_or_default);
                 format!("the first is at offset {offset} of partition {partition}: {reason}")
@@ -255,7 +255,7 @@ mod tests {
         let others = [&b"?null"[..], br#"?{"base64":"AA=="}"#, br#"?{"$number":"1"}"#];
         assert_eq!(others.map(&mut is_decoded), [false; 3]);
         fuzz(2000, &samples.map(<[u8]>::to_vec), |bytes| _ = is_decoded(bytes));
-        let [keys, values] = &decoder.tallies;
+        let [keys, values] = &decoder.counts;
         assert!(keys.decoded > 50 && keys.bytes > 50, "{} and {}", keys.decoded, keys.bytes);
         assert_eq!((keys.decoded, keys.decoded + keys.bytes), (values.decoded, keys.all));
     }

@@ -11,13 +11,13 @@ mod applications;
 mod copy;
 mod decode;
 mod late;
-mod moment;
 mod offsets;
 mod plan;
 mod records;
 mod selection;
+mod snapshot;
 mod staging;
-mod state;
+mod streams_state;
 mod subjects;
 mod topics;
 
@@ -124,10 +124,10 @@ impl Tool for Options {
             _ => {}
         }
         // Each part is read before what it refers to: offsets, their records, and their schemas.
-        let mut moment = export.moment(&topics, &mut extents)?;
-        let records = export.records(&topics, &extents, &mut moment, registry.is_some())?;
-        export.warn_of_unsettled(&moment);
-        export.write_offsets(&moment)?;
+        let mut snapshot = export.take_snapshot(&topics, &mut extents)?;
+        let records = export.records(&topics, &extents, &mut snapshot, registry.is_some())?;
+        export.warn_of_busy_groups(&snapshot);
+        export.write_offsets(&snapshot)?;
         let subjects = registry.map_or(Ok(0), |it| export.subjects(&it))?;
         // A registry hides subjects from a user without rights.
         if subjects == 0
@@ -143,7 +143,7 @@ impl Tool for Options {
             export.decode(subjects)?;
         }
         export.finish()?;
-        let counts = summary(topics.partitions.len(), subjects, records, moment.offsets.len());
+        let counts = summary(topics.partitions.len(), subjects, records, snapshot.offsets.len());
         writeln!(console.err, "Wrote {counts} to {}.", self.folder.display())?;
         Ok(())
     }

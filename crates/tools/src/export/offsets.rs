@@ -7,8 +7,8 @@ use ottla_types::{SortedMap, SortedSet};
 
 use super::Export;
 use super::applications::{begins_with_id, is_named_like_state};
-use super::moment::Moment;
 use super::records::Extents;
+use super::snapshot::OffsetSnapshot;
 use super::topics::Topics;
 use crate::Failure;
 use crate::records::range::Offsets;
@@ -20,7 +20,7 @@ pub type GroupOffsets = SortedMap<String, Offsets>;
 pub struct Groups {
     pub taken: SortedSet<String>,
     /// Others, whose names begin those of topics that can be their state.
-    pub owners: Vec<String>,
+    pub state_owners: Vec<String>,
     /// Those of KIP-1071.
     pub of_streams_type: SortedSet<String>,
 }
@@ -58,17 +58,17 @@ impl Export<'_> {
             } else if is_taken {
                 groups.taken.insert(name);
             } else if state.iter().any(|topic| begins_with_id(topic, &name)) {
-                groups.owners.push(name);
+                groups.state_owners.push(name);
             }
         }
         Ok(groups)
     }
 
-    pub(super) fn write_offsets(&mut self, moment: &Moment) -> Result<(), Failure> {
+    pub(super) fn write_offsets(&mut self, snapshot: &OffsetSnapshot) -> Result<(), Failure> {
         if !self.selection.has_groups() {
             return Ok(());
         }
-        let rows = moment.offsets.iter().flat_map(|(group, offsets)| {
+        let rows = snapshot.offsets.iter().flat_map(|(group, offsets)| {
             offsets.iter().map(|(at, offset)| {
                 [group.clone(), at.topic.to_string(), at.partition.to_string(), offset.to_string()]
             })
@@ -76,7 +76,7 @@ impl Export<'_> {
         let mut text = Vec::new();
         offsets_file::export(rows, false, &mut text)?;
         self.files.write(OFFSETS, &text)?;
-        let taken = moment.metadata.iter().filter(|it| moment.offsets.contains_key(&it.group));
+        let taken = snapshot.metadata.iter().filter(|it| snapshot.offsets.contains_key(&it.group));
         let lines = String::from_iter(taken.map(OffsetMetadata::to_line));
         if lines.is_empty() { Ok(()) } else { self.files.write(OFFSET_METADATA, lines.as_bytes()) }
     }

@@ -10,9 +10,9 @@ use ottla_types::{SortedMap, SortedSet};
 
 use super::copy::{Copies, PartitionCopy, TopicCopy};
 use super::late::{self, LateRecords};
-use super::moment::Moment;
 use super::offsets::GroupOffsets;
 use super::plan::{Extent, PartitionPlan};
+use super::snapshot::OffsetSnapshot;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
@@ -27,7 +27,7 @@ impl Export<'_> {
         &mut self,
         all: &Topics,
         topics: &Extents,
-        moment: &mut Moment,
+        moment: &mut OffsetSnapshot,
         has_registry: bool,
     ) -> Result<usize, Failure> {
         let copies = self.plan(all, topics, moment);
@@ -81,7 +81,12 @@ impl Export<'_> {
         Ok(total)
     }
 
-    fn plan(&mut self, all: &Topics, topics: &Extents, moment: &Moment) -> Result<Copies, Failure> {
+    fn plan(
+        &mut self,
+        all: &Topics,
+        topics: &Extents,
+        moment: &OffsetSnapshot,
+    ) -> Result<Copies, Failure> {
         let logs = &moment.logs;
         let mut times = Offsets::new();
         for (name, log) in logs {
@@ -113,7 +118,7 @@ impl Export<'_> {
         &mut self,
         all: &Topics,
         extents: &Extents,
-        moment: &Moment,
+        moment: &OffsetSnapshot,
         mut copies: Copies,
     ) -> Result<Copies, Failure> {
         // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.

@@ -35,13 +35,13 @@ type Fields = Map<String, Value>;
 
 /// The subjects whose copies may not behave as the source does.
 #[derive(Default)]
-struct Doubts {
+struct SuspectSubjects {
     unknown_levels: SortedSet<String>,
     json_schemas: SortedSet<String>,
     lost_maps: SortedSet<String>,
 }
 
-impl Doubts {
+impl SuspectSubjects {
     fn note(&mut self, line: &Line) {
         let Some(text) = line.schema.as_deref().filter(|_| !line.deleted) else { return };
         let subjects = match line.schema_type.as_deref().and_then(Format::from_name) {
@@ -136,7 +136,7 @@ impl Export<'_> {
         let global = self.or_gap("the compatibility level of the registry", global)?;
         let mut index = self.files.create(SUBJECTS)?;
         index.write(&self.store(global, &names)?)?;
-        let mut doubts = Doubts::default();
+        let mut suspects = SuspectSubjects::default();
         for (at, chunk) in scopes.chunks(SUBJECTS_AT_ONCE).enumerate() {
             self.progress.show(format_args!(
                 "Reading subject {} of {}",
@@ -145,7 +145,7 @@ impl Export<'_> {
             ));
             let mut configs = reader::configs(listing, chunk);
             if hides_inheritance {
-                doubts.unknown_levels.extend(reader::remove_inherited_levels(
+                suspects.unknown_levels.extend(reader::remove_inherited_levels(
                     listing,
                     chunk,
                     &mut configs,
@@ -156,15 +156,15 @@ impl Export<'_> {
                 let mut lines =
                     self.or_gap(&format!("the compatibility level of {scope}"), config)?;
                 lines.extend(self.or_gap(&format!("the subject {scope}"), versions)?);
-                lines.iter().for_each(|line| doubts.note(line));
+                lines.iter().for_each(|line| suspects.note(line));
                 index.write(&self.store(lines, &names)?)?;
             }
         }
         index.finish()?;
         let is_karapace = listed.is_empty()
-            && !(doubts.json_schemas.is_empty() && doubts.lost_maps.is_empty())
+            && !(suspects.json_schemas.is_empty() && suspects.lost_maps.is_empty())
             && listing.get("/_health").is_ok_and(|health| health.get("karapace_version").is_some());
-        doubts.warnings(is_karapace).iter().for_each(|warning| self.warn(warning));
+        suspects.warnings(is_karapace).iter().for_each(|warning| self.warn(warning));
         Ok(subjects.len())
     }
 

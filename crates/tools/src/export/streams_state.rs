@@ -4,11 +4,11 @@ use ottla_client::offsets::log_offsets;
 use ottla_client::sample::Sample;
 use ottla_types::TopicPartition;
 
-use super::applications::{Applications, Lack, is_named_like_state};
+use super::applications::{Applications, MissingData, is_named_like_state};
 use super::copy::{Copies, PartitionCopy};
-use super::moment::Moment;
 use super::plan::Extent;
 use super::records::Extents;
+use super::snapshot::OffsetSnapshot;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
@@ -45,7 +45,7 @@ impl Export<'_> {
             if is_complete || taken == 0 && !has_input {
                 return is_complete;
             }
-            let lack = Lack {
+            let missing = MissingData {
                 group: !sample.groups.contains_key(group),
                 topics: state
                     .iter()
@@ -57,7 +57,7 @@ impl Export<'_> {
             // Who names the group and none of the state's topics wants only the offsets.
             let is_group_alone = self.selection.group.contains(group)
                 && state.iter().all(|it| !topics.partitions.contains_key(it));
-            if self.leaves_out(group, is_group_alone || self.names_any(state), lack) {
+            if self.leaves_out(group, is_group_alone || self.names_any(state), missing) {
                 extents.retain(|topic, _| !state.contains(topic));
                 // An error stays, to be told as a gap.
                 sample.groups.retain(|name, it| name != group || it.is_err());
@@ -68,26 +68,30 @@ impl Export<'_> {
     }
 
     /// Only the copy shows whether `--last` has cut a changelog: markers and compaction leave gaps.
-    pub(super) fn drop_partial_state(&mut self, moment: &mut Moment, copies: &mut Copies) {
-        for (group, state) in &moment.applications {
-            let offsets = moment.offsets.get(group);
+    pub(super) fn drop_partial_state(
+        &mut self,
+        snapshot: &mut OffsetSnapshot,
+        copies: &mut Copies,
+    ) {
+        for (group, state) in &snapshot.applications {
+            let offsets = snapshot.offsets.get(group);
             let needed = |name: &TopicPartition| Some(first_needed(offsets, name));
             let parts = || state.iter().map(|topic| &copies[topic]);
-            let lack = Lack {
+            let missing = MissingData {
                 records: parts().any(|copy| copy.skips_records(&needed)),
                 lost: parts().any(|copy| copy.has_lost_state || copy.failure.is_some()),
-                ..Lack::default()
+                ..MissingData::default()
             };
             let is_held_back = |it: &PartitionCopy| {
                 it.plan.late.is_none() && it.plan.log.end < it.plan.log.high_watermark
             };
-            if lack == Lack::default() {
+            if missing == MissingData::default() {
                 let is_unsure = parts().flat_map(|copy| &copy.partitions).any(is_held_back);
-                if is_unsure && !moment.unsettled.contains(group) {
-                    moment.unsettled.push(group.clone());
+                if is_unsure && !snapshot.busy_groups.contains(group) {
+                    snapshot.busy_groups.push(group.clone());
                 }
-            } else if self.leaves_out(group, self.names_any(state), lack) {
-                moment.offsets.remove(group);
+            } else if self.leaves_out(group, self.names_any(state), missing) {
+                snapshot.offsets.remove(group);
                 copies.iter_mut().filter(|it| state.contains(it.0)).for_each(|it| it.1.discard());
             }
         }
@@ -97,17 +101,17 @@ impl Export<'_> {
     pub(super) fn find_lost_state(
         &mut self,
         all: &Topics,
-        moment: &Moment,
+        snapshot: &OffsetSnapshot,
         copies: &mut Copies,
     ) -> Result<(), Failure> {
-        let names = moment.applications.values().flatten().flat_map(|it| all.partitions_of(it));
+        let names = snapshot.applications.values().flatten().flat_map(|it| all.partitions_of(it));
         let logs = log_offsets(&mut self.client, &names.collect(), false)?;
-        for (group, state) in &moment.applications {
+        for (group, state) in &snapshot.applications {
             for (_, copy) in copies.iter_mut().filter(|it| state.contains(it.0)) {
                 copy.has_lost_state =
                     copy.partitions.iter().any(|PartitionCopy { plan, .. }| {
-                        let needed =
-                            first_needed(moment.offsets.get(group), &plan.name).max(plan.log.start);
+                        let needed = first_needed(snapshot.offsets.get(group), &plan.name)
+                            .max(plan.log.start);
                         let is_kept =
                             matches!(logs.get(&plan.name), Some(Ok(now)) if now.start <= needed);
                         needed < plan.log.high_watermark && !is_kept
@@ -122,8 +126,8 @@ impl Export<'_> {
     }
 
     /// Tells what an application lacks. Returns false if its state is taken all the same.
-    fn leaves_out(&mut self, group: &str, is_asked_for: bool, lack: Lack) -> bool {
-        let advice = lack.advice(group);
+    fn leaves_out(&mut self, group: &str, is_asked_for: bool, missing: MissingData) -> bool {
+        let advice = missing.advice(group);
         if is_asked_for {
             self.warn(&format!(
                 "the application {group} will compute wrong results, since the export has only a part \

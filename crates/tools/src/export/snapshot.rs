@@ -24,7 +24,7 @@ const MAX_TIME: Duration = Duration::from_secs(8);
 /// some partitions, so it must have time to end.
 const MIN_INTERVAL: Duration = Duration::from_millis(25);
 
-pub struct Moment {
+pub struct OffsetSnapshot {
     pub logs: Results<LogOffsets>,
     pub offsets: GroupOffsets,
     /// Only that of Kafka Streams. Other clients store host names, or offsets that the copy does not keep.
@@ -32,12 +32,12 @@ pub struct Moment {
     /// Those whose group and topics are taken so far.
     pub applications: Applications,
     /// The groups whose offsets may be behind their results.
-    pub unsettled: Vec<String>,
+    pub busy_groups: Vec<String>,
 }
 
 /// How two samples differ. Less is better, by the order of the fields.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Movement {
+struct Changes {
     applications: usize,
     groups: usize,
     /// Partitions in which a transaction has ended. They can be the output of a group.
@@ -47,18 +47,19 @@ struct Movement {
 
 impl Export<'_> {
     /// Removes from `extents` the state of applications that cannot come whole.
-    pub(super) fn moment(
+    pub(super) fn take_snapshot(
         &mut self,
         topics: &Topics,
         extents: &mut Extents,
-    ) -> Result<Moment, Failure> {
+    ) -> Result<OffsetSnapshot, Failure> {
         let groups = self.groups(topics, extents)?;
-        let mut sample = self.sample(topics, extents, groups.taken.iter().chain(&groups.owners))?;
+        let mut sample =
+            self.sample(topics, extents, groups.taken.iter().chain(&groups.state_owners))?;
         let all = applications::find(topics.ids.keys(), &groups_of_streams(&groups, &sample));
         sample.groups.retain(|name, _| groups.taken.contains(name));
         let applications = self.choose_applications(all, topics, extents, &mut sample);
         sample.logs.retain(|name, _| extents.contains_key(&*name.topic));
-        let (sample, movement) = self.settle(sample, &applications, topics, extents)?;
+        let (sample, changes) = self.sample_until_stable(sample, &applications, topics, extents)?;
 
         let mut offsets = GroupOffsets::new();
         let mut metadata = Vec::new();
@@ -80,7 +81,13 @@ impl Export<'_> {
                 Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
             }
         }
-        Ok(Moment { logs: sample.logs, offsets, metadata, applications, unsettled: movement.names })
+        Ok(OffsetSnapshot {
+            logs: sample.logs,
+            offsets,
+            metadata,
+            applications,
+            busy_groups: changes.names,
+        })
     }
 
     fn sample<'g>(
@@ -97,21 +104,21 @@ impl Export<'_> {
     }
 
     /// Repeats the sample until nothing moves, or else returns the one at which the least did.
-    fn settle(
+    fn sample_until_stable(
         &mut self,
         mut earlier: Sample,
         applications: &Applications,
         topics: &Topics,
         extents: &Extents,
-    ) -> Result<(Sample, Movement), Failure> {
+    ) -> Result<(Sample, Changes), Failure> {
         // Without records or without groups, there is nothing that must fit together.
         if earlier.logs.is_empty() || earlier.groups.is_empty() {
-            return Ok((earlier, Movement::default()));
+            return Ok((earlier, Changes::default()));
         }
         let clock = self.client.clock().clone();
         let begun = clock.monotonic();
         let mut sent = begun;
-        let mut best: Option<(Sample, Movement)> = None;
+        let mut best: Option<(Sample, Changes)> = None;
         for tries in 1.. {
             self.check_signal()?;
             self.client.pause((sent + MIN_INTERVAL).saturating_sub(clock.monotonic()));
@@ -120,16 +127,16 @@ impl Export<'_> {
                 Some(later) => later,
                 None => self.sample(topics, extents, earlier.groups.keys())?,
             };
-            let movement = Movement::between(&earlier, &later, applications, extents);
-            if best.as_ref().is_none_or(|(_, least)| movement < *least) {
+            let changes = Changes::between(&earlier, &later, applications, extents);
+            if best.as_ref().is_none_or(|(_, least)| changes < *least) {
                 // Offsets from before the ends: a group that has moved repeats records, and skips none.
-                best = Some((Sample { logs: later.logs.clone(), ..earlier }, movement));
+                best = Some((Sample { logs: later.logs.clone(), ..earlier }, changes));
             }
             earlier = later;
             let is_late = clock.monotonic() > begun + MAX_TIME;
-            let is_enough = |(_, least): &mut (Sample, Movement)| {
+            let is_enough = |(_, least): &mut (Sample, Changes)| {
                 let limit = if least.applications > 0 { MAX_TRIES } else { USUAL_TRIES };
-                *least == Movement::default() || tries >= limit || is_late
+                *least == Changes::default() || tries >= limit || is_late
             };
             if let Some(best) = best.take_if(is_enough) {
                 return Ok(best);
@@ -138,12 +145,12 @@ impl Export<'_> {
         unreachable!("the tries have a limit")
     }
 
-    pub(super) fn warn_of_unsettled(&mut self, moment: &Moment) {
-        let mut names = moment.unsettled.clone();
-        names.retain(|name| moment.offsets.contains_key(name));
+    pub(super) fn warn_of_busy_groups(&mut self, snapshot: &OffsetSnapshot) {
+        let mut names = snapshot.busy_groups.clone();
+        names.retain(|name| snapshot.offsets.contains_key(name));
         // The list is cut, and these matter most.
         let (mut names, others): (Vec<_>, Vec<_>) =
-            names.into_iter().partition(|name| moment.applications.contains_key(name));
+            names.into_iter().partition(|name| snapshot.applications.contains_key(name));
         names.extend(others);
         if !names.is_empty() {
             self.warn(&format!(
@@ -163,21 +170,21 @@ fn groups_of_streams<'s>(groups: &Groups, sample: &'s Sample) -> Vec<&'s str> {
     known.map(|(name, _)| name.as_str()).collect()
 }
 
-impl Movement {
+impl Changes {
     fn between(
         earlier: &Sample,
         later: &Sample,
         applications: &Applications,
         extents: &Extents,
     ) -> Self {
-        let mut movement = Self::default();
+        let mut changes = Self::default();
         let mut grown = SortedSet::new();
         for (name, before) in &earlier.logs {
             let (Ok(before), Some(Ok(after))) = (before, later.logs.get(name)) else { continue };
             if before.end != after.end {
                 grown.insert(&*name.topic);
                 let is_held = |log: &LogOffsets| log.end < log.high_watermark;
-                movement.outputs += usize::from(is_held(before) || is_held(after));
+                changes.outputs += usize::from(is_held(before) || is_held(after));
             }
         }
         for (name, before) in &earlier.groups {
@@ -192,12 +199,12 @@ impl Movement {
                     || later.committing.iter().any(|id| begins_with_id(id, name))
             });
             if is_writing || after.is_pending || before.offsets != after.offsets {
-                movement.applications += usize::from(state.is_some());
-                movement.groups += 1;
-                movement.names.push(name.clone());
+                changes.applications += usize::from(state.is_some());
+                changes.groups += 1;
+                changes.names.push(name.clone());
             }
         }
-        movement
+        changes
     }
 }
 
@@ -227,7 +234,7 @@ mod tests {
         let extents: Extents = extents.into_iter().collect();
         let applications = applications::find(extents.keys(), &["app"]);
         let moved = |later: Sample| {
-            Movement::between(&sample(10, 5, 7), &later, &applications, &extents).applications
+            Changes::between(&sample(10, 5, 7), &later, &applications, &extents).applications
         };
         let committing = |id: &str| Sample { committing: vec![id.into()], ..sample(10, 5, 7) };
         let mut pending = sample(10, 5, 7);
