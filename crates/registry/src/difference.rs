@@ -1,14 +1,16 @@
-//! Explains why a look-up has not found a schema. `[P]`
+//! Explains why a lookup did not find a schema. `[P]`
 //!
-//! Generated classes spell their schema in another way than its file. Confluent's registry does not
-//! find them either, so the error stays: a test must not pass where production fails.
+//! Generated classes often spell their schema differently from the file that was registered. Confluent's
+//! registry does not find such a schema either, so the lookup must still fail: a test must not pass where
+//! production fails.
 
 use crate::content::Content;
 
-/// Bytes of each text that are quoted before and after the difference.
+/// The number of bytes that are quoted from each text before and after the difference.
 const EXCERPT_BYTES: usize = 40;
 
-/// How the schema of a request, whose stored form is `text`, differs from a subject's latest version.
+/// Describes how the schema in a request differs from a subject's latest version, and what to do about it.
+/// `text` is the request's schema as it would be stored, and `number` is the number of the latest version.
 pub fn hint(sent: &Content, text: &str, latest: &Content, number: i32) -> String {
     let contrast = |sent: &str, stored: &str| {
         format!("the request has {sent} where the latest version, {number}, has {stored}")
@@ -29,7 +31,8 @@ pub fn hint(sent: &Content, text: &str, latest: &Content, number: i32) -> String
     )
 }
 
-/// The position in each text. Blanks do not count, since a copied schema keeps those of its source.
+/// Returns the position of the first difference in each text. White space is ignored, because a schema
+/// that was copied from another registry keeps the white space that it had there.
 fn first_difference(left: &str, right: &str) -> Option<(usize, usize)> {
     let [left, right] = [left, right].map(|text| {
         let end = (text.len(), ' ');
@@ -40,7 +43,7 @@ fn first_difference(left: &str, right: &str) -> Option<(usize, usize)> {
     })
 }
 
-/// The surroundings of a position, within its line.
+/// Quotes the text around a position, without crossing a line break.
 fn excerpt(text: &str, at: usize) -> String {
     let before = &text[text.floor_char_boundary(at.saturating_sub(EXCERPT_BYTES))..at];
     let after = &text[at..text.floor_char_boundary(at + EXCERPT_BYTES)];

@@ -1,49 +1,50 @@
-//! Records as JSON that people edit, and that gives the writer's bytes back while they do not. `[P]`
+//! Converts records to JSON that people can edit, and back. Unedited JSON gives the original bytes. `[P]`
 //!
-//! Such files pass through programs that hold each number in a double, as jq 1.6 and JavaScript do. So
-//! a number that a double would change is text: in Avro and Protobuf a string, and in a JSON document,
-//! where a string would be another value, `{"$number": "…"}`.
+//! Such JSON passes through programs that store every number as a double, such as jq 1.6 and JavaScript.
+//! So a number that a double would change is written as text. In Avro and Protobuf it becomes a string. In
+//! a JSON document, where a string would be a different value, it becomes `{"$number": "…"}`.
 
 use crate::json::Decimal;
 use crate::{Encoded, Notation, Parsed, Patterns, Result, Schema, SchemaError, bail};
 
-/// A double holds all integers below this.
+/// A double represents every integer below this one exactly.
 const MAX_SAFE_INTEGER: f64 = (1_u64 << 53) as f64;
-/// A double holds any number of so many digits.
+/// A double preserves every number with at most this many digits.
 const SAFE_DIGITS: usize = 15;
 
-/// What the bytes of a record have besides its JSON.
+/// What an encoder needs to know, besides a record's JSON and its schema, to reproduce the original bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncodingDetails {
-    /// Of Protobuf. By default, it is the one that is no part of another.
+    /// The name of the Protobuf message. The default is the only message that no other message uses.
     pub message: Option<String>,
-    /// Of a JSON document.
+    /// How the serializer spelled the record.
     pub style: Style,
-    /// A JSON document may have properties that its schema does not list. Otherwise they are taken for
-    /// mistakes, even if the schema allows them, as most do.
+    /// True if a JSON document may have properties that its schema does not list. Otherwise such properties
+    /// are treated as typos, even though most schemas allow them.
     pub has_additional_properties: bool,
 }
 
-/// Where a serializer of JSON puts blanks and escapes.
+/// Where a JSON serializer puts spaces, and which characters it escapes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// No blanks, and only the escapes that JSON demands.
+    /// There are no spaces, and only the escapes that JSON requires.
     #[default]
     Compact,
-    /// `json.dumps`: both `Spaced` and `Ascii`.
+    /// Python's `json.dumps` combines `Spaced` and `Ascii`.
     Python,
-    /// Jackson: escapes in upper case, and also for characters beyond U+FFFF.
+    /// Jackson writes escapes in upper case, and also escapes the characters beyond U+FFFF.
     Java,
-    /// Escapes for all but printable ASCII.
+    /// Everything except printable ASCII is escaped.
     Ascii,
-    /// A blank after each comma and colon.
+    /// A space follows each comma and colon.
     Spaced,
 }
 
 impl Style {
-    /// A document that several give has the first, so the more common ones come first.
+    /// All styles, with the most common first. A document that matches several styles gets the first.
     pub const ALL: [Self; 5] = [Self::Compact, Self::Python, Self::Java, Self::Ascii, Self::Spaced];
 
+    /// Returns the name that the style has in a seed folder.
     pub fn name(self) -> &'static str {
         match self {
             Self::Compact => "compact",
@@ -56,7 +57,8 @@ impl Style {
 }
 
 impl Schema {
-    /// Some records have no JSON that gives their bytes back, so the caller must compare them.
+    /// Decodes a record to editable JSON. For some records no JSON gives the original bytes, so the caller
+    /// must encode the result again and compare.
     pub fn decode_editable(
         &self,
         payload: &[u8],
@@ -72,6 +74,7 @@ impl Schema {
         ))
     }
 
+    /// Encodes JSON that [`decode_editable`](Self::decode_editable) has produced, and that may have been edited.
     pub fn encode_editable(
         &self,
         json: &str,
@@ -90,15 +93,15 @@ impl Schema {
             }
             Parsed::Protobuf(schema) if message.is_none() => match &schema.root_messages()[..] {
                 [only] => self.encode_as(json, Some(only), Notation::Editable),
-                // A wrong one often encodes without an error.
+                // Do not guess, because the wrong message often encodes without an error.
                 all => bail!("add \"message\" beside the id, one of {:.1000}", all.join(", ")),
             },
             _ => self.encode_as(json, message, Notation::Editable),
         }
     }
 
-    /// Why these bytes were not written with this schema; `None` also if a limit keeps us from knowing.
-    /// It costs less than decoding.
+    /// Returns the reason why these bytes cannot have been written with this schema. Returns `None` if they
+    /// fit, or if a limit prevents the check. This is cheaper than decoding.
     pub fn mismatch(&self, payload: &[u8], patterns: &mut Patterns) -> Option<String> {
         let checked = match &self.0 {
             Parsed::Avro(schema) => schema.check(payload),
@@ -109,8 +112,8 @@ impl Schema {
     }
 }
 
-/// True if a number of JSON keeps its value when it is read into a double and printed again. A larger
-/// integer that happens to keep it can still come back with an exponent.
+/// Returns true if a JSON number keeps its value when it is parsed as a double and printed again. Integers
+/// from 2^53 on never count, because even an exact one may be printed with an exponent.
 pub(crate) fn fits_double(number: &str) -> bool {
     if number.len() <= SAFE_DIGITS && !number.contains(['e', 'E']) {
         return true;

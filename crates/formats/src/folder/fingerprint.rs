@@ -1,8 +1,8 @@
-//! What a folder has, in short: a checksum for each topic, file of records, subject and group.
+//! The fingerprint of a seed folder: one checksum for each topic, record file, subject and group.
 //!
-//! It is taken from what the loader has read, so paths, times, notes and line ends do not count, and
-//! imported schema files do. Clusters store it. If a release computed other checksums for the same
-//! folder, `--reseed` would discard their data.
+//! The checksums are computed from what the loader has read. So paths, file times, notes and line endings
+//! do not affect them, but imported schema files do. Clusters store the fingerprint, so the computation
+//! must never change: with other checksums for the same folder, `--reseed` would discard their data.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
@@ -16,24 +16,24 @@ use serde_json::Value;
 
 use super::{Folder, Result, in_file, names};
 
-/// The name of each part in the stored text, and in a message.
+/// The name of each part of a fingerprint in the stored text, and its label in a message.
 const PARTS: [(&str, &str); 4] = [
     ("topics", "topics"),
     ("records", "records of"),
     ("schemas", "schemas of"),
     ("offsets", "offsets of"),
 ];
-/// Stands for the registry's own settings.
+/// The name under which the registry's global settings appear among the subjects.
 const ALL_SUBJECTS: &str = "(all subjects)";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// Checksums by name, for topics, records, schemas and offsets.
+/// The checksums of a folder's topics, records, schemas and offsets. Each of the four maps is keyed by name.
 #[derive(Debug, Default)]
 pub struct Fingerprint([SortedMap<String, u64>; 4]);
 
 impl Folder {
-    /// Reads all files of records. Call it before their load: an edit in between then counts as a
-    /// change at the next start.
+    /// Computes the fingerprint, which reads all record files. Call it before the records are loaded, so that
+    /// an edit between the two counts as a change at the next startup.
     pub fn fingerprint(&self) -> Result<Fingerprint> {
         let mut print = Fingerprint::default();
         let [topics, records, schemas, offsets] = &mut print.0;
@@ -71,7 +71,7 @@ impl Folder {
     }
 }
 
-/// It only has to notice edits, and a reset should not wait for a slower function.
+/// Returns a CRC-64. It only has to detect edits, and a cryptographic hash would slow down resets.
 fn checksum(pieces: &[&[u8]]) -> u64 {
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
     pieces.iter().for_each(|piece| digest.update(piece));
@@ -83,9 +83,10 @@ fn add(sums: &mut SortedMap<String, u64>, name: &str, bytes: &[u8]) {
     *sum = checksum(&[&sum.to_be_bytes(), bytes]);
 }
 
-/// Without carriage returns, which git may add, and which JSON only has as white space.
+/// Returns the checksum of a file without its carriage returns. Git may add those, and in JSON they can
+/// only be white space.
 fn of_file(path: &Path) -> io::Result<u64> {
-    // A pipe can be read only once.
+    // A named pipe can be read only once, and the loader needs its contents.
     if !fs::metadata(path)?.is_file() {
         return Ok(0);
     }
@@ -104,7 +105,7 @@ fn of_file(path: &Path) -> io::Result<u64> {
     Ok(digest.finalize())
 }
 
-/// `NAME=CHECKSUM,` for each.
+/// Formats the checksums as a sequence of `NAME=CHECKSUM,`.
 fn entries(sums: &SortedMap<String, u64>) -> String {
     let entry =
         |(name, sum): (&String, &u64)| format!("{}={sum:x},", utf8_percent_encode(name, ESCAPED));
@@ -116,13 +117,13 @@ fn digest_of(text: &str) -> String {
 }
 
 impl Fingerprint {
-    /// Sixteen hexadecimal digits for the whole folder.
+    /// Returns a checksum of the whole folder, as sixteen hexadecimal digits.
     pub fn digest(&self) -> String {
         digest_of(&self.0.each_ref().map(entries).join(";"))
     }
 
-    /// ASCII of at most `max_bytes`: `PART:DIGEST:ENTRIES;` for each part. One whose entries do not fit
-    /// is only `PART:DIGEST;`.
+    /// Returns the ASCII text that a cluster stores, which has at most `max_bytes`. Each part is written as
+    /// `PART:DIGEST:ENTRIES;`, or as `PART:DIGEST;` if its entries do not fit.
     pub fn to_text(&self, max_bytes: usize) -> String {
         const MAX_HEAD_BYTES: usize = 32;
         let mut room = max_bytes.saturating_sub(PARTS.len() * MAX_HEAD_BYTES);
@@ -139,7 +140,8 @@ impl Fingerprint {
         text
     }
 
-    /// Phrases such as `new topics: a, b` for what differs from an earlier [`Self::to_text`].
+    /// Compares this fingerprint with an earlier result of [`Self::to_text`]. Returns a phrase for each kind
+    /// of difference, such as `new topics a, b`.
     pub fn differences(&self, earlier: &str) -> Vec<String> {
         let mut phrases = Vec::new();
         for ((part, label), sums) in PARTS.iter().zip(&self.0) {
@@ -194,7 +196,7 @@ mod tests {
         ("seed/README.md", "notes\n"),
     ];
 
-    /// Each call has another directory.
+    /// Returns the fingerprint of the sample folder with these edits. Each call uses a new directory.
     fn fingerprint(edits: &[(&str, &str)], line_end: &str) -> Fingerprint {
         let root = tempfile::tempdir().unwrap();
         for (name, text) in FILES.iter().chain(edits) {

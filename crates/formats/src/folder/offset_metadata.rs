@@ -1,36 +1,44 @@
-//! What groups have stored with their offsets. Kafka Streams keeps its stream time there, and the last
-//! window that it has emitted.
+//! Reads and writes `offset-metadata.jsonl`: the metadata that groups have committed with their offsets.
+//! Kafka Streams keeps its stream time there, and the last window that it has emitted.
 //!
-//! It is not in `offsets.csv`, which has the columns that `kafka-consumer-groups` reads.
+//! The metadata has a file of its own, because `offsets.csv` must keep the columns that
+//! `kafka-consumer-groups` reads.
 
 use ottla_types::SortedSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Folder, OFFSET_METADATA, OFFSETS, Result, Topic, at_line, parse_object, read_objects};
 
-/// A line of the file.
+/// One line of `offset-metadata.jsonl`.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetMetadata {
+    /// The group that committed the offset.
     pub group: String,
+    /// The topic of the offset.
     pub topic: String,
+    /// The partition of the offset.
     pub partition: i32,
+    /// The text that was committed with the offset.
     pub metadata: String,
 }
 
 impl OffsetMetadata {
+    /// Returns this entry as a line of JSON, including the line break.
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 }
 
 impl Topic {
+    /// Returns the metadata of a group's offset in one partition, or an empty string if there is none.
     pub fn offset_metadata(&self, group: &str, partition: i32) -> &str {
         self.offset_metadata.get(&(group.to_owned(), partition)).map_or("", String::as_str)
     }
 }
 
 impl Folder {
+    /// Reads the file, if it exists. The offsets must have been read before.
     pub(super) fn read_offset_metadata(&mut self) -> Result<()> {
         let path = &self.path.join(OFFSET_METADATA);
         if !path.exists() {
@@ -48,8 +56,10 @@ impl Folder {
             }
             Ok(())
         })?;
-        let reason = format!("it has no effect, since {OFFSETS} has no such offset");
-        self.warnings.extend(first_unused.map(|line| at_line(path, line, reason)));
+        if let Some(line) = first_unused {
+            let reason = format!("it has no effect, since {OFFSETS} has no such offset");
+            self.warnings.push(at_line(path, line, reason));
+        }
         Ok(())
     }
 }

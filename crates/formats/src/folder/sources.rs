@@ -1,7 +1,7 @@
-//! Tells whether the folder still has the same for a topic, without reading its records.
+//! Detects whether the files that a topic is loaded from have changed, without reading its records.
 //!
-//! As git does, it goes by a file's identity, size and times. The time of the last change is one that
-//! no tool can set, so a copy that keeps size and modification time is noticed too.
+//! Like git, it compares a file's identity, size and times. These include the time of the last status
+//! change, which no tool can set. So it also notices a copy that preserves size and modification time.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -13,14 +13,16 @@ use ottla_types::{SortedMap, Timestamp};
 
 use super::{Folder, Topic};
 
-/// Two changes within one tick of a file system's clock get the same time, so a younger file proves nothing.
+/// The resolution of a file system's clock. Two changes within one tick get the same time, so the time of
+/// a file that is younger than this does not prove that it is unchanged.
 const TICK: Duration = Duration::from_millis(50);
-/// Of file systems that store no fractions of seconds.
+/// The same resolution for file systems that store only whole seconds.
 const COARSE_TICK: Duration = Duration::from_secs(3);
 
 impl Folder {
-    /// For each topic, a number that changes with all that decides its contents. It holds only in this process,
-    /// and for records that are read after this call. A topic has none if its next change could go unnoticed.
+    /// Returns a hash for each topic, which changes whenever anything that determines the topic's contents
+    /// does. A hash is valid only within this process, and only for records that are read after this call.
+    /// A topic is omitted if its next change could go unnoticed.
     pub fn sources(&self, now: Timestamp) -> SortedMap<String, u64> {
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now.0.try_into().unwrap_or(0));
         // Records can use any schema.
@@ -33,6 +35,7 @@ impl Folder {
     }
 }
 
+/// Returns the hash of one topic. `schemas` has already hashed all schemas of the folder.
 fn source(topic: &Topic, schemas: &DefaultHasher, now: SystemTime) -> Option<u64> {
     let mut hasher = schemas.clone();
     let line = &topic.definition;
@@ -47,9 +50,14 @@ fn source(topic: &Topic, schemas: &DefaultHasher, now: SystemTime) -> Option<u64
     Some(hasher.finish())
 }
 
+/// Hashes the identity, size and times of a file. Returns `None` if they may not reveal its next change.
 fn hash_version(path: &Path, hasher: &mut DefaultHasher, now: SystemTime) -> Option<()> {
-    // Opening a named pipe would wait. Opening a file makes NFS ask its server.
-    let file = path.is_file().then(|| File::open(path))?.ok()?;
+    // Opening a named pipe would block.
+    if !path.is_file() {
+        return None;
+    }
+    // Opening the file makes NFS fetch its current attributes from the server.
+    let file = File::open(path).ok()?;
     let metadata = file.metadata().ok()?;
     let modified = metadata.modified().ok()?;
     let changed = files::change_time(&file).ok()?;
@@ -57,10 +65,12 @@ fn hash_version(path: &Path, hasher: &mut DefaultHasher, now: SystemTime) -> Opt
     is_settled(changed.max(modified), now).then_some(())
 }
 
+/// Returns true if more than a tick has passed since the change, so that the next one gets another time.
 fn is_settled(changed: SystemTime, now: SystemTime) -> bool {
     let has_fraction =
         changed.duration_since(SystemTime::UNIX_EPOCH).is_ok_and(|it| it.subsec_nanos() > 0);
-    now.duration_since(changed).is_ok_and(|age| age > if has_fraction { TICK } else { COARSE_TICK })
+    let tick = if has_fraction { TICK } else { COARSE_TICK };
+    now.duration_since(changed).is_ok_and(|age| age > tick)
 }
 
 #[cfg(test)]

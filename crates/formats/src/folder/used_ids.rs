@@ -1,7 +1,7 @@
-//! Keeps the schema ids that records use from going to other schemas.
+//! Prevents the schema ids that records use from being assigned to other schemas.
 //!
-//! An export without a registry has records with ids, but not their schemas. Had such an id another
-//! meaning in the copy, deserializers would read wrong data without an error.
+//! An export without a registry has records with schema ids, but not their schemas. If the seeded registry
+//! gave such an id to another schema, deserializers would read wrong data without an error.
 
 use std::path::Path;
 
@@ -12,14 +12,15 @@ use super::{Folder, Result, SUBJECTS, Subjects, in_file, read_objects};
 use crate::reader::JsonRecord;
 use crate::schemas::{Part, SchemaId};
 
-/// A block has more ids than a registry has memory for.
+/// Ids are grouped in blocks of 2^20, which is more schemas than a registry has memory for.
 const BLOCK_BITS: u32 = 20;
 
-/// `[P]` The highest id in each block, so at most 2,048.
+/// `[P]` The highest schema id that records use in each block of ids. It has at most 2,048 entries.
 #[derive(Default)]
 pub struct UsedIds(SortedMap<i32, i32>);
 
 impl UsedIds {
+    /// Notes the schema ids of a record's key and value.
     pub fn add(&mut self, record: &NewRecord<'_>) {
         for (_, id) in ids_of(record) {
             let highest = self.0.entry(id >> BLOCK_BITS).or_default();
@@ -27,8 +28,9 @@ impl UsedIds {
         }
     }
 
-    /// The id after which a registry can count on, if it is at `from`. Any binary data can look like an
-    /// id, and those beyond an empty block would only use up the registry's numbers.
+    /// Returns the highest used id that a registry could reach by counting up from `from`. Ids beyond an
+    /// empty block are ignored: any binary data can look like an id, and reserving those would only use up
+    /// the registry's numbers.
     fn highest_within_reach(&self, from: i32) -> i32 {
         let mut highest = from;
         for (block, id) in &self.0 {
@@ -49,8 +51,8 @@ fn ids_of(record: &NewRecord<'_>) -> impl Iterator<Item = (Part, i32)> {
 }
 
 impl Folder {
-    /// After [`Self::read_records`], the folder's registry then gives out only other ids. Returns false
-    /// if it has done so before.
+    /// Makes the folder's registry skip the ids that [`Self::read_records`] has seen in records. Returns
+    /// false if it would have skipped them anyway.
     pub fn reserve_used_ids(&self) -> bool {
         let before = self.subjects.registry.highest_id();
         let highest = self.used_ids.lock().highest_within_reach(before);
@@ -58,8 +60,11 @@ impl Folder {
         highest > before
     }
 
-    /// Schemas without an id have got the next ones. If saved records use such an id, and none of them is of
-    /// that schema's subject, the schemas are registered again after all ids of such records.
+    /// Renumbers the schemas that were added to the folder without an id, if their ids clash with records.
+    ///
+    /// Such schemas get the next free ids. That is a clash if exported records use one of these ids, and
+    /// none of them belongs to that schema's subject. The schemas are then registered again, with ids above
+    /// all that exported records use.
     pub(super) fn move_added_schemas(&mut self) -> Result<()> {
         let registry = &self.subjects.registry;
         let chosen = self.subjects.last_given_id.saturating_add(1)..=registry.highest_id();
@@ -67,7 +72,7 @@ impl Folder {
             return Ok(());
         }
         let mut used = UsedIds::default();
-        // For each of the chosen ids: is it that of the records' own subject, and a file that has it.
+        // For each new id that records use: whether it belongs to their own subject, and one of their files.
         let mut users = SortedMap::<i32, (bool, &Path)>::new();
         for (name, topic) in &self.topics {
             let Some(path) = topic.records.as_deref() else { continue };
@@ -80,7 +85,7 @@ impl Folder {
                 }
             });
         }
-        // A subject of no topic, as with RecordNameStrategy, can be that of any records.
+        // A subject that is not named after a topic, as with RecordNameStrategy, may belong to any record.
         let is_misread = |id: i32| !self.subjects.loose.iter().any(|it| registry.has_id(it, id));
         let clash = users.iter().find(|(id, (is_own, _))| !is_own && is_misread(**id));
         let Some((id, (_, path))) = clash.or_else(|| users.iter().next()) else { return Ok(()) };
@@ -94,25 +99,28 @@ impl Folder {
         ));
         if clash.is_some() {
             let reserved = used.highest_within_reach(self.subjects.last_given_id);
-            // The warnings are the same again.
+            // The first reading has already collected the same warnings.
             self.subjects = Subjects::read(&self.path, reserved, &mut Vec::new())?;
         }
         Ok(())
     }
 }
 
-/// Reads the records that have offsets, as those from a cluster do. In other lines, the author can
-/// mean the ids of the folder's own schemas. The load reports mistakes.
+/// Calls `take` for each record with an offset, which means that it was saved from a cluster. Handwritten
+/// lines are skipped, since their author may mean the ids of the folder's own schemas. Errors are ignored
+/// here, because the load reports them.
 fn read_saved_records(path: &Path, take: &mut dyn FnMut(&NewRecord<'_>)) {
-    // A pipe can be read only once.
+    // A named pipe can be read only once, and the loader needs its contents.
     if !path.is_file() {
         return;
     }
     let _ = read_objects(path, &mut |text, line| {
-        // The search is much quicker than the parser.
+        // Searching for `offset` or `Offset` is much faster than parsing the line.
         if memchr::memmem::find(text, b"ffset").is_some() {
             let json = JsonRecord::parse_in_folder(text, line)?;
-            json.offset.inspect(|_| take(&json.record()));
+            if json.offset.is_some() {
+                take(&json.record());
+            }
         }
         Ok(())
     });

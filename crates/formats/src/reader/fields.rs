@@ -1,4 +1,4 @@
-//! The members of a record's object, as Ottla, kcat and rpk name them. `[P]`
+//! Parses the fields of a record's JSON object, with the names that Ottla, kcat and rpk use. `[P]`
 
 use ottla_schemas::json::Node;
 use serde::Deserialize;
@@ -7,9 +7,10 @@ use super::own_line;
 
 const OUR_NAMES: &str =
     "key, value, headers, timestamp, partition, topic, offset, key_schema, value_schema";
-/// Only rpk ends a record so.
+/// The fields that end a record of rpk. No other program writes them last and in this order.
 const RPK_END: [Field; 3] = [Field::Timestamp, Field::Partition, Field::Offset];
 
+/// A field that a record's object may have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Field {
     Key,
@@ -21,7 +22,7 @@ pub enum Field {
     Offset,
     KeySchema,
     ValueSchema,
-    // The rest are kcat's.
+    // Only kcat writes the remaining fields.
     Payload,
     Ts,
     Tstype,
@@ -33,6 +34,7 @@ pub enum Field {
 impl Field {
     const COUNT: usize = Self::ValueSchemaId as usize + 1;
 
+    /// Returns the field with this name, or `None` if the name is unknown.
     pub fn named(name: &str) -> Option<Self> {
         Some(match name.as_bytes() {
             b"key" => Self::Key,
@@ -55,12 +57,14 @@ impl Field {
     }
 }
 
+/// The fields of one record. Their values have been checked to be JSON, but not interpreted.
 pub struct Fields<'t> {
     values: [Option<Node<'t>>; Field::COUNT],
     order: Vec<Field>,
 }
 
 impl<'t> Fields<'t> {
+    /// Parses an object that begins on this line of its file. An unknown or duplicate field is an error.
     pub fn parse(text: &'t str, line: usize) -> Result<Self, String> {
         let mut fields =
             Self { values: [const { None }; _], order: Vec::with_capacity(Field::COUNT) };
@@ -76,7 +80,7 @@ impl<'t> Fields<'t> {
                 fields.order.push(field);
             }
         });
-        // Invalid JSON is told first, since a lost quote also spoils names.
+        // Report invalid JSON first, because a missing quote also produces unknown field names.
         match (parsed, mistake) {
             (Ok(()), None) => Ok(fields),
             (Ok(()), Some(mistake)) => Err(mistake),
@@ -85,14 +89,17 @@ impl<'t> Fields<'t> {
         }
     }
 
+    /// Returns the value of a field, or `None` if the record does not have that field.
     pub fn get(&self, field: Field) -> Option<&Node<'t>> {
         self.values[field as usize].as_ref()
     }
 
+    /// Returns the record's value, which kcat calls `payload`.
     pub fn value(&self) -> Result<Option<&Node<'t>>, &'static str> {
         self.either(Field::Value, Field::Payload, "there is both `value` and `payload`")
     }
 
+    /// Returns the record's timestamp, which kcat calls `ts`.
     pub fn timestamp(&self) -> Result<Option<&Node<'t>>, &'static str> {
         self.either(Field::Timestamp, Field::Ts, "there is both `timestamp` and `ts`")
     }
@@ -109,16 +116,18 @@ impl<'t> Fields<'t> {
         }
     }
 
+    /// Returns true if the fields are in the order in which rpk writes them.
     pub fn is_rpk(&self) -> bool {
         self.order.starts_with(&[Field::Topic]) && self.order.ends_with(&RPK_END)
     }
 }
 
+/// Returns the error message for an unknown field. `known` lists the valid names.
 pub fn unknown_field(name: &str, known: &str) -> String {
     format!("unknown field `{name:.100}`, expected one of {known}")
 }
 
-/// The partition of a record, if it is higher than `highest`. Its other fields are not checked.
+/// Returns the partition of a record if it is higher than `highest`. The other fields are not checked.
 pub fn partition_above(highest: Option<i32>, text: &[u8]) -> Option<i32> {
     #[derive(Deserialize)]
     struct Placed {

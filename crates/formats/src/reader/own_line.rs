@@ -1,6 +1,7 @@
-//! A fast path for lines exactly as `records/json_lines.rs` writes them, since large inputs are exports. `[P]`
+//! A fast parser for lines that are exactly as Ottla writes them, because large inputs are usually exports. `[P]`
 //!
-//! It refuses nothing and warns of nothing: `None` leaves the line to the general parser.
+//! It reports no errors and no warnings. It returns `None` for any other line, which is then left to the
+//! general parser in `json_record.rs`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,11 +9,12 @@ use ottla_schemas::json::{plain_end, unescape_quotes};
 
 use super::json_record::{Form, JsonRecord};
 
-/// Any number of so many digits fits into an `i64`.
+/// Every number with this many digits fits into an `i64`.
 const MAX_DIGITS: usize = 18;
-/// So few cannot reach the general parser's limit for their memory.
+/// This many headers cannot exceed the memory that the general parser allows for headers.
 const MAX_HEADERS: usize = 1000;
 
+/// Parses a line without its line break. Returns `None` if the line needs the general parser.
 pub fn parse(text: &[u8]) -> Option<JsonRecord> {
     let mut line = Line { rest: text };
     let (topic, partition) = line.topic_and_partition()?;
@@ -24,7 +26,10 @@ pub fn parse(text: &[u8]) -> Option<JsonRecord> {
     let mut headers = Vec::new();
     while line.rest != b"]}" {
         if !headers.is_empty() {
-            line.after(b",").filter(|_| headers.len() < MAX_HEADERS)?;
+            line.after(b",")?;
+        }
+        if headers.len() == MAX_HEADERS {
+            return None;
         }
         let (name, _) = line.after(br#"{"key":"#)?.content()?;
         let (value, _) = line.after(br#","value":"#)?.content()?;
@@ -45,17 +50,19 @@ pub fn parse(text: &[u8]) -> Option<JsonRecord> {
     (str::from_utf8(text).is_ok() && !record.has_replacement()).then_some(record)
 }
 
-/// Reads only the start of the line, which is the same in kcat's.
+/// Returns the partition of a line. It reads only the start of the line, which kcat writes in the same way.
 pub fn partition(text: &[u8]) -> Option<i32> {
     Line { rest: text }.topic_and_partition().map(|(_, partition)| partition)
 }
 
+/// The part of a line that has not been parsed yet.
 struct Line<'t> {
     rest: &'t [u8],
 }
 
 impl<'t> Line<'t> {
-    // Inlined, it compares with constants.
+    /// Skips the expected bytes, or returns `None` if others follow. It is inlined so that the
+    /// comparison is with a constant.
     #[inline(always)]
     fn after<const N: usize>(&mut self, expected: &[u8; N]) -> Option<&mut Self> {
         match self.rest.split_first_chunk() {
@@ -70,6 +77,7 @@ impl<'t> Line<'t> {
         Some((topic, self.after(br#"","partition":"#)?.number()?.try_into().ok()?))
     }
 
+    /// Takes the bytes up to the next quote, backslash or control character.
     fn plain_text(&mut self) -> &'t [u8] {
         let (text, rest) = self.rest.split_at(plain_end(self.rest, 0));
         self.rest = rest;
@@ -92,6 +100,7 @@ impl<'t> Line<'t> {
         (digits > 0).then_some(number)
     }
 
+    /// Takes a key, a value or a part of a header, which is a string, `null` or `{"base64":"…"}`.
     fn content(&mut self) -> Option<(Option<Vec<u8>>, Form)> {
         if self.after(b"\"").is_some() {
             let start = self.rest;

@@ -1,8 +1,8 @@
-//! The records of Redpanda Console's "Save Messages". `[P]`
+//! Reads the records that Redpanda Console writes with "Save Messages". `[P]`
 //!
 //! Keys, values and the values of headers are objects such as `{"payload": …, "encoding": "text"}`.
 //!
-//! | | up to 2.3 | later |
+//! | | up to version 2.3 | later versions |
 //! |---|---|---|
 //! | recognised by | `schemaId`, and no `size` | `size`, or `schemaId` only for a schema |
 //! | exact bytes | | `rawPayload`, on request; never for headers |
@@ -19,6 +19,7 @@ use super::web_ui::{DECODED, Object};
 
 type Result<T> = std::result::Result<T, String>;
 
+/// The fields that a saved record may have.
 pub const FIELDS: [&str; 8] = [
     "key",
     "value",
@@ -42,6 +43,7 @@ const EMPTY_HEADER: &str =
     "an empty header stays empty. Redpanda Console saves a null header in the same way";
 const CHANGED_HEADER: &str = "a header differs from its `size`, so Redpanda Console has changed it";
 
+/// Converts a saved record. Its `doubts` say what Redpanda Console may have changed.
 pub fn read(object: &Object<'_>, mut values: Values) -> Result<JsonRecord> {
     let mut record = JsonRecord {
         timestamp: timestamp(object.or_null("timestamp"))?,
@@ -50,8 +52,11 @@ pub fn read(object: &Object<'_>, mut values: Values) -> Result<JsonRecord> {
         ..JsonRecord::default()
     };
     let mut add_doubt = |doubt: Option<&'static str>| {
-        let new = doubt.filter(|it| !record.doubts.contains(it));
-        record.doubts.extend(new);
+        if let Some(doubt) = doubt
+            && !record.doubts.contains(&doubt)
+        {
+            record.doubts.push(doubt);
+        }
     };
     if let Some(json) = object.get("key").filter(|json| **json != Node::Null) {
         let key = Payload::new("key", json)?.content()?;
@@ -80,6 +85,7 @@ pub fn read(object: &Object<'_>, mut values: Values) -> Result<JsonRecord> {
     Ok(record)
 }
 
+/// The bytes of a key, value or header, and a warning if they may differ from the original.
 #[derive(Default)]
 struct Content {
     bytes: Option<Vec<u8>>,
@@ -93,13 +99,14 @@ impl Content {
     }
 }
 
+/// The object in which Redpanda Console saves a key, a value or the value of a header.
 struct Payload<'t> {
-    /// What it is to the record, for messages.
+    /// The word for this payload in error messages: "key", "value" or "header".
     part: &'static str,
     fields: Object<'t>,
-    /// Of the original bytes.
+    /// The length of the original bytes, if it was saved.
     size: Option<i64>,
-    /// Up to 2.3.
+    /// True if the payload was saved by version 2.3 or earlier.
     is_old: bool,
 }
 
@@ -124,7 +131,7 @@ impl<'t> Payload<'t> {
     fn content(&self) -> Result<Content> {
         match self.fields.or_null("rawPayload") {
             Node::Null => {}
-            // Null has no bytes either, so the encoding decides.
+            // Both null and an empty payload have no bytes, so `encoding` has to tell them apart.
             Node::String(raw) if raw.is_empty() => {}
             raw => return self.exact(raw),
         }
@@ -147,7 +154,7 @@ impl<'t> Payload<'t> {
             }
             (_, Some("")) => Err(self.lost("without its content, as when it is too large")),
             ("text", Some(text)) => Ok(Content::new(text, Form::Text, Some(REWRITTEN))),
-            // The browser could not parse it, and has kept the text.
+            // The browser could not parse the payload as JSON, so it saved the text.
             ("json", Some(text)) if !has_schema => {
                 Ok(Content::new(text, Form::Text, Some(REWRITTEN)))
             }
@@ -160,9 +167,13 @@ impl<'t> Payload<'t> {
         }
     }
 
-    /// No option saves the bytes of headers, so a loss here is no reason to refuse the file.
+    /// Returns the value of a header. Redpanda Console cannot save the exact bytes of headers, so a possible
+    /// change only gives a warning.
     fn header(&self) -> Result<Content> {
-        let quoted = self.fields.or_null("payload").as_str().filter(|_| !self.is_old);
+        if self.is_old {
+            return self.content();
+        }
+        let quoted = self.fields.or_null("payload").as_str();
         let Some(Ok(Node::String(text))) = quoted.map(Node::parse) else { return self.content() };
         let doubt = match self.size {
             Some(size) if size != text.len() as i64 => Some(CHANGED_HEADER),
@@ -171,6 +182,7 @@ impl<'t> Payload<'t> {
         Ok(Content::new(&text, Form::Text, doubt))
     }
 
+    /// Decodes the original bytes from base64, and checks them against the saved size.
     fn exact(&self, base64: &Node<'_>) -> Result<Content> {
         let part = self.part;
         let bytes = base64.as_str().and_then(|text| STANDARD.decode(text).ok());
@@ -184,6 +196,7 @@ impl<'t> Payload<'t> {
         }
     }
 
+    /// Returns the error message for a payload whose original bytes cannot be recovered.
     fn lost(&self, how: &str) -> String {
         format!(
             "Redpanda Console has saved the {} {how}. Save it with \"Include raw data\", or export \

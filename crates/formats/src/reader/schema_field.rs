@@ -1,4 +1,6 @@
-//! `key_schema` and `value_schema`, which say that a part of a record is JSON for the schema with an id. `[P]`
+//! Reads and writes the fields `key_schema` and `value_schema`. `[P]`
+//!
+//! They say that a key or value is JSON that must be encoded with the schema that has a certain id:
 //!
 //! ```json
 //! {"value": {"city": "Oslo"}, "value_schema": {"id": 6, "message": "shop.Address"}}
@@ -15,13 +17,17 @@ use crate::schemas::{Part, SchemaId};
 
 const NAMES: [&str; 4] = ["id", "message", "style", "additionalProperties"];
 
+/// The contents of `key_schema` or `value_schema`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaField {
+    /// The id of the schema within the seed folder.
     pub id: SchemaId,
+    /// What the encoder needs besides the schema to reproduce the original bytes.
     pub details: EncodingDetails,
 }
 
 impl SchemaField {
+    /// Parses the value of the field. An unknown or duplicate member is an error.
     pub(super) fn parse(json: &Node<'_>) -> Result<Self, String> {
         let expected =
             |what: &str, found: &Node<'_>| format!("expected {what}, found {}", found.describe());
@@ -65,7 +71,7 @@ impl SchemaField {
         Ok(Self { id, details: EncodingDetails { message, style, has_additional_properties } })
     }
 
-    /// Appends it as a further member of a record's object.
+    /// Appends the field, with a leading comma, to the unfinished JSON object of a record.
     pub fn append(&self, part: Part, out: &mut Vec<u8>) {
         let EncodingDetails { message, style, has_additional_properties } = &self.details;
         let quote = if matches!(self.id, SchemaId::Guid(_)) { "\"" } else { "" };

@@ -1,7 +1,7 @@
-//! Records that were saved from other web UIs. `[P]`
+//! Reads records that were saved from other web UIs: Kafka UI, Redpanda Console, AKHQ and Kafdrop. `[P]`
 //!
-//! A UI saves what it shows, so each form has its losses. A form is recognised by a field that ours
-//! lacks, and then only that UI's fields are allowed.
+//! A UI saves what it displays, so each format loses something. A format is recognised by a field that
+//! Ottla's own format does not have. After that, only the fields of that UI are allowed.
 
 use ottla_schemas::json::{Members, Node};
 
@@ -14,6 +14,7 @@ type Result<T> = std::result::Result<T, String>;
 const SHOWN_TEXT: &str = "this web UI saves only the text that it shows. What it has decoded or \
     masked stays so, and binary or repeated headers may have changed. `ottla consume --json` saves \
     the exact bytes";
+/// The warning for a record that the web UI has decoded with a schema.
 pub(super) const DECODED: &str = "the web UI has decoded the record with a schema. It stays text \
     unless it is encoded with a subject";
 const REPLACED: &str =
@@ -24,9 +25,11 @@ const NO_HEADERS: &str = "AKHQ has saved the headers as {}, so the record is wri
 const REVERSED: &str = "the offsets go down, as when a web UI lists the newest records first. \
     Records are written in the order of the file; `jq reverse` reverses an array";
 
+/// The format in which one web UI saves records.
 pub(super) struct WebUi {
-    /// Any of these tells the form.
+    /// The fields that identify this format. One of them is enough.
     marks: &'static [&'static str],
+    /// All fields that the format allows.
     fields: &'static [&'static str],
     read: fn(&Object<'_>, Values) -> Result<JsonRecord>,
 }
@@ -72,17 +75,20 @@ static WEB_UIS: [WebUi; 4] = [
 ];
 
 impl WebUi {
-    /// The UI that has most of these fields. With fewer, a mark is rather a mistake in our own form.
+    /// Returns the UI that saved this object. More than half of the fields must be that UI's. With fewer, an
+    /// identifying field is more likely a typo in Ottla's own format.
     pub fn of(members: &Members<'_>) -> Option<&'static Self> {
         let names = Vec::from_iter(members.clone().map(|(name, _)| name).take(100));
         let count = |list: &[&str]| names.iter().filter(|name| list.contains(&&***name)).count();
         WEB_UIS.iter().find(|ui| count(ui.marks) > 0 && 2 * count(ui.fields) > names.len())
     }
 
+    /// Returns true if every member is a field of this format, and none occurs twice.
     pub fn has_all_fields_of(&self, members: Members<'_>) -> bool {
         Object::new(members, self.fields).is_ok()
     }
 
+    /// Converts a saved record. `text_len` is the length of its JSON, which limits the memory for headers.
     pub fn read(&self, members: Members<'_>, text_len: usize) -> Result<JsonRecord> {
         let object = Object::new(members, self.fields)?;
         let mut record = (self.read)(&object, Values::of_export(text_len))?;
@@ -94,10 +100,11 @@ impl WebUi {
     }
 }
 
-/// An object whose members are all known, and differ.
+/// A JSON object without unknown or duplicate members.
 pub(super) struct Object<'t>(Vec<(&'static str, Node<'t>)>);
 
 impl<'t> Object<'t> {
+    /// Collects the members, and fails if one is not in `known` or occurs twice.
     pub fn new(members: Members<'t>, known: &[&'static str]) -> Result<Self> {
         let mut object = Self(Vec::new());
         for (name, value) in members {
@@ -112,24 +119,28 @@ impl<'t> Object<'t> {
         Ok(object)
     }
 
+    /// Returns the member with this name, if there is one.
     pub fn get(&self, name: &str) -> Option<&Node<'t>> {
         self.0.iter().find(|(other, _)| *other == name).map(|(_, value)| value)
     }
 
+    /// Returns the member with this name, or `null` if there is none.
     pub fn or_null(&self, name: &str) -> &Node<'t> {
         self.get(name).unwrap_or(&Node::Null)
     }
 
+    /// Returns the member with this name, or an error message if there is none.
     pub fn required(&self, name: &str) -> Result<&Node<'t>> {
         self.get(name).ok_or_else(|| format!("missing field `{name}`"))
     }
 
+    /// Returns the member with this name if it is an integer.
     pub fn integer(&self, name: &str) -> Option<i64> {
         self.get(name)?.as_number()?.parse().ok()
     }
 }
 
-/// A record whose key and value are the text that a UI shows.
+/// Builds a record from the key and value as a UI displayed them.
 fn shown(
     [key, value]: [&Node<'_>; 2],
     headers: &Node<'_>,
@@ -151,7 +162,8 @@ fn shown(
     })
 }
 
-/// Kafbat's and Provectus's "Save as a file". Older versions call the value `Content`.
+/// Reads the output of "Save as a file" in Kafka UI, by Kafbat or Provectus. Older versions call the value
+/// `Content`.
 fn kafka_ui(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     let is_whole = || {
         ["Offset", "Partition", "Headers", "Timestamp"].iter().all(|it| object.get(it).is_some())
@@ -159,7 +171,7 @@ fn kafka_ui(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     let (value, doubt) = match (object.get("Value"), object.get("Content")) {
         (Some(_), Some(_)) => return Err("there is both `Value` and `Content`".into()),
         (Some(value), None) | (None, Some(value)) => (value, None),
-        // JavaScript leaves out what is undefined.
+        // The value of a tombstone is `undefined` in the UI, and JavaScript omits such fields.
         (None, None) if is_whole() => (&Node::Null, Some(NO_VALUE)),
         (None, None) => return Err("missing field `Value`".into()),
     };
@@ -171,7 +183,7 @@ fn kafka_ui(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     Ok(record)
 }
 
-/// The download of a search's results.
+/// Reads a record from the search results that AKHQ offers for download.
 fn akhq(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     let is_empty =
         |json: Node<'_>| matches!(json, Node::Object(all) if all.clone().next().is_none());
@@ -191,20 +203,23 @@ fn akhq(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     record.has_json_value = *object.or_null("valueSchemaId") != Node::Null;
     let is_decoded = record.has_json_value || *object.or_null("keySchemaId") != Node::Null;
     record.doubts.extend(doubt);
-    record.doubts.extend(is_decoded.then_some(DECODED));
+    if is_decoded {
+        record.doubts.push(DECODED);
+    }
     Ok(record)
 }
 
-/// Jackson writes a time as seconds with a fraction, which `jq` drops if it is zero.
+/// Converts a timestamp of AKHQ to milliseconds. Jackson writes it as seconds with a fraction, and `jq`
+/// drops a fraction of zero.
 fn millis_of_seconds(text: &str) -> Result<i64> {
     match text.parse::<f64>() {
-        // A larger number would be after the year 5000, and is rather meant as milliseconds.
+        // A larger number would be after the year 5000, so it is probably in milliseconds.
         Ok(seconds @ -0.001..1e11) => Ok((seconds * 1000.0).round() as i64),
         _ => Err(format!("expected AKHQ's timestamp as seconds since 1970, found {text:.60}")),
     }
 }
 
-/// The JSON of `/topic/NAME/messages`.
+/// Reads a record from Kafdrop's `/topic/NAME/messages`.
 fn kafdrop(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     let saved = [object.or_null("key"), object.required("message")?];
     let parts = saved.map(|it| if it.as_str() == Some("empty") { &Node::Null } else { it });
@@ -212,19 +227,23 @@ fn kafdrop(object: &Object<'_>, values: Values) -> Result<JsonRecord> {
     record.timestamp = timestamp(object.or_null("timestamp"))?;
     record.partition = partition(object.or_null("partition"))?;
     record.offset = object.integer("offset");
-    record.doubts.extend((parts != saved).then_some(EMPTY));
+    if parts != saved {
+        record.doubts.push(EMPTY);
+    }
     Ok(record)
 }
 
-/// Notices a UI's list that has the newest record first, with which a key's oldest value would win.
+/// Detects a file in which a UI has listed the newest record first. Loading such a file would make the
+/// oldest value of each key the current one.
 #[derive(Default)]
 pub struct OrderCheck {
-    /// A partition and its last offset. Partitions share the slots, since one finding is enough.
+    /// Each slot holds a partition and its last offset. Partitions may share a slot, because one finding is
+    /// enough for the warning.
     last: [(i32, i64); 32],
 }
 
 impl OrderCheck {
-    /// Adds a doubt if the record was before the previous one of its partition.
+    /// Adds a warning to the record if its offset is lower than that of the previous record of its partition.
     pub fn check(&mut self, record: &mut JsonRecord) {
         if record.is_from_web_ui
             && let (Some(partition), Some(offset)) = (record.partition, record.offset)

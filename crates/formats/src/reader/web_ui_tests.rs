@@ -1,4 +1,4 @@
-//! The forms of other web UIs, which follow the code that saves them.
+//! Tests of the formats of other web UIs. The samples follow the code with which each UI saves records.
 
 use ottla_system::testing::fuzz::fuzz;
 

@@ -1,7 +1,7 @@
-//! The keys and values of a topic in a seed folder, each with the schema that its own id names.
+//! Encodes and decodes the keys and values in a seed folder, each with the schema that its own id names.
 //!
-//! The export keeps a record as JSON only if [`SchemasById::encode`] gives its bytes back, and the loader
-//! calls the same function. So the two cannot disagree.
+//! The export writes a record as JSON only if [`SchemasById::encode`] turns that JSON into the original
+//! bytes. The loader calls the same function, so the two cannot disagree.
 
 use std::rc::Rc;
 
@@ -15,21 +15,25 @@ use super::wire::{MAGIC_ID, take_id};
 use super::{Decoder, Part, RegistryClient, RegistryError, SchemaId};
 use crate::reader::{JsonRecord, SchemaField};
 
-/// Kafka Streams appends to a key its window's start, and a sequence number or the session's end.
+/// The lengths of the suffixes that Kafka Streams appends to windowed keys: the start of the window,
+/// optionally followed by a sequence number or by the end of the session.
 const WINDOW_BYTES: [usize; 3] = [8, 12, 16];
 
+/// Encodes and decodes the records of one topic with the schemas of a seed folder.
 pub struct SchemasById<'r> {
-    /// For its cache, which has limits.
+    /// Only the decoder's bounded cache of schemas is used.
     decoder: Decoder<'r>,
     patterns: Patterns,
-    /// `TOPIC-key` and `TOPIC-value`, if they exist.
+    /// The subjects `TOPIC-key` and `TOPIC-value`, if they exist.
     subjects: [Option<String>; 2],
-    /// Each kind of doubt gets one warning, and so do ids of other subjects.
+    /// The kinds of doubtful values that were reported already. Each kind gets only one warning.
     doubted: Vec<DoubtKind>,
+    /// True once there was a warning about an id that belongs to another subject.
     has_told_of_subject: bool,
 }
 
 impl<'r> SchemasById<'r> {
+    /// Creates the codec for a topic. `has_subject` tells whether the registry has a subject.
     pub fn new(
         registry: RegistryClient<'r>,
         topic: &str,
@@ -45,7 +49,7 @@ impl<'r> SchemasById<'r> {
         }
     }
 
-    /// Replaces the JSON of the parts that have a [`SchemaField`] by bytes. Returns warnings.
+    /// Encodes the key and the value in place, if they have a [`SchemaField`]. Returns warnings.
     pub fn encode(&mut self, json: &mut JsonRecord) -> Result<Vec<String>, String> {
         let mut warnings = Vec::new();
         for part in Part::BOTH {
@@ -76,11 +80,12 @@ impl<'r> SchemasById<'r> {
                 warnings.push(doubt.to_string());
             }
         }
-        // A line from another folder can fit this one's schema with the same id by chance.
+        // A line that was copied from another folder may happen to fit the schema that has its id here.
         if let (Some(own), Some((subject, _))) = (&self.subjects[part as usize], &writer.version)
             && subject[context_of(subject).len()..] != *own
-            && !std::mem::replace(&mut self.has_told_of_subject, true)
+            && !self.has_told_of_subject
         {
+            self.has_told_of_subject = true;
             warnings.push(format!(
                 "schema {id} of the {name} is a version of {subject}, not of {own}. An id from another \
                  registry stands for another schema"
@@ -89,7 +94,8 @@ impl<'r> SchemasById<'r> {
         framed(part, *id, part.id_header(record), encoded.bytes)
     }
 
-    /// `None` if that part names no schema. The JSON may not give the same bytes back.
+    /// Decodes the key or value to JSON, or returns `None` if it has no schema id. The caller must check that
+    /// encoding the JSON gives the same bytes again.
     pub fn decode(
         &mut self,
         part: Part,
@@ -103,10 +109,10 @@ impl<'r> SchemasById<'r> {
         }))
     }
 
-    /// A warning if that part has the id of a known schema, but was not written with it.
+    /// Returns a warning if the key or value has the id of a known schema, but was not written with that schema.
     pub fn mismatch(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
         let (id, payload) = part.split(record)?;
-        // A number of eight bytes, as many keys are, begins like an id.
+        // Many keys are 64-bit numbers, whose first bytes can look like a schema id.
         let may_be_number = part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
         if may_be_number && self.subjects[part as usize].is_none() {
             return None;
@@ -138,7 +144,8 @@ impl<'r> SchemasById<'r> {
     }
 }
 
-/// Puts the id in front, unless the record has it in a header. Readers prefer that, so it must agree.
+/// Puts the schema id in front of the payload, unless the record has the id in a header. Deserializers
+/// prefer the header, so it must name the same schema.
 fn framed(
     part: Part,
     id: SchemaId,

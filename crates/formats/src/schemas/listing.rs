@@ -1,4 +1,4 @@
-//! Whole lists of subjects and versions. Registries cut their lists, and do not say so.
+//! Reads complete lists of subjects and versions. Registries truncate long lists without saying so.
 
 use ottla_schemas::Format;
 use ottla_types::{SortedMap, SortedSet};
@@ -7,36 +7,40 @@ use serde_json::Value;
 use super::client::{APICURIO_ARTIFACTS, malformed, parse};
 use super::{RegistryClient, RegistryError};
 
-/// The lowest limit that a known registry has by default.
+/// The size of a page. It is the lowest default limit of any known registry.
 const PAGE: usize = 1000;
-/// Beyond so many subjects, no further page is read.
+/// No further page is read after this many subjects.
 const MAX_SUBJECTS: usize = 1_000_000;
-/// Of all pages of versions, which are in memory together.
+/// The limit for all pages of versions together, because they are all held in memory.
 const MAX_LISTED_BYTES: usize = 16 << 20;
 
-/// The versions of each subject, as the registry has described them.
+/// The versions of each subject, as the JSON objects that the registry returned.
 pub type Versions = SortedMap<String, Vec<Value>>;
 
+/// The subjects of a registry.
 pub struct SubjectList {
-    /// In the registry's order.
+    /// The names of the subjects, in the order in which the registry listed them.
     pub names: Vec<String>,
-    /// If the list may lack some.
+    /// A warning for the user if the list may be incomplete.
     pub warning: Option<String>,
 }
 
-/// Reads much from a registry, and waits for one that throttles.
+/// Sends many read requests to a registry, and waits if the registry throttles them.
 pub struct Listing<'l> {
+    /// The client that sends the requests.
     pub registry: &'l RegistryClient<'l>,
+    /// This function returns true once the user has interrupted the command, which ends any waiting.
     pub is_stopping: &'l dyn Fn() -> bool,
 }
 
 impl Listing<'_> {
-    /// The responses in the order of the paths. Several requests are on their way at a time.
+    /// Requests each path, and returns the responses in the same order. Several requests are in flight at a time.
     pub fn get_each(&self, paths: &[String]) -> Vec<Result<Value, RegistryError>> {
         let bodies = self.registry.get_each(paths, self.is_stopping);
         bodies.into_iter().map(|body| parse(&body?)).collect()
     }
 
+    /// Requests one path, and returns the response as JSON.
     pub fn get(&self, path: &str) -> Result<Value, RegistryError> {
         parse(&self.body(path)?)
     }
@@ -45,6 +49,7 @@ impl Listing<'_> {
         self.registry.get_each(&[path.to_owned()], self.is_stopping).pop().ok_or_else(malformed)?
     }
 
+    /// Lists all subjects, page by page. `with_deleted` includes the soft-deleted ones.
     pub fn subjects(&self, with_deleted: bool) -> Result<SubjectList, RegistryError> {
         let path = if with_deleted { "/subjects?deleted=true" } else { "/subjects" };
         let mut names: Vec<String> = parse(&self.body(path)?)?;
@@ -60,7 +65,8 @@ impl Listing<'_> {
             may_have_more = !page.is_empty();
             names.extend(page.into_iter().filter(|name| known.insert(name.clone())));
             if names.len() == offset {
-                // The end, or a registry that ignores the offset. Its limit would be a round number.
+                // Either the list has ended, or the registry ignores `offset`. In the second case,
+                // the list was probably truncated if its length is a round number.
                 may_have_more &= offset.is_multiple_of(PAGE);
                 break;
             }
@@ -77,8 +83,8 @@ impl Listing<'_> {
         Ok(SubjectList { names, warning })
     }
 
-    /// Apicurio 2 lists only the subjects among its first 1,000 artifacts, except in its own API.
-    /// Empty if it has no more than those.
+    /// Lists the subjects through Apicurio's native API, because Apicurio 2 otherwise lists only those among
+    /// its first 1,000 artifacts. The result is empty if there are no more artifacts than that.
     fn subjects_of_apicurio(&self) -> Option<Vec<String>> {
         if !self.registry.is_apicurio() {
             return None;
@@ -94,13 +100,13 @@ impl Listing<'_> {
         schemas.map(|artifact| artifact["id"].as_str().map(str::to_owned)).collect()
     }
 
-    /// The versions that `GET /schemas` has for this query. `None` unless that list is certain to be
-    /// whole and right; the caller then asks for each subject.
+    /// Lists the versions that `GET /schemas` returns for this query. Returns `None` unless that list is
+    /// certain to be complete and correct. The caller must then request each subject separately.
     pub fn versions(&self, query: &str) -> Option<Versions> {
         let mut all: Vec<Value> = Vec::new();
         let mut bytes = 0;
         loop {
-            // Pages overlap by one version. That shows an ignored offset, and a list that has shifted.
+            // Pages overlap by one version, which reveals an ignored `offset` or a list that has shifted.
             let offset = all.len().saturating_sub(1);
             let path =
                 format!("/schemas?subjectPrefix=%3A*%3A&{query}&offset={offset}&limit={PAGE}");
@@ -110,7 +116,7 @@ impl Listing<'_> {
                 return None;
             }
             let page: Vec<Value> = parse(&body).ok()?;
-            // Only this field can be relied on: Karapace, which lacks it, inverts the parameter.
+            // Only the field `deleted` is reliable. Karapace omits it, and inverts the parameter `deleted`.
             let tells_deletions = page.iter().all(|version| version["deleted"].is_boolean());
             if !tells_deletions || all.pop().is_some_and(|last| page.first() != Some(&last)) {
                 return None;

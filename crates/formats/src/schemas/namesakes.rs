@@ -1,7 +1,8 @@
-//! The subject of a JSON Schema file whose usual subject belongs to another file.
+//! Chooses a subject for a JSON Schema file whose usual subject belongs to another file of the same name.
 //!
-//! A reference is named from the folder of the schema that uses it. So `orders/id.json` and
-//! `users/id.json` would both be `id.json`, and the second would count as a new version of the first.
+//! A reference is named relative to the directory of the schema that uses it. So `orders/id.json` and
+//! `users/id.json` would both get the subject `id.json`, and the second would count as a new version of
+//! the first.
 
 use std::path::{Path, PathBuf};
 
@@ -12,13 +13,15 @@ use ottla_schemas::project::without_docs;
 use super::RegistryClient;
 use super::loader::{subject_of_path, text_of};
 
-/// Folders that a subject can get in front, as in `users/src/main/resources/schemas/id.json`.
+/// The largest number of directories that are put in front of a subject, as in
+/// `users/src/main/resources/schemas/id.json`.
 const MAX_FOLDERS: usize = 6;
-/// Entries of one folder that are looked at.
+/// The largest number of entries that are examined in one directory.
 const MAX_SIBLINGS: usize = 1000;
 
-/// `subject` with the folders in front that tell `file` from its namesake. `None` without evidence
-/// that the subject is a namesake's, since an incompatible change of a file must stay an error.
+/// Returns `subject` prefixed with the directories that distinguish `file` from the other file of that name.
+/// Returns `None` unless there is evidence that the subject belongs to another file, because an incompatible
+/// change to a file must remain an error.
 pub(super) fn longer_subject(
     registry: &RegistryClient<'_>,
     context: &str,
@@ -32,14 +35,14 @@ pub(super) fn longer_subject(
         return None;
     }
     let folders = file.ancestors().skip(subject.split('/').count()).take(MAX_FOLDERS);
-    // Beside a repository there can be other checkouts of it.
+    // Stop at the root of the repository, because its siblings may be other checkouts of it.
     for folder in folders.take_while(|folder| !folder.join(".git").exists()) {
         let (parent, rest) = (folder.parent()?, file.strip_prefix(folder).ok()?);
         let siblings = parent.read_dir().ok()?.flatten().take(MAX_SIBLINGS);
         let paths = siblings.map(|sibling| sibling.path().join(rest));
         let namesakes: Vec<PathBuf> = paths.filter(|path| path != file && path.is_file()).collect();
         let longer = subject_of_path(file.strip_prefix(parent).ok()?);
-        // Once a file has the longer subject, an edit of its namesake does not take that away.
+        // A file that already has the longer subject keeps it, even after the other file was edited.
         if namesakes.iter().any(|path| is_registered(path))
             || !namesakes.is_empty() && latest(&longer).is_some()
         {
@@ -49,6 +52,7 @@ pub(super) fn longer_subject(
     None
 }
 
+/// Returns the schema in a file without its documentation, so that it can be compared with a registered one.
 fn contents(file: &Path) -> Option<String> {
     file.metadata().ok().filter(|metadata| metadata.len() <= MAX_SCHEMA_BYTES as u64)?;
     let text = text_of(Format::Json, &std::fs::read(file).ok()?).ok()?;

@@ -1,11 +1,12 @@
-//! The loops over the bytes of strings, which are most of a record. `[P]`
+//! Scans the contents of JSON strings, which make up most of a record. `[P]`
 //!
-//! They test eight bytes at once. The crate is optimised for size, so they avoid iterators, which
-//! would stay calls.
+//! The loops test eight bytes at once. They avoid iterators, because this crate is optimised for size and
+//! the compiler would not inline them.
 
 const WORD: usize = 8;
 
-/// The bytes from `at` on. Zeros follow the end, and stop each loop as control characters do.
+/// Returns the eight bytes from `at` on. Past the end they are zeros, which stop each loop like any other
+/// control character.
 #[inline(always)]
 fn word_at(bytes: &[u8], at: usize) -> [u8; WORD] {
     if let Some((_, rest)) = bytes.split_at_checked(at)
@@ -23,6 +24,7 @@ fn last_word(rest: &[u8]) -> [u8; WORD] {
     word
 }
 
+/// Returns the number of bytes before the first quote, backslash or control character, or 8 if there is none.
 #[inline(always)]
 #[expect(clippy::little_endian_bytes, reason = "a borrow must only reach later bytes")]
 fn plain_len_of_word(word: [u8; WORD]) -> usize {
@@ -40,7 +42,8 @@ fn is_escaped_quote(bytes: &[u8], at: usize) -> bool {
     at < bytes.len() && at + 1 < bytes.len() && bytes[at] == b'\\' && bytes[at + 1] == b'"'
 }
 
-/// The place of the first quote, backslash or control character from `at` on, or else the end.
+/// Returns the position of the first quote, backslash or control character from `at` on. If there is none,
+/// it returns the length of `bytes`.
 #[inline(always)]
 pub fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     loop {
@@ -51,7 +54,7 @@ pub fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     }
 }
 
-/// The same, but it passes escapes, without checking them.
+/// Works like [`plain_end`], but skips over escape sequences without checking them.
 pub fn string_end(bytes: &[u8], mut at: usize) -> usize {
     loop {
         at = plain_end(bytes, at);
@@ -62,8 +65,8 @@ pub fn string_end(bytes: &[u8], mut at: usize) -> usize {
     }
 }
 
-/// Appends plain text and escaped quotes, and returns the place after them. JSON within a string has
-/// a quote every few bytes, and a call for each would cost more than all else.
+/// Appends plain text and escaped quotes to `out`, and returns the position after them. JSON inside a
+/// string has a quote every few bytes, and a function call for each would cost more than everything else.
 pub fn unescape_quotes(bytes: &[u8], mut at: usize, out: &mut Vec<u8>) -> usize {
     let mut buffer = [0; 256];
     let mut filled = 0;

@@ -1,4 +1,4 @@
-//! A document as JSON for people, and as the bytes of its serializer. `[P]`
+//! Converts a JSON document between its editable form and the bytes that its serializer wrote. `[P]`
 
 use std::fmt::Write as _;
 
@@ -9,12 +9,13 @@ use crate::limits::check_record_size;
 use crate::path::within;
 use crate::{EncodingDetails, Patterns, Result, Style, bail};
 
-/// The only member of an object that stands for a number.
+/// An object whose only member has this name stands for a number.
 const NUMBER: &str = "$number";
-/// A check needs a tree, which takes up to 50 times the memory of its text.
+/// Larger documents are not validated, because validation needs a tree of up to 50 times their size.
 const MAX_CHECKED_BYTES: usize = 1 << 20;
 
 impl Schema {
+    /// Validates a document, and returns its editable JSON and the style in which it was written.
     pub fn decode_editable(
         &self,
         payload: &[u8],
@@ -39,6 +40,7 @@ impl Schema {
         Ok((value.to_string(), EncodingDetails { message: None, style, has_additional_properties }))
     }
 
+    /// Validates editable JSON, and returns it as a document in the given style.
     pub fn encode_editable(
         &self,
         json: &str,
@@ -58,6 +60,7 @@ impl Schema {
         Ok(styled(&value, details.style).into_bytes())
     }
 
+    /// Validates a document against the schema. A large document is only checked to be JSON.
     pub fn check(&self, payload: &[u8], patterns: &mut Patterns) -> Result<()> {
         let text = text_of(payload)?;
         match &self.nodes {
@@ -69,6 +72,7 @@ impl Schema {
     }
 }
 
+/// Replaces each `{"$number": "…"}` with the number that it stands for.
 fn restore_numbers(value: &mut Value) -> Result<()> {
     match value {
         Value::Object(object) if let (1, Some(inner)) = (object.len(), object.get(NUMBER)) => {

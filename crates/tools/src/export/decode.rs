@@ -1,7 +1,7 @@
-//! `--decode`: a pass over the staged records, which writes keys and values with a schema as JSON.
+//! Implements `--decode`: a pass over the staged records that rewrites keys and values with a schema as JSON.
 //!
-//! It reads the staged subjects as a node would, and loads each new line before it keeps it. So it needs
-//! no request, and a folder gives the source's bytes whatever a serializer has written.
+//! The pass reads the staged subjects in the way that a broker loads a seed, so it sends no requests. It
+//! keeps a decoded line only if loading that line gives the original bytes, whichever serializer wrote them.
 
 use std::io::BufRead;
 use std::path::Path;
@@ -17,34 +17,35 @@ use super::Export;
 use super::staging::StagedFile;
 use crate::Failure;
 
-/// The parts to decode, the best choice first.
+/// The combinations of key and value to try decoding, with the preferred one first.
 const CHOICES: [[bool; 2]; 3] = [[true, true], [false, true], [true, false]];
-/// Lines between two looks at signals and the progress.
+/// The number of lines between two checks for a signal and updates of the progress line.
 const LINES_AT_ONCE: usize = 1024;
 
-/// The keys or the values of a topic, without nulls.
+/// Counts what became of the keys, or of the values, of one topic. Nulls are not counted.
 #[derive(Default)]
 struct PartCounts {
     all: usize,
     decoded: usize,
-    /// Those in which nobody can read or replace a text.
+    /// The number that stay binary, so that nobody can read or replace the text in them.
     bytes: usize,
-    /// Where the first of them is, and why.
+    /// The position of the first one that stays binary, and the reason.
     first: Option<String>,
 }
 
+/// Decodes the records of one topic.
 struct TopicDecoder<'s> {
     topic: String,
     schemas: SchemasById<'s>,
     counts: [PartCounts; 2],
-    /// Those that a node will give.
+    /// The warnings that a broker will give when it loads the decoded records.
     warnings: Vec<String>,
 }
 
 impl Export<'_> {
-    /// `subjects` is the number of those that are staged.
+    /// Decodes all staged record files. `subjects` is the number of staged subjects.
     pub(super) fn decode(&mut self, subjects: usize) -> Result<(), Failure> {
-        // Nothing will be committed.
+        // The export is going to fail, so decoding would be wasted.
         if !self.gaps.is_empty() && !self.options.partial {
             return Ok(());
         }
@@ -124,7 +125,7 @@ impl<'s> TopicDecoder<'s> {
         Self { topic: topic.to_owned(), schemas, counts: Default::default(), warnings: Vec::new() }
     }
 
-    /// True if `line` now has the record with a decoded part.
+    /// Returns true if the key or the value was decoded. `line` then holds the record's new line.
     fn decode(&mut self, json: &JsonRecord, line: &mut Vec<u8>) -> bool {
         let record = json.record();
         let parts = Part::BOTH.map(|part| self.schemas.decode(part, &record));
@@ -171,7 +172,7 @@ impl<'s> TopicDecoder<'s> {
         kept.contains(&true)
     }
 
-    /// Writes the line, and fails unless a node would make this record of it.
+    /// Writes the record to `line`. This fails if a broker would load that line as a different record.
     fn write(
         &mut self,
         json: &JsonRecord,
@@ -196,7 +197,7 @@ impl<'s> TopicDecoder<'s> {
     }
 }
 
-/// Numbers and other binary data can be valid UTF-8.
+/// Returns true for readable text. Valid UTF-8 is not enough, because binary numbers often are valid UTF-8.
 fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok() && bytes.iter().all(|it| *it >= b' ' || it.is_ascii_whitespace())
 }

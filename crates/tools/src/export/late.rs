@@ -1,8 +1,8 @@
-//! Finds the committed records behind an open transaction. `[P]`
+//! Finds the *late* records of a partition: committed records that follow an open transaction. `[P]`
 //!
-//! A consumer does not get them yet, but they belong to the moment of an export: where two threads of
-//! an application write to one partition, one has committed its records and its offsets, while a
-//! transaction of the other, which began earlier, is still open.
+//! A `read_committed` consumer does not get them yet, but they belong to the export's snapshot. For
+//! example, two threads of an application write to one partition. One has committed its records and its
+//! offsets, while an earlier transaction of the other is still open.
 
 use std::ops::Range;
 
@@ -11,18 +11,20 @@ use ottla_records::batch::batches;
 use ottla_records::control::EndTransactionMarker;
 use ottla_types::{Sort as _, SortedMap};
 
-/// So many offsets of a partition are searched. Behind a transaction that hangs there can be gigabytes.
+/// The largest number of offsets that are searched in a partition. Gigabytes of records can follow a
+/// transaction that hangs.
 pub const MAX_OFFSETS: i64 = 100_000;
 
-/// Gets the batches from the last stable offset to the high watermark.
+/// Collects the committed records among the batches between the last stable offset and the high watermark.
 #[derive(Default)]
 pub struct LateRecords {
     committed: Vec<Range<i64>>,
-    /// By producer.
+    /// The batches of transactions whose marker has not been seen yet, by producer id.
     open: SortedMap<i64, Vec<Range<i64>>>,
 }
 
 impl LateRecords {
+    /// Adds the batches of a fetch response. Responses must be added in the order of their offsets.
     pub fn add(&mut self, fetched: &Fetched) {
         for batch in batches(&fetched.bytes).map_while(Result::ok) {
             let header = batch.header();
@@ -39,7 +41,7 @@ impl LateRecords {
         }
     }
 
-    /// `producer` is that of the batch's transaction, if it has one.
+    /// Adds a batch of data. `producer` is its producer id if the batch is part of a transaction.
     fn add_batch(&mut self, offsets: Range<i64>, producer: Option<i64>) {
         match producer {
             Some(producer) => self.open.entry(producer).or_default().push(offsets),
@@ -48,11 +50,13 @@ impl LateRecords {
     }
 
     fn add_marker(&mut self, producer: i64, is_commit: bool) {
-        let batches = self.open.remove(&producer);
-        self.committed.extend(batches.filter(|_| is_commit).into_iter().flatten());
+        let batches = self.open.remove(&producer).unwrap_or_default();
+        if is_commit {
+            self.committed.extend(batches);
+        }
     }
 
-    /// The offsets of the committed records, in order.
+    /// Returns the offsets of the committed records, in ascending order.
     pub fn finish(mut self) -> Vec<Range<i64>> {
         self.committed.order_by_key(|it| it.start);
         self.committed

@@ -13,19 +13,22 @@ use super::topics::Topics;
 use crate::Failure;
 use crate::records::range::Offsets;
 
-/// By group.
+/// The committed offsets of each group, by the group's name.
 pub type GroupOffsets = SortedMap<String, Offsets>;
 
+/// The groups that matter to an export.
 #[derive(Default)]
 pub struct Groups {
+    /// The groups whose offsets are exported.
     pub taken: SortedSet<String>,
-    /// Others, whose names begin those of topics that can be their state.
+    /// The groups that are not exported, but may own a state topic, because its name begins with theirs.
     pub state_owners: Vec<String>,
-    /// Those of KIP-1071.
+    /// The groups that use the Streams rebalance protocol (KIP-1071).
     pub of_streams_type: SortedSet<String>,
 }
 
 impl Export<'_> {
+    /// Lists the cluster's groups, and picks those that the options select or that may own a state topic.
     pub(super) fn groups(&mut self, topics: &Topics, extents: &Extents) -> Result<Groups, Failure> {
         let selection = self.selection;
         let mut groups = Groups::default();
@@ -33,7 +36,8 @@ impl Export<'_> {
             return Ok(groups);
         }
         let listed = self.client.groups(&[], &[])?;
-        // The listing waits until a broker that has just died is fenced, and then lacks its groups.
+        // If a broker has just died, the listing waits until it is fenced, and then omits its groups.
+        // So check again after the listing that every group has a coordinator.
         if selection.groups && (topics.hides_groups || self.hides_groups_now(topics)?) {
             self.gap("all groups", &"a partition of __consumer_offsets has no leader.");
         }
@@ -64,6 +68,7 @@ impl Export<'_> {
         Ok(groups)
     }
 
+    /// Writes `offsets.csv`, and `offset-metadata.jsonl` if any exported offset has metadata.
     pub(super) fn write_offsets(&mut self, snapshot: &OffsetSnapshot) -> Result<(), Failure> {
         if !self.selection.has_groups() {
             return Ok(());

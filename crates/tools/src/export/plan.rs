@@ -10,29 +10,34 @@ use ottla_types::TopicPartition;
 
 use crate::records::range::result_of;
 
-/// Which records of each partition are taken.
+/// Which records of each partition of a topic are exported.
 #[derive(Clone, Copy)]
 pub enum Extent {
+    /// Every record is exported.
     All,
+    /// This number of records is exported from the end of the partition.
     Last(u32),
-    /// Milliseconds since 1970.
+    /// The records since this time are exported. It is given in milliseconds since 1970.
     Since(i64),
 }
 
-/// What is taken of one partition.
+/// The offsets that are exported from one partition.
 pub struct PartitionPlan {
+    /// The partition that this plan is for.
     pub name: TopicPartition,
+    /// The partition's offsets at the time of the snapshot.
     pub log: LogOffsets,
-    /// All records in it are taken.
+    /// Every record in this range is exported.
     pub range: Range<i64>,
-    /// If the range has fewer records than this, the rest comes from before it.
+    /// The number of records that `--last` asks for, or 0. If the range has fewer, the missing ones are
+    /// read from before it.
     pub count: u32,
-    /// The committed records behind an open transaction, if they were looked for.
+    /// The committed records that follow an open transaction, or `None` if they were not searched for.
     pub late: Option<Vec<Range<i64>>>,
 }
 
 impl PartitionPlan {
-    /// `by_time` has the offsets for [`Extent::Since`].
+    /// Plans a partition. For [`Extent::Since`], `by_time` must have its first offset since that time.
     pub fn new(
         name: TopicPartition,
         extent: Extent,
@@ -44,7 +49,7 @@ impl PartitionPlan {
             Extent::All => (log.start, 0),
             Extent::Last(count) => (log.end.saturating_sub(count.into()).max(log.start), count),
             Extent::Since(_) => match found(by_time, &name)? {
-                // Also the records behind an open transaction are older.
+                // No record is recent enough, not even one that follows an open transaction.
                 ..0 => (log.end.max(log.high_watermark), 0),
                 offset => (offset, 0),
             },
@@ -52,7 +57,8 @@ impl PartitionPlan {
         Ok(Self { name, log, range: start..log.end, count, late: None })
     }
 
-    /// Takes these records too, and with [`Extent::Last`] so many fewer before them.
+    /// Adds the late records to the plan. With [`Extent::Last`] they count among the last records, so the
+    /// range shrinks by as many.
     pub fn add_late(&mut self, mut late: Vec<Range<i64>>, extent: Extent) {
         debug_assert!(late.iter().all(|it| it.start >= self.log.end));
         if let Extent::Last(count) = extent {
@@ -66,31 +72,37 @@ impl PartitionPlan {
                 }
             }
         }
-        late.iter_mut().for_each(|it| it.start = it.start.max(self.range.start));
+        for part in &mut late {
+            part.start = part.start.max(self.range.start);
+        }
         late.retain(|it| !it.is_empty());
         self.late = Some(late);
     }
 
-    /// The offsets that include all late records.
+    /// Returns the smallest range that contains all late records, or `None` if there are none.
     pub fn late_range(&self) -> Option<Range<i64>> {
         let late = self.late.as_ref()?;
         Some(late.first()?.start..late.last()?.end)
     }
 
-    /// False for a record behind the open transaction that was not committed.
+    /// Returns false for a record that follows the open transaction and was not committed.
     pub fn includes(&self, offset: i64) -> bool {
-        let Some(late) = self.late.as_ref().filter(|_| offset >= self.log.end) else { return true };
+        let Some(late) = &self.late else { return true };
+        if offset < self.log.end {
+            return true;
+        }
         late.get(late.partition_point(|it| it.end <= offset)).is_some_and(|it| it.start <= offset)
     }
 
-    /// True if a reader at that offset has records ahead that the export lacks.
+    /// Returns true if a consumer at `offset` would read records that the export leaves out. `taken` is the
+    /// number of records that were exported from the partition.
     pub fn skips_records_from(&self, offset: i64, taken: usize) -> bool {
-        // With fewer records than were asked for, only markers and gaps come before them.
+        // If fewer records were found than `--last` asked for, the partition has no earlier ones.
         taken >= self.count as usize && self.log.start.max(offset) < self.range.start
     }
 }
 
-/// An error is about this partition alone, such as that it has no leader.
+/// Returns the result for one partition. An error concerns only that partition, which may have no leader.
 fn found<T: Copy>(results: &Results<T>, name: &TopicPartition) -> Result<T, ClientError> {
     result_of(results, name)
         .map_err(|text| ClientError::refused(ErrorCode::OffsetNotAvailable, text))

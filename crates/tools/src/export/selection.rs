@@ -1,6 +1,6 @@
-//! The options that say what an export takes. The folder remembers them for `--again`.
+//! The options that select what an export takes. The folder stores them in `selection.json` for `--again`.
 //!
-//! They have no address and no login, so that the file can be shared.
+//! They include no addresses and no credentials, so that the file can be shared.
 
 use std::path::Path;
 
@@ -17,7 +17,8 @@ use crate::Failure;
 use crate::records::consume::{MAX_LAST, time};
 use crate::text_file::read_text;
 
-// In the file, each field has the name of its option.
+// The options that select what an export takes. In `selection.json`, each field has the name of its
+// option. This is no doc comment, because clap would show one in the command's help.
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Selection {
@@ -59,13 +60,13 @@ pub struct Selection {
     pub no_schemas: bool,
 }
 
-/// `2d` is to mean two days before each export.
+/// Checks a time but keeps its text, so that `2d` means two days before each repeated export.
 fn time_as_written(text: &str) -> Result<String, &'static str> {
     time(text).map(|_| text.to_owned())
 }
 
 impl Selection {
-    /// That of the folder's last export.
+    /// Reads the selection of the folder's last export.
     pub fn remembered(folder: &Path) -> Result<Self, Failure> {
         let path = &folder.join(SELECTION);
         if !path.exists() {
@@ -75,7 +76,7 @@ impl Selection {
         Self::parse(&read_text(path)?).map_err(|reason| Failure::Told(in_file(path, reason)))
     }
 
-    /// The command line's parser checks the file, so both have the same rules.
+    /// Parses `selection.json` with the parser of the command line, so that both follow the same rules.
     fn parse(text: &str) -> Result<Self, String> {
         let fields = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let command = Command::new("export").no_binary_name(true).disable_help_flag(true);
@@ -87,7 +88,7 @@ impl Selection {
         })
     }
 
-    /// Those that are given.
+    /// Returns the options that are set, by name.
     fn fields(&self) -> Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else { return Map::new() };
         fields.retain(|_, value| match value {
@@ -98,11 +99,12 @@ impl Selection {
         fields
     }
 
+    /// Returns the contents of `selection.json`.
     pub fn to_file(&self) -> String {
         format!("{:#}\n", Value::Object(self.fields()))
     }
 
-    /// For a message.
+    /// Returns the options as a user would type them, for use in a message.
     pub fn to_options(&self) -> String {
         let quoted = |word: String| match word.split_once('=') {
             Some((name, value)) if value.contains(|it: char| !it.is_alphanumeric()) => {
@@ -116,26 +118,30 @@ impl Selection {
         }
     }
 
-    /// True if an option has the very name of this topic.
+    /// Returns true if an option names this topic exactly, and not just by a pattern.
     pub fn names_topic(&self, name: &str) -> bool {
         let mut given = self.topic.iter().chain(&self.records_of).chain(&self.all_records_of);
         given.any(|it| it == name)
     }
 
+    /// Returns true if the offsets of any group are selected.
     pub fn has_groups(&self) -> bool {
         self.groups || !self.group.is_empty()
     }
 
-    /// Which records to take, for the topics of which any are wanted.
+    /// Returns which records to export from each topic. Topics that are exported without records are omitted.
     pub fn extents(&self, topics: &Topics) -> Result<Extents, Failure> {
         let since = self.since.as_deref().map(time).transpose().map_err(Failure::told)?;
         let usual = self.last.map(Extent::Last).or_else(|| since.map(Extent::Since));
         let usual = usual.or_else(|| self.all_records.then_some(Extent::All));
         let mut chosen = Extents::new();
-        let whole = self.all_records_of.iter().map(|text| (Some(text), Extent::All));
-        for (text, extent) in
-            usual.map(|it| (self.records_of.as_ref(), it)).into_iter().chain(whole)
-        {
+        // Each rule is an optional pattern with an extent, and a later rule overrides an earlier one.
+        let mut rules = Vec::new();
+        if let Some(extent) = usual {
+            rules.push((self.records_of.as_ref(), extent));
+        }
+        rules.extend(self.all_records_of.iter().map(|text| (Some(text), Extent::All)));
+        for (text, extent) in rules {
             let pattern = text.map(|text| pattern(text)).transpose()?;
             let names = topics
                 .partitions
@@ -150,6 +156,7 @@ impl Selection {
     }
 }
 
+/// Turns the fields of `selection.json` into command-line arguments.
 fn words(fields: &Map<String, Value>) -> Vec<String> {
     let mut words = Vec::new();
     for (name, value) in fields {

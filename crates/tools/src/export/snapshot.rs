@@ -1,4 +1,8 @@
-//! Fixes the moment of an export: the groups' offsets and the partitions' ends, before any record is read.
+//! Takes a snapshot of the groups' committed offsets and the partitions' end offsets, before any record
+//! is read.
+//!
+//! Kafka has no request that returns both at once. So the export samples them repeatedly, until two
+//! consecutive samples agree.
 
 use std::time::Duration;
 
@@ -15,38 +19,49 @@ use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
 
-/// Among many groups one is always committing, and most of them then only read a few records again.
+/// The number of samples after which the export accepts that ordinary groups are still committing. In a
+/// large cluster some group always is, and the only harm is that it reads a few records again on the copy.
 const USUAL_TRIES: usize = 8;
-/// While the state of an application is in doubt. Each of its threads commits ten times a second.
+/// The number of samples to take while a Kafka Streams application is committing. It is high because
+/// each thread of an application commits ten times a second.
 const MAX_TRIES: usize = 100;
+/// The time after which sampling ends in any case.
 const MAX_TIME: Duration = Duration::from_secs(8);
-/// Between two samples. A user who may not list transactions cannot see a commit that has reached only
-/// some partitions, so it must have time to end.
+/// The shortest time between two samples. A user who may not list transactions cannot see a commit that
+/// has reached only some of its partitions, so such a commit must have time to finish.
 const MIN_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The offsets that an export is based on. Records that arrive after the snapshot are not exported.
 pub struct OffsetSnapshot {
+    /// The start and end offsets of each partition whose records are exported.
     pub logs: Results<LogOffsets>,
+    /// The committed offsets of the exported groups.
     pub offsets: GroupOffsets,
-    /// Only that of Kafka Streams. Other clients store host names, or offsets that the copy does not keep.
+    /// The metadata that Kafka Streams has committed with its offsets. The metadata of other clients is
+    /// dropped, because it holds host names, or offsets that are different in the copy.
     pub metadata: Vec<OffsetMetadata>,
-    /// Those whose group and topics are taken so far.
+    /// The Kafka Streams applications whose group and state topics are all selected.
     pub applications: Applications,
-    /// The groups whose offsets may be behind their results.
+    /// The groups that committed during every sample. Their offsets may be behind the output they wrote.
     pub busy_groups: Vec<String>,
 }
 
-/// How two samples differ. Less is better, by the order of the fields.
+/// What has changed between two samples. The fields are compared in order, and smaller is better.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Changes {
+    /// The number of Kafka Streams applications that were committing.
     applications: usize,
+    /// The number of groups that were committing, including those applications.
     groups: usize,
-    /// Partitions in which a transaction has ended. They can be the output of a group.
+    /// The number of partitions in which a transaction has ended. They may hold the output of a group.
     outputs: usize,
+    /// The names of the groups that were committing.
     names: Vec<String>,
 }
 
 impl Export<'_> {
-    /// Removes from `extents` the state of applications that cannot come whole.
+    /// Takes the snapshot. If only a part of an application's state is selected, this also removes its
+    /// state topics from `extents`.
     pub(super) fn take_snapshot(
         &mut self,
         topics: &Topics,
@@ -76,7 +91,9 @@ impl Export<'_> {
                         partition: at.partition,
                         metadata: text.to_string(),
                     }));
-                    offsets.extend((!group.offsets.is_empty()).then_some((name, group.offsets)));
+                    if !group.offsets.is_empty() {
+                        offsets.insert(name, group.offsets);
+                    }
                 }
                 Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
             }
@@ -90,6 +107,7 @@ impl Export<'_> {
         })
     }
 
+    /// Asks the cluster once for the offsets of the selected partitions and of these groups.
     fn sample<'g>(
         &mut self,
         topics: &Topics,
@@ -103,7 +121,8 @@ impl Export<'_> {
             .map_err(|error| self.fatal("the records", &error))
     }
 
-    /// Repeats the sample until nothing moves, or else returns the one at which the least did.
+    /// Samples until two consecutive samples agree. If they never do, this returns the sample with the
+    /// fewest changes.
     fn sample_until_stable(
         &mut self,
         mut earlier: Sample,
@@ -129,7 +148,8 @@ impl Export<'_> {
             };
             let changes = Changes::between(&earlier, &later, applications, extents);
             if best.as_ref().is_none_or(|(_, least)| changes < *least) {
-                // Offsets from before the ends: a group that has moved repeats records, and skips none.
+                // Combine the earlier committed offsets with the later end offsets. A group that has
+                // committed in between then reads some records again, but skips none.
                 best = Some((Sample { logs: later.logs.clone(), ..earlier }, changes));
             }
             earlier = later;
@@ -145,10 +165,11 @@ impl Export<'_> {
         unreachable!("the tries have a limit")
     }
 
+    /// Warns about the exported groups whose offsets may not match the exported records.
     pub(super) fn warn_of_busy_groups(&mut self, snapshot: &OffsetSnapshot) {
         let mut names = snapshot.busy_groups.clone();
         names.retain(|name| snapshot.offsets.contains_key(name));
-        // The list is cut, and these matter most.
+        // The warning shows only the first names, so the applications go first: they matter most.
         let (mut names, others): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|name| snapshot.applications.contains_key(name));
         names.extend(others);
@@ -162,6 +183,7 @@ impl Export<'_> {
     }
 }
 
+/// Returns the groups that belong to Kafka Streams, judged by their type or by their offset metadata.
 fn groups_of_streams<'s>(groups: &Groups, sample: &'s Sample) -> Vec<&'s str> {
     let known = sample.groups.iter().filter(|(name, group)| {
         let mut metadata = group.iter().flat_map(|it| it.metadata.values());
@@ -183,8 +205,10 @@ impl Changes {
             let (Ok(before), Some(Ok(after))) = (before, later.logs.get(name)) else { continue };
             if before.end != after.end {
                 grown.insert(&*name.topic);
-                let is_held = |log: &LogOffsets| log.end < log.high_watermark;
-                changes.outputs += usize::from(is_held(before) || is_held(after));
+                let has_open_transaction = |log: &LogOffsets| log.end < log.high_watermark;
+                if has_open_transaction(before) || has_open_transaction(after) {
+                    changes.outputs += 1;
+                }
             }
         }
         for (name, before) in &earlier.groups {
@@ -199,7 +223,9 @@ impl Changes {
                     || later.committing.iter().any(|id| begins_with_id(id, name))
             });
             if is_writing || after.is_pending || before.offsets != after.offsets {
-                changes.applications += usize::from(state.is_some());
+                if state.is_some() {
+                    changes.applications += 1;
+                }
                 changes.groups += 1;
                 changes.names.push(name.clone());
             }

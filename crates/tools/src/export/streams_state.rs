@@ -1,4 +1,5 @@
-//! Leaves out the state and the group of each application that an export cannot take whole.
+//! Leaves out the state topics and the group of each Kafka Streams application that an export cannot take
+//! completely. `applications.rs` explains why a part of them is worse than none.
 
 use ottla_client::offsets::log_offsets;
 use ottla_client::sample::Sample;
@@ -15,7 +16,8 @@ use crate::Failure;
 use crate::records::range::Offsets;
 
 impl Export<'_> {
-    /// Decides by the options, before anything is copied. Returns the applications that may come whole.
+    /// Decides from the options alone, before anything is copied, which applications to leave out. Returns
+    /// the applications whose group and state topics are all selected.
     pub(super) fn choose_applications(
         &mut self,
         mut all: Applications,
@@ -41,7 +43,7 @@ impl Export<'_> {
             });
             let taken = state.iter().filter(|topic| extents.contains_key(*topic)).count();
             let is_complete = offsets.is_some() && taken == state.len();
-            // Without any of its records, an application begins anew either way.
+            // If none of its records are exported, the application starts from scratch in any case.
             if is_complete || taken == 0 && !has_input {
                 return is_complete;
             }
@@ -54,12 +56,12 @@ impl Export<'_> {
                 records: state.iter().any(|it| !matches!(extents.get(it), Some(Extent::All))),
                 lost: offsets.is_none(),
             };
-            // Who names the group and none of the state's topics wants only the offsets.
+            // A user who names the group but selects none of its state topics wants only the offsets.
             let is_group_alone = self.selection.group.contains(group)
                 && state.iter().all(|it| !topics.partitions.contains_key(it));
             if self.leaves_out(group, is_group_alone || self.names_any(state), missing) {
                 extents.retain(|topic, _| !state.contains(topic));
-                // An error stays, to be told as a gap.
+                // Keep a group that could not be read, so that it is reported as a gap.
                 sample.groups.retain(|name, it| name != group || it.is_err());
             }
             false
@@ -67,7 +69,8 @@ impl Export<'_> {
         all
     }
 
-    /// Only the copy shows whether `--last` has cut a changelog: markers and compaction leave gaps.
+    /// Leaves out the applications whose state turned out to be incomplete. Whether `--last` has cut a
+    /// changelog is known only after copying, because markers and compaction leave gaps in the offsets.
     pub(super) fn drop_partial_state(
         &mut self,
         snapshot: &mut OffsetSnapshot,
@@ -92,7 +95,11 @@ impl Export<'_> {
                 }
             } else if self.leaves_out(group, self.names_any(state), missing) {
                 snapshot.offsets.remove(group);
-                copies.iter_mut().filter(|it| state.contains(it.0)).for_each(|it| it.1.discard());
+                for (topic, copy) in copies.iter_mut() {
+                    if state.contains(topic) {
+                        copy.discard();
+                    }
+                }
             }
         }
     }
@@ -121,11 +128,13 @@ impl Export<'_> {
         Ok(())
     }
 
+    /// Returns true if an option names one of these topics exactly, and not just by a pattern.
     fn names_any(&self, state: &[String]) -> bool {
         state.iter().any(|topic| self.selection.names_topic(topic))
     }
 
-    /// Tells what an application lacks. Returns false if its state is taken all the same.
+    /// Tells the user what is missing of an application. Returns true if its state is left out, and false if
+    /// it is exported anyway because the user asked for it by name.
     fn leaves_out(&mut self, group: &str, is_asked_for: bool, missing: MissingData) -> bool {
         let advice = missing.advice(group);
         if is_asked_for {
@@ -143,7 +152,8 @@ impl Export<'_> {
     }
 }
 
-/// A changelog is needed from its start, and repartitioned records as far as they are unread.
+/// Returns the first offset of a state partition that the application needs. That is the committed offset
+/// in a repartition topic, and 0 in a changelog, which has no committed offset.
 fn first_needed(offsets: Option<&Offsets>, name: &TopicPartition) -> i64 {
     offsets.and_then(|it| it.get(name)).copied().unwrap_or(0)
 }

@@ -1,7 +1,7 @@
-//! Whether bytes were written with a message, without printing them. `[P]`
+//! Checks whether bytes were written with a Protobuf message, without converting them to JSON. `[P]`
 //!
-//! Readers pass over fields that they do not know. The writer's own schema knows all, so here they
-//! count as damage: the rest of a string whose length is wrong often looks like such a field.
+//! A normal reader skips unknown fields. Here they count as damage, because the writer's own schema knows
+//! every field, and the rest of a string with a wrong length often looks like an unknown field.
 
 use crate::limits::deeper;
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types};
@@ -9,6 +9,7 @@ use crate::protobuf::wire::{Entry, Reader, WireType, utf8};
 use crate::protobuf::{MAX_WIRE_FIELDS, within};
 use crate::{Budget, Result, bail};
 
+/// Fails with the path of the first field in `bytes` that does not fit `message`.
 pub fn check(types: &Types, message: &Type, bytes: &[u8]) -> Result<()> {
     Checker { types, budget: Budget::new(MAX_WIRE_FIELDS) }.message(message, bytes, 0)
 }

@@ -1,4 +1,4 @@
-//! Writes the subjects of a registry, with requests that only read.
+//! Exports the subjects of a schema registry. It sends only requests that read.
 
 mod reader;
 
@@ -22,22 +22,25 @@ use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
 use crate::schemas::options::Registry;
 
-/// Its settings apply to all contexts.
+/// The context whose settings apply to all other contexts.
 const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
-/// Of a subject's directory. Git on Windows limits a whole path to 260.
+/// The longest name of a subject's directory. Git on Windows limits a whole path to 260 characters.
 const MAX_NAME_BYTES: usize = 120;
-/// Subjects that are read together, and are in memory until they are written.
+/// The number of subjects that are read together, and held in memory until they are written.
 const SUBJECTS_AT_ONCE: usize = 256;
-/// Parts of the names under which the rules for encryption have their logins.
+/// A parameter of an encryption rule holds credentials if its name contains one of these words.
 const SECRET_WORDS: [&str; 4] = ["secret", "password", "token", "private.key"];
 
 type Fields = Map<String, Value>;
 
-/// The subjects whose copies may not behave as the source does.
+/// The subjects that may behave differently in the copy than in the source registry.
 #[derive(Default)]
 struct SuspectSubjects {
+    /// Apicurio did not say whether these subjects inherit their compatibility level.
     unknown_levels: SortedSet<String>,
+    /// These subjects have JSON Schemas, whose keys Karapace sorts.
     json_schemas: SortedSet<String>,
+    /// These subjects have Protobuf schemas in which Karapace seems to have turned maps into lists.
     lost_maps: SortedSet<String>,
 }
 
@@ -46,7 +49,7 @@ impl SuspectSubjects {
         let Some(text) = line.schema.as_deref().filter(|_| !line.deleted) else { return };
         let subjects = match line.schema_type.as_deref().and_then(Format::from_name) {
             Some(Format::Json) => &mut self.json_schemas,
-            // What protoc makes of a map, without the option that says so.
+            // This is the message that protoc generates for a map, but without the option `map_entry`.
             Some(Format::Protobuf)
                 if text.contains("Entry {")
                     && text.contains(" key = 1")
@@ -79,7 +82,8 @@ impl SuspectSubjects {
 }
 
 impl Export<'_> {
-    /// A registry that does not list its subjects is a gap.
+    /// Returns true if the registry responds. If it does not, the export fails at once, or notes a gap with
+    /// `--partial`. `is_named` says whether the user gave the registry's address.
     pub(super) fn reaches(&mut self, registry: &Registry, is_named: bool) -> Result<bool, Failure> {
         let listing = Listing { registry, is_stopping: &|| self.client.is_stopping() };
         let Err(error) = listing.get("/subjects?deleted=true") else { return Ok(true) };
@@ -99,14 +103,15 @@ impl Export<'_> {
         )))
     }
 
-    /// A seeded broker without a registry can have the registry's topic, with one record that reserves ids.
+    /// Returns true if the registry's topic holds no schemas. A seeded broker without a registry can still
+    /// have that topic, with a single record that reserves ids.
     fn has_only_reserved_ids(&mut self) -> bool {
         let name = TopicPartition::new(REGISTRY_TOPIC, 0);
         let logs = log_offsets(&mut self.client, &[name].into_iter().collect(), false);
         logs.is_ok_and(|logs| logs.values().all(|log| log.as_ref().is_ok_and(|it| it.end <= 1)))
     }
 
-    /// Returns their number.
+    /// Stages all subjects with their versions and settings, and returns the number of subjects.
     pub(super) fn subjects(&mut self, registry: &Registry) -> Result<usize, Failure> {
         let stop = self.client.stop_flag();
         let listing = &Listing { registry, is_stopping: &|| stop.load(Ordering::Relaxed) != 0 };
@@ -120,7 +125,9 @@ impl Export<'_> {
                 return Ok(0);
             }
         };
-        found.warning.inspect(|warning| self.warn(warning));
+        if let Some(warning) = &found.warning {
+            self.warn(warning);
+        }
         let subjects = SortedSet::from_iter(found.names);
         let names = FileNames::new(&mut subjects.iter());
         let mut scopes = subjects.clone();
@@ -185,6 +192,7 @@ impl Export<'_> {
         Ok(text)
     }
 
+    /// Returns the lines, or notes a gap if the registry refused. An unreachable registry ends the export.
     fn or_gap(&mut self, what: &str, lines: Lines) -> Result<Vec<Line>, Failure> {
         self.check_signal()?;
         lines.or_else(|error| {
@@ -198,6 +206,7 @@ impl Export<'_> {
         })
     }
 
+    /// Moves the schema from its line into a file of its own, if a file can hold it exactly.
     fn move_to_file(&mut self, line: &mut Line, names: &FileNames) -> Result<(), Failure> {
         let (Some(kind), Some(schema), Some(version)) =
             (&line.schema_type, &line.schema, line.version)
@@ -207,7 +216,7 @@ impl Export<'_> {
         let Some((ending, text)) = as_file(kind, schema) else { return Ok(()) };
         let mut directory = names.encoded(&line.subject);
         if directory.len() > MAX_NAME_BYTES {
-            // Any hash will do that stays the same.
+            // Any hash will do, as long as later releases compute the same one.
             let hash = partition_of(directory.as_bytes(), u32::MAX);
             directory = format!("{directory:.MAX_NAME_BYTES$}-{hash:x}");
         }
@@ -218,7 +227,8 @@ impl Export<'_> {
     }
 }
 
-/// For each scope, in their order. Only subjects that `listed` lacks cost requests.
+/// Returns the versions of each scope, in the order of `scopes`. A scope is a subject or a context. Requests
+/// are sent only for the subjects that are not in `listed`.
 fn versions(
     listing: &Listing<'_>,
     scopes: &[&str],
@@ -239,8 +249,8 @@ fn versions(
     lines
 }
 
-/// Removes the properties that metadata mark as sensitive, and logins in the parameters of rules.
-/// Returns their names.
+/// Removes the properties that a schema's metadata marks as sensitive, and the credentials in the
+/// parameters of rules. Returns the names of what was removed.
 fn remove_secrets(fields: &mut Fields) -> Vec<String> {
     let sensitive = fields.get("sensitive").cloned().unwrap_or_default();
     let mut removed = Vec::new();

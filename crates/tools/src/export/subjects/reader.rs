@@ -1,4 +1,4 @@
-//! Reads the settings and versions of many subjects together.
+//! Reads the settings and versions of many subjects, with several requests in flight at a time.
 
 use ottla_formats::folder::subjects::Line;
 use ottla_formats::schemas::client::{APICURIO_ARTIFACTS, segment};
@@ -9,10 +9,11 @@ use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
 
+/// The lines of `subjects.jsonl` for one subject, or the reason why they could not be read.
 pub(super) type Lines = Result<Vec<Line>, RegistryError>;
 type Response = Result<Value, RegistryError>;
 
-/// The response for each subject, from the path that has its name between `before` and `after`.
+/// Requests `{before}/{subject}{after}` for each subject, and returns the responses in the same order.
 fn get_for_each(
     listing: &Listing<'_>,
     subjects: &[&str],
@@ -31,30 +32,31 @@ fn get_for_each(
     all
 }
 
-/// For each subject or context, in their order.
+/// Returns the settings of each subject or context, in the order of `scopes`.
 pub(super) fn configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
     let responses = get_for_each(listing, scopes, "/config", "");
     scopes.iter().zip(responses).map(|(scope, response)| config(scope, response)).collect()
 }
 
-/// No line if the scope has no settings of its own.
+/// Turns a response of `/config` into a line. A scope without settings of its own gets no line.
 pub(super) fn config(scope: &str, response: Response) -> Lines {
     let Value::Object(mut config) = or_null(response)? else { return Ok(Vec::new()) };
     config.retain(|_, value| !value.is_null());
-    // Some registries respond with the name that PUT has.
+    // Some registries respond with the field name of the PUT request.
     if let Some(level) = config.remove("compatibility") {
         config.entry("compatibilityLevel").or_insert(level);
     }
     Ok(vec![Line { subject: scope.to_owned(), config: Some(config), ..Line::default() }])
 }
 
+/// Returns true if these lines set the compatibility level to NONE.
 pub(super) fn is_level_none(lines: &Lines) -> bool {
     let mut configs = lines.iter().flatten().filter_map(|line| line.config.as_ref());
     configs.any(|config| config.get("compatibilityLevel").is_some_and(|level| level == "NONE"))
 }
 
-/// Apicurio also reports NONE for a subject that inherits its level. Only its own API tells the two
-/// apart. Returns the subjects for which it has not told.
+/// Removes the level NONE from the subjects that only inherit their level. Apicurio reports NONE in both
+/// cases, and only its native API tells them apart. Returns the subjects for which that API gave no answer.
 pub(super) fn remove_inherited_levels(
     listing: &Listing<'_>,
     scopes: &[&str],
@@ -74,7 +76,7 @@ pub(super) fn remove_inherited_levels(
     unknown
 }
 
-/// A subject's versions from the registry's list of all.
+/// Turns a subject's entries in the registry's list of all schemas into lines.
 pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
     let by_number =
         SortedMap::from_iter(versions.iter().map(|found| (number(&found["version"]), found)));
@@ -86,7 +88,7 @@ pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
     lines.collect()
 }
 
-/// For each subject, in their order, with a request for each version.
+/// Returns the versions of each subject, in the order of `subjects`. It sends one request for each version.
 pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
     let all = get_for_each(listing, subjects, "/subjects", "/versions?deleted=true");
     let live = get_for_each(listing, subjects, "/subjects", "/versions");
@@ -104,7 +106,7 @@ pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
     let mut responses = listing.get_each(&paths).into_iter();
     let lines = subjects.iter().zip(plans).map(|(subject, plan)| -> Lines {
         let (all, live) = plan?;
-        // All are taken first, so that an error leaves none to the next subject.
+        // Take all of this subject's responses first, or an error would leave some to the next subject.
         let own = Vec::from_iter(responses.by_ref().take(all.len()));
         let found = all.into_iter().zip(own);
         found
@@ -142,10 +144,12 @@ fn number(value: &Value) -> Option<i32> {
     value.as_i64()?.try_into().ok()
 }
 
+/// Returns the items of a JSON array, and nothing for any other value.
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
+/// Turns a response with status 404 into `null`.
 fn or_null(response: Response) -> Response {
     match response {
         Err(RegistryError::Refused { status: 404, .. }) => Ok(Value::Null),
