@@ -4,12 +4,12 @@
 //! [`Folder::open`] reads and checks all but the records. Those can exceed the memory, so
 //! [`Folder::read_records`] hands them on in chunks.
 
+mod change_detection;
 mod chunks;
 mod fingerprint;
 pub mod names;
 pub mod offset_metadata;
 mod records;
-mod sources;
 pub mod subjects;
 #[cfg(test)]
 mod tests;

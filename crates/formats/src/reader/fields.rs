@@ -3,7 +3,7 @@
 use ottla_schemas::json::Node;
 use serde::Deserialize;
 
-use super::own_line;
+use super::fast_path;
 
 const OUR_NAMES: &str =
     "key, value, headers, timestamp, partition, topic, offset, key_schema, value_schema";
@@ -134,7 +134,7 @@ pub fn partition_above(highest: Option<i32>, text: &[u8]) -> Option<i32> {
         #[serde(alias = "Partition", alias = "partitionID")]
         partition: i32,
     }
-    if own_line::partition(text).is_some_and(|partition| Some(partition) <= highest) {
+    if fast_path::partition(text).is_some_and(|partition| Some(partition) <= highest) {
         return None;
     }
     let Placed { partition } = serde_json::from_slice(text).ok()?;

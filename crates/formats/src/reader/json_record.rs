@@ -13,8 +13,8 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_client::producer::NewRecord;
 use ottla_schemas::json::{Items, Members, Node};
 
+use super::fast_path;
 use super::fields::{Field, Fields};
-use super::own_line;
 use super::schema_field::SchemaField;
 use super::web_ui::WebUi;
 use crate::schemas::Part;
@@ -84,7 +84,7 @@ impl JsonRecord {
 
     /// The caller must encode the parts that have [`schemas`](Self::schemas).
     pub fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
-        own_line::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
+        fast_path::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
     }
 
     pub(super) fn parse_any_form(text: &[u8], line: usize) -> Result<Self> {

@@ -11,10 +11,10 @@
 mod checks;
 mod container;
 mod documents;
+mod fast_path;
 mod fields;
 mod json_record;
 mod lines;
-mod own_line;
 mod redpanda_console;
 mod schema_field;
 #[cfg(test)]

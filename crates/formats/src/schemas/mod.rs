@@ -13,7 +13,7 @@ mod file;
 pub mod listing;
 pub mod loader;
 pub mod login;
-mod namesakes;
+mod name_clashes;
 mod registration;
 mod remote;
 mod retries;

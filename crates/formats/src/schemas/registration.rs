@@ -7,7 +7,7 @@ use ottla_schemas::{Budget, Format, Policy, Reference, Schema, SchemaError};
 use ottla_types::SortedSet;
 
 use super::client::{SchemaReference, context_of, invalid};
-use super::namesakes::longer_subject;
+use super::name_clashes::longer_subject;
 use super::{Loader, Project, RegistryClient, RegistryError, SchemaVersion};
 
 pub struct Registration {
