@@ -1,7 +1,6 @@
-//! Checks of the source code that no other tool does: which layer uses which, purity of files marked
-//! `[P]`, a comment at the head of every file, the length of files, leftovers.
-//!
-//! The layers are those of the table in `docs/architecture.md`.
+//! Checks of the source code that no other tool does: the layers inside crates, honest import paths,
+//! the purity of files marked `[P]`, a comment at the head of every file, the length of files, and
+//! leftovers. It also compares the map in `docs/architecture.md` with the crates' manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,23 +21,82 @@ const IMPURE: &[&str] = &[
     "async fn",
 ];
 
+/// Cargo decides which crates a crate may use, but not which of their modules, nor how the modules
+/// of one crate use each other. Each row has a file or directory, and the crates and modules that
+/// its code must not name. `crate::log` in `crates/storage` counts as `ottla_storage::log`.
+const FORBIDDEN_USES: &[(&str, &[&str])] = &[
+    // The program calls the server, which calls the node.
+    ("src/server.rs", &["ottla::command_line"]),
+    ("src/node", &["ottla::command_line", "ottla::server"]),
+    // Fault injection calls resets and seeds, and they do not call back.
+    ("crates/broker/src/reset", &["ottla_broker::faults"]),
+    ("crates/broker/src/seed", &["ottla_broker::faults"]),
+    // The controller runs on the quorum and on the runtime for state machines, which know nothing
+    // of each other. The image of the cluster is plain data.
+    ("crates/metadata/src/controller", &["ottla_storage", "ottla_records"]),
+    (
+        "crates/metadata/src/raft",
+        &[CONTROLLER, REPLICATED, LOG_MANAGER, "ottla_config", "ottla_security"],
+    ),
+    (
+        "crates/metadata/src/replicated",
+        &[
+            CONTROLLER,
+            RAFT,
+            CLUSTER,
+            "ottla_config",
+            "ottla_network",
+            "ottla_protocol",
+            "ottla_records",
+            "ottla_security",
+            "ottla_storage",
+        ],
+    ),
+    (
+        "crates/metadata/src/cluster",
+        &[
+            CONTROLLER,
+            RAFT,
+            REPLICATED,
+            "ottla_config",
+            "ottla_network",
+            "ottla_records",
+            "ottla_storage",
+            "ottla_system",
+        ],
+    ),
+    // One log knows nothing of the others.
+    ("crates/storage/src/log", &[LOG_MANAGER]),
+    ("crates/system/src/properties.rs", &["ottla_system::sys", "ottla_types"]),
+    ("crates/system/src/sys", &["ottla_system::properties"]),
+    // These crates need only the lower layers of `metadata` and `storage`.
+    ("crates/diagnostics", &[CONTROLLER, RAFT, REPLICATED, LOG_MANAGER]),
+    ("crates/coordinator", &[CONTROLLER, RAFT, LOG_MANAGER]),
+    ("crates/partition", &[CONTROLLER, RAFT, REPLICATED]),
+    ("crates/tiering", &[LOG_MANAGER]),
+    ("crates/config", &[LOG_MANAGER]),
+];
+const CONTROLLER: &str = "ottla_metadata::controller";
+const RAFT: &str = "ottla_metadata::raft";
+const REPLICATED: &str = "ottla_metadata::replicated";
+const CLUSTER: &str = "ottla_metadata::cluster";
+const LOG_MANAGER: &str = "ottla_storage::log_manager";
+
 /// Most lines of a file, unit tests in the same file aside.
 const LONGEST_FILE: usize = 800;
 
 struct Source {
-    /// Path from its layer on.
+    /// The path from the top of the repository.
     path: PathBuf,
     /// All lines, but empty ones in place of unit tests.
     lines: Vec<String>,
-    /// Modules for tests that the file declares, as paths below `src` without extension.
+    /// Modules for tests that the file declares, as paths without extension.
     test_modules: Vec<PathBuf>,
-    /// Its crate is one layer, so that `crate::` leads to no other.
-    is_layer_of_its_own: bool,
 }
 
 impl Source {
-    fn read(root: &Path, file: &Path) -> Self {
-        let path = file.strip_prefix(root).unwrap().to_owned();
+    fn read(file: &Path) -> Self {
+        let path = file.strip_prefix(repository()).unwrap().to_owned();
         let mut lines: Vec<_> =
             fs::read_to_string(file).unwrap().lines().map(str::to_owned).collect();
         let mut test_modules = Vec::new();
@@ -73,13 +131,15 @@ impl Source {
             at += 1;
             lines[begin..at].iter_mut().for_each(String::clear);
         }
-        Self { path, lines, test_modules, is_layer_of_its_own: false }
+        Self { path, lines, test_modules }
     }
 
-    /// The first part of its path: `log` for `log/mod.rs` and for `log.rs`.
-    fn layer(&self) -> String {
-        let first = Path::new(self.path.components().next().unwrap().as_os_str());
-        first.with_extension("").to_str().unwrap().to_owned()
+    /// The name of the file's crate, as imports write it.
+    fn crate_name(&self) -> String {
+        match self.path.strip_prefix("crates") {
+            Ok(inside) => format!("ottla_{}", inside.iter().next().unwrap().display()),
+            Err(_) => "ottla".to_owned(),
+        }
     }
 
     /// The lines that are no comments, with their numbers.
@@ -94,9 +154,13 @@ impl Source {
     }
 }
 
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
 /// The folder `src` of each crate.
 fn roots() -> Vec<PathBuf> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let repository = repository();
     let crates = fs::read_dir(repository.join("crates")).unwrap();
     let crates = crates.map(|entry| entry.unwrap().path());
     crates.chain([repository.to_owned()]).map(|folder| folder.join("src")).collect()
@@ -111,7 +175,7 @@ fn sources(with_tests: bool) -> Vec<Source> {
 fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
     let mut files = Vec::new();
     collect(root, &mut files);
-    let mut sources: Vec<_> = files.iter().map(|file| Source::read(root, file)).collect();
+    let mut sources: Vec<_> = files.iter().map(|file| Source::read(file)).collect();
     if !with_tests {
         let test_modules: Vec<_> =
             sources.iter().flat_map(|source| source.test_modules.clone()).collect();
@@ -119,14 +183,6 @@ fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
             test_modules.iter().any(|module| path.with_extension("").starts_with(module))
         };
         sources.retain(|source| !is_test(&source.path));
-    }
-    // A crate of one layer has no folder for it.
-    let name = root.parent().unwrap().file_name().unwrap().to_str().unwrap();
-    if layers().contains_key(name) && root.parent() != Some(env!("CARGO_MANIFEST_DIR").as_ref()) {
-        for source in &mut sources {
-            source.path = Path::new(name).join(&source.path);
-            source.is_layer_of_its_own = true;
-        }
     }
     sources
 }
@@ -146,71 +202,117 @@ fn assert_none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n{}", found.join("\n"));
 }
 
-/// The table of layers in architecture.md: what each may use.
-fn layers() -> BTreeMap<String, BTreeSet<String>> {
-    let page = include_str!("../../docs/architecture.md");
-    let section = page.split("\n## ").find(|section| section.starts_with("Layers\n")).unwrap();
-    let names = |cell: &str| -> BTreeSet<_> {
-        cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+/// The crates and top-level modules that a line names, such as `ottla_storage` and
+/// `ottla_storage::log`.
+fn modules_named(source: &Source, line: &str) -> Vec<String> {
+    let first_word = |text: &str| -> String {
+        text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
     };
-    let mut layers = BTreeMap::new();
-    let mut below = BTreeSet::new();
-    for row in section.lines().rev().filter(|line| line.starts_with("| `")) {
-        let cells: Vec<_> = row.split('|').collect();
-        let (layer, uses) = (names(cells[1]), names(cells[3]));
-        let uses = if cells[3].trim() == "all below" { below.clone() } else { uses };
-        assert!(uses.is_subset(&below), "{layer:?} uses a layer that is not below it");
-        layers.extend(layer.iter().map(|name| (name.clone(), uses.clone())));
-        below.extend(layer);
-    }
-    layers
-}
-
-/// The modules that a line names as `ottla_module`, `ottla_crate::module` or `crate::module`.
-fn modules_named<'l>(source: &Source, line: &'l str) -> Vec<&'l str> {
-    const CRATES_OF_SEVERAL: [&str; 3] = ["metadata::", "storage::", "system::"];
-    let in_crates = line.split("ottla_").skip(1).map(|rest| {
-        CRATES_OF_SEVERAL.iter().find_map(|name| rest.strip_prefix(name)).unwrap_or(rest)
-    });
-    let in_own_crate = line.split("crate::").skip(1).filter(|_| !source.is_layer_of_its_own);
+    let line = line.replace("crate::", &format!("{}::", source.crate_name()));
     let mut named = Vec::new();
-    for rest in in_crates.chain(in_own_crate) {
-        let list = match rest.strip_prefix('{') {
-            Some(inside) => inside.split('}').next().unwrap_or(inside).split(',').collect(),
+    for (start, _) in line.match_indices("ottla") {
+        // The name of a logger is no use of its module.
+        if line[..start].ends_with('"') {
+            continue;
+        }
+        let crate_name = first_word(&line[start..]);
+        let Some(rest) = line[start + crate_name.len()..].strip_prefix("::") else { continue };
+        let modules = match rest.strip_prefix('{') {
+            Some(list) => list.split(',').collect(),
             None => vec![rest],
         };
-        let name_of = |item: &'_ str| item.find(|c: char| !c.is_alphanumeric() && c != '_');
-        named.extend(list.into_iter().map(str::trim).map(|item| match name_of(item) {
-            Some(end) => &item[..end],
-            None => item,
-        }));
+        named.extend(modules.iter().map(|it| format!("{crate_name}::{}", first_word(it))));
+        named.push(crate_name);
     }
     named
 }
 
 #[test]
-fn layers_use_only_what_the_architecture_allows() {
-    let layers = layers();
+fn layers_inside_crates_use_only_those_below_them() {
+    let sources = sources(false);
     let mut found = Vec::new();
-    for source in sources(false) {
-        let layer = source.layer();
-        if ["lib", "main", "faults", "protocol"].contains(&layer.as_str()) {
-            continue;
-        }
-        let Some(allowed) = layers.get(&layer) else {
-            found.push(format!("src/{}: no row in architecture.md", source.path.display()));
-            continue;
-        };
-        for (number, line) in source.code() {
-            let others = modules_named(&source, line).into_iter().filter(|name| *name != layer);
-            for other in
-                others.filter(|name| layers.contains_key(*name) && !allowed.contains(*name))
-            {
-                found.push(format!("src/{}:{number}: {layer} uses {other}", source.path.display()));
+    for (place, forbidden) in FORBIDDEN_USES {
+        let inside: Vec<_> = sources.iter().filter(|it| it.path.starts_with(place)).collect();
+        assert!(!inside.is_empty(), "FORBIDDEN_USES names {place}, which has no source files");
+        for source in inside {
+            for (number, line) in source.code() {
+                for module in modules_named(source, line) {
+                    if forbidden.contains(&module.as_str()) {
+                        found.push(format!("{}:{number}: {module}", source.path.display()));
+                    }
+                }
             }
         }
     }
-    assert_none("uses that the table of layers in architecture.md does not allow", &found);
+    assert_none("uses that FORBIDDEN_USES does not allow", &found);
+}
+
+/// With an alias such as `use ottla_storage::log` in a crate's root, `crate::log` would compile and
+/// mean another crate.
+#[test]
+fn a_path_that_begins_with_crate_stays_in_the_crate() {
+    let sources = sources(true);
+    let mut found = Vec::new();
+    for root in sources.iter().filter(|source| source.path.ends_with("src/lib.rs")) {
+        let text = root.lines.join("\n");
+        let statements = text.split(';').filter_map(|it| it.split_once("use ottla_"));
+        let imported: BTreeSet<_> = statements
+            .flat_map(|(_, path)| path.split([',', '}']))
+            .filter_map(|item| item.trim().rsplit([':', '{', ' ']).next())
+            .filter(|name| !name.is_empty())
+            .map(|name| format!("{}::{name}", root.crate_name()))
+            .collect();
+        for source in sources.iter().filter(|it| it.crate_name() == root.crate_name()) {
+            for (number, line) in source.code().filter(|(_, line)| line.contains("crate::")) {
+                for module in modules_named(source, line) {
+                    if imported.contains(&module) {
+                        found.push(format!("{}:{number}: {module}", source.path.display()));
+                    }
+                }
+            }
+        }
+    }
+    assert_none("paths that reach another crate through `crate::`", &found);
+}
+
+/// For each of Ottla's crates except the simulation, the others that it depends on directly.
+fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    let mut graph = BTreeMap::new();
+    for root in roots().iter().filter(|root| !root.ends_with("simulation/src")) {
+        let manifest = fs::read_to_string(root.with_file_name("Cargo.toml")).unwrap();
+        let name = manifest.split_once("[package]\nname = \"").unwrap().1.split('"').next();
+        let section = manifest.split_once("\n[dependencies]\n").map_or("", |(_, rest)| rest);
+        let lines = section.lines().take_while(|line| !line.starts_with('['));
+        let used = lines.filter_map(|line| line.strip_prefix("ottla-")?.split(['.', ' ']).next());
+        let name = name.unwrap().trim_start_matches("ottla-");
+        graph.insert(name.to_owned(), used.map(str::to_owned).collect());
+    }
+    graph
+}
+
+/// The diagram leaves out a dependency that a longer path already implies.
+#[test]
+fn the_architecture_page_shows_the_crates_as_they_are() {
+    type Graph = BTreeMap<String, BTreeSet<String>>;
+    fn leads_to(graph: &Graph, from: &str, to: &str) -> bool {
+        graph[from].contains(to) || graph[from].iter().any(|next| leads_to(graph, next, to))
+    }
+    let page = fs::read_to_string(repository().join("docs/architecture.md")).unwrap();
+    let graph = crate_dependencies();
+    let mut expected = BTreeSet::new();
+    for (name, used) in &graph {
+        let is_implied = |to: &str| used.iter().any(|other| leads_to(&graph, other, to));
+        let arrows: Vec<_> = used.iter().map(String::as_str).filter(|it| !is_implied(it)).collect();
+        if !arrows.is_empty() {
+            expected.insert(format!("{name} --> {}", arrows.join(" & ")));
+        }
+        assert!(page.contains(&format!("\n| [`{name}`](")), "the table of crates lacks {name}");
+    }
+    let drawn = page.lines().filter(|line| line.contains(" --> "));
+    let drawn: BTreeSet<_> = drawn.map(|line| line.trim().to_owned()).collect();
+    let missing = expected.difference(&drawn).map(|line| format!("add     {line}"));
+    let outdated = drawn.difference(&expected).map(|line| format!("remove  {line}"));
+    assert_none("the diagram of crates is out of date", &Vec::from_iter(missing.chain(outdated)));
 }
 
 #[test]
@@ -230,10 +332,12 @@ fn only_sys_os_depends_on_the_operating_system() {
         "\"/proc/",
         "\"/dev/",
     ];
-    // It chooses a library, which on macOS would need Apple's SDK. Its layer may not use `sys`.
-    const TRUSTED_CERTIFICATES: &str = "security/tls/stores.rs";
+    // It chooses a library, which on macOS would need Apple's SDK. Its crate may not use `sys`.
+    const TRUSTED_CERTIFICATES: &str = "crates/security/src/tls/stores.rs";
     let mut found = Vec::new();
-    for source in sources(false).iter().filter(|it| !it.path.starts_with("sys/os")) {
+    for source in
+        sources(false).iter().filter(|it| !it.path.starts_with("crates/system/src/sys/os"))
+    {
         for (number, line) in source.code() {
             let is_conditional =
                 line.contains("cfg") && (line.contains("unix") || line.contains("windows"));
@@ -267,7 +371,7 @@ fn pure_files_do_no_io() {
     for source in sources(false).iter().filter(|source| source.is_pure()) {
         for (number, line) in source.code() {
             for impure in IMPURE.iter().filter(|impure| line.contains(**impure)) {
-                found.push(format!("src/{}:{number}: {impure}", source.path.display()));
+                found.push(format!("{}:{number}: {impure}", source.path.display()));
             }
         }
     }
@@ -329,17 +433,18 @@ fn the_tests_of_known_failures_exist() {
 #[test]
 fn the_keys_without_effect_are_those_that_no_code_reads() {
     // These validate, describe or send settings, which is no effect.
-    const NOT_READERS: [&str; 10] = [
-        "tools",
-        "config/keys.rs",
-        "config/checks.rs",
-        "config/ignored.rs",
-        "controller/setting_rules.rs",
-        "handlers/configs",
-        "node/unsupported.rs",
-        "zookeeper/metadata/settings.rs",
-        "command_line",
-        "protocol",
+    const NOT_READERS: [&str; 11] = [
+        "crates/tools",
+        "crates/formats",
+        "crates/config/src/keys.rs",
+        "crates/config/src/checks.rs",
+        "crates/config/src/ignored.rs",
+        "crates/metadata/src/controller/setting_rules.rs",
+        "crates/handlers/src/configs",
+        "crates/node/src/unsupported.rs",
+        "crates/zookeeper/src/metadata/settings.rs",
+        "src/command_line",
+        "crates/protocol",
     ];
     // The first only keeps a node from starting; the last is copied to a field that nothing uses.
     const READ_IN_VAIN: [&str; 2] = ["principal.builder.class", "preallocate"];

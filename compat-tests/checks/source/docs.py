@@ -1,4 +1,4 @@
-"""Finds dead relative links and anchors in Markdown files, and source paths in them that do not exist."""
+"""Finds dead relative links and anchors in Markdown files, and source paths in them that do not exist as written."""
 
 import fnmatch
 import re
@@ -13,22 +13,30 @@ CODE = re.compile(r"```.*?```|`[^`]+`", re.DOTALL)
 RELATIVE_PATH = re.compile(r"\.?\w[\w./*-]*")
 # Its paths are those of a user's folder.
 OTHER_PATHS = PurePosixPath("docs/seed.md")
+# These only look like ours. They are in a user's project, or in the container image.
+FOREIGN_PATHS = {"kafka/", "src/test/resources/kafka", "config/kraft/server.properties"}
 BUILD_DIRECTORIES = {"target", ".work"}
 
 
-def missing_paths(text, files):
+def missing_paths(page: PurePosixPath, text: str, files: list[PurePosixPath]) -> list[str]:
     """The source paths in code spans and blocks that match no file or directory.
 
-    Pages leave out leading directories, so paths match from the right. A word is a source path if it ends like one, or begins with a
-    directory of the repository. That leaves out names of images, such as apache/kafka."""
+    A path must exist as written, from the top of the repository or from the page's directory. A word is a source path if it ends like one, or
+    begins with a directory of the repository. That leaves out names of images, such as apache/kafka. A file name without a directory may be
+    anywhere, because pages also name kinds of files, such as `mod.rs`."""
     directories = {parent for file in files for parent in file.parents}
     prefixes = tuple(f"{directory.name}/" for directory in directories if 1 <= len(directory.parts) <= 2)
-    known = [f"/{path}" for path in directories.union(files)]
-    # A crate of one layer, such as crates/network/, has that layer's files in its src/.
-    known += [path.replace("/src/", "/") for path in known if path.startswith("/crates/")]
+    known = [str(path) for path in directories.union(files)]
+    names = [file.name for file in files]
+
+    def exists(path: str) -> bool:
+        if "/" not in path:
+            return bool(fnmatch.filter(names, path))
+        return any(fnmatch.filter(known, str(start / path)) for start in (PurePosixPath(), page.parent))
+
     words = {word for code in CODE.findall(text) for word in code.strip("`").split() if RELATIVE_PATH.fullmatch(word)}
-    paths = (word for word in words if word.endswith(SOURCE_SUFFIXES) or word.startswith(prefixes))
-    return sorted(path for path in paths if BUILD_DIRECTORIES.isdisjoint(path.split("/")) and not fnmatch.filter(known, "*/" + path.rstrip("/")))
+    paths = (word for word in words - FOREIGN_PATHS if word.endswith(SOURCE_SUFFIXES) or word.startswith(prefixes))
+    return sorted(path for path in paths if BUILD_DIRECTORIES.isdisjoint(path.split("/")) and not exists(path))
 
 
 def links_and_anchors_exist(pages, _files):
@@ -37,7 +45,7 @@ def links_and_anchors_exist(pages, _files):
 
 
 def source_paths_exist(pages, files):
-    missing = [f"{page}: {path}" for page in pages if page != OTHER_PATHS for path in missing_paths((software.REPOSITORY / page).read_text(), files)]
+    missing = [f"{page}: {path}" for page in pages if page != OTHER_PATHS for path in missing_paths(page, (software.REPOSITORY / page).read_text(), files)]
     if missing:
         raise RuntimeError("\n".join(["not in the repository:", *missing]))
 

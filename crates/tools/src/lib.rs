@@ -39,7 +39,7 @@ use clap::{Args, Command, Parser};
 use ottla_client::{Client, ClientError};
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::client::Security;
-use ottla_types::{JavaTrim as _, KAFKA_VERSION};
+use ottla_types::JavaTrim as _;
 
 use self::client_config::ClientConfig;
 use self::console::{Console, Spelling};

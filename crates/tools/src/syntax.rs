@@ -10,11 +10,12 @@ use std::io::{self, IsTerminal as _, Write};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use ottla_types::KAFKA_VERSION;
 
 use crate::client_config::unless_secret;
 use crate::console::Escaping;
 use crate::progress::Messages;
-use crate::{Console, Failure, KAFKA_VERSION, Spelling, Tool, spelling};
+use crate::{Console, Failure, Spelling, Tool, spelling};
 
 /// What the help of an option begins with if it is only there for Kafka's scripts.
 const WITHOUT_EFFECT: &str = "Accepted, without effect";

@@ -7,9 +7,9 @@ use ottla_client::{Client, ClientError, transactions};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
-use ottla_types::{SortedMap, SortedSet, TopicPartition};
+use ottla_types::{KAFKA_VERSION, SortedMap, SortedSet, TopicPartition};
 
-use crate::{Connect, Console, Failure, Given, KAFKA_VERSION, Syntax, Tool, table};
+use crate::{Connect, Console, Failure, Given, Syntax, Tool, table};
 
 /// Shows transactions and their producers, and finds and aborts those that hang.
 #[derive(Debug, Parser)]
