@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 use tokio::runtime::{Builder, Runtime};
 
 use super::client::{APICURIO_ARTIFACTS, RawResponse};
-use super::login::{Login, basic};
+use super::login::{Login, basic_auth_header};
 use super::retries::{Attempt, Retries, retry_after};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -96,7 +96,7 @@ impl Server {
             authority: authority.to_owned(),
             base: url.path().trim_end_matches('/').to_owned(),
             authorization: (!user.is_empty())
-                .then(|| basic(&percent_decode_str(user).decode_utf8_lossy())),
+                .then(|| basic_auth_header(&percent_decode_str(user).decode_utf8_lossy())),
         })
     }
 
@@ -297,7 +297,7 @@ mod tests {
         let url = "https://a:b%40c@[::1]/contexts/.x/";
         let server = Server::parse(url).unwrap();
         assert_eq!(server.url("/config"), "https://[::1]/contexts/.x/config");
-        assert_eq!(server.authorization, Some(basic("a:b@c")));
+        assert_eq!(server.authorization, Some(basic_auth_header("a:b@c")));
         for url in ["", "host:8081", "ftp://host", "http://:1", "http://host:99999", "http://h/?a"]
         {
             assert!(Server::parse(url).is_none(), "{url}");

@@ -1,7 +1,7 @@
 //! Translates librdkafka's settings into Java's.
 //!
-//! A file can be shared by clients of both kinds. Then Java's key wins, and the other gets the warning of
-//! any setting that is not read.
+//! Clients of both kinds can share a file. If it has a setting in both spellings, Java's key wins and
+//! librdkafka's key is treated like any other unused setting.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,13 @@ use ottla_types::{JavaTrim as _, SortedMap};
 
 type Settings = BTreeMap<String, String>;
 
+/// The key of the Java setting that holds the SASL credentials.
 pub const JAAS: &str = "sasl.jaas.config";
 const REGISTRY_PREFIX: &str = "schema.registry.";
 const CA_FILE: &str = "ssl.ca.location";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
-/// librdkafka's key, and Java's.
+/// Each row has a key of librdkafka and the Java key with the same meaning.
 const KEYS: [(&str, &str); 17] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
@@ -37,8 +38,9 @@ const KEYS: [(&str, &str); 17] = [
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
 ];
 
-/// Each row has the ways to give one store. If one of them is given, none is translated.
-const STORES: [&[&str]; 2] = [
+/// Each row lists the Java keys for one store: first the trust store, then the key store. If the
+/// settings have any key of a row, librdkafka's keys for that store are not translated.
+const STORE_KEYS: [&[&str]; 2] = [
     &["ssl.truststore.location", TRUSTED],
     &[
         "ssl.keystore.location",
@@ -48,7 +50,7 @@ const STORES: [&[&str]; 2] = [
     ],
 ];
 
-/// A key of librdkafka, one of its values, and Java's value.
+/// Each row has a key, a value that only librdkafka knows, and the Java value with the same meaning.
 const VALUES: [(&str, &str, &str); 7] = [
     ("auto.offset.reset", "smallest", "earliest"),
     ("auto.offset.reset", "beginning", "earliest"),
@@ -60,14 +62,17 @@ const VALUES: [(&str, &str, &str); 7] = [
     (CA_FILE, "probe", ""),
 ];
 
-/// The value for one of Java's keys.
+/// A `Translated` is the value that librdkafka's settings give to one Java key.
 pub struct Translated {
+    /// The value is in the form that Java's clients expect.
     pub value: String,
-    /// The keys that it was made from.
+    /// These keys of librdkafka count as used when the value is read.
     pub sources: Vec<String>,
 }
 
-/// Rewrites values in place, and returns what stands in for the keys of Java that are missing.
+/// Returns the values that librdkafka's keys give to the Java keys that `settings` lacks.
+///
+/// Values that only librdkafka knows, such as `auto.offset.reset=smallest`, are rewritten in place.
 pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
     let mut all = SortedMap::new();
     // `add-controller` takes the file of a node, where `message.max.bytes` has another meaning.
@@ -76,38 +81,41 @@ pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
     }
     for prefix in ["", REGISTRY_PREFIX] {
         let named = |key: &str| format!("{prefix}{key}");
-        for (key, theirs, javas) in VALUES {
-            if let Some(value) = settings.get_mut(&named(key)).filter(|it| it.java_trim() == theirs)
+        for (key, librdkafka_value, java_value) in VALUES {
+            if let Some(value) =
+                settings.get_mut(&named(key)).filter(|it| it.java_trim() == librdkafka_value)
             {
-                javas.clone_into(value);
+                java_value.clone_into(value);
             }
         }
-        for (theirs, javas) in KEYS {
-            let Some(value) =
-                settings.get(&named(theirs)).filter(|it| is_usable(javas, it.java_trim()))
+        for (librdkafka_key, java_key) in KEYS {
+            let Some(value) = settings
+                .get(&named(librdkafka_key))
+                .filter(|it| is_safe_to_use(java_key, it.java_trim()))
             else {
                 continue;
             };
-            let mut rivals =
-                STORES.iter().filter(|it| it.contains(&javas)).flat_map(|it| it.iter());
-            if rivals.any(|key| settings.contains_key(&named(key))) {
+            let mut keys_of_same_store =
+                STORE_KEYS.iter().filter(|it| it.contains(&java_key)).flat_map(|it| it.iter());
+            if keys_of_same_store.any(|key| settings.contains_key(&named(key))) {
                 continue;
             }
-            let (key, value) = match (theirs == CA_FILE).then(|| certificates_in(value)).flatten() {
-                Some(certificates) => (TRUSTED, certificates),
-                None => (javas, value.clone()),
-            };
-            all.insert(named(key), Translated { value, sources: vec![named(theirs)] });
+            let (key, value) =
+                match (librdkafka_key == CA_FILE).then(|| certificates_in(value)).flatten() {
+                    Some(certificates) => (TRUSTED, certificates),
+                    None => (java_key, value.clone()),
+                };
+            all.insert(named(key), Translated { value, sources: vec![named(librdkafka_key)] });
         }
     }
-    all.extend(login(settings).map(|entry| (JAAS.to_owned(), entry)));
+    all.extend(jaas_config(settings).map(|entry| (JAAS.to_owned(), entry)));
     all.retain(|key, _| !settings.contains_key(key));
     all
 }
 
-/// An application's tuning must not fail or lose a record that the defaults deliver, so its limits on
-/// retries are not among the [`KEYS`] either.
-fn is_usable(key: &str, value: &str) -> bool {
+/// Returns false for a value that could make a command fail or lose a record which the defaults
+/// would deliver. For the same reason, [`KEYS`] leaves out librdkafka's limits on retries.
+fn is_safe_to_use(key: &str, value: &str) -> bool {
     let is_at_least = |min| value.parse::<i32>().is_ok_and(|it| it >= min);
     match key {
         "acks" => matches!(value, "all" | "-1"),
@@ -120,19 +128,20 @@ fn is_usable(key: &str, value: &str) -> bool {
     }
 }
 
-/// `None` unless the path is a directory. As in OpenSSL, only files count that are named by a hash.
+/// Returns the certificates in a directory as PEM text, or `None` if the path is not a directory.
+/// Like OpenSSL, it reads only the files that are named after a hash, such as `5ed36f99.0`.
 fn certificates_in(directory: &str) -> Option<String> {
     let paths = std::fs::read_dir(directory.java_trim()).ok()?.flatten().map(|it| it.path());
     let is_number = |text: &str| text.parse::<u32>().is_ok();
     let hashed =
         paths.filter(|it| it.extension().and_then(|it| it.to_str()).is_some_and(is_number));
     let texts = Vec::from_iter(hashed.filter_map(|it| std::fs::read_to_string(it).ok()));
-    // No text would stand for the system's CAs.
+    // An empty value would make the client trust the system's CAs.
     Some(texts.join("\n")).filter(|it| !it.java_trim().is_empty())
 }
 
-/// The entry of `sasl.jaas.config`.
-fn login(settings: &Settings) -> Option<Translated> {
+/// Builds the value of `sasl.jaas.config` from librdkafka's SASL settings.
+fn jaas_config(settings: &Settings) -> Option<Translated> {
     let mut sources = Vec::new();
     let mut read = |key: &str| {
         sources.push(key.to_owned());
@@ -154,7 +163,7 @@ fn login(settings: &Settings) -> Option<Translated> {
     } else {
         options.push(("username".to_owned(), read("sasl.username")?));
         options.push(("password".to_owned(), read("sasl.password")?));
-        // It gives its user to SCRAM, too.
+        // SCRAM also takes its credentials from this module.
         "plain.PlainLoginModule"
     };
     let options = options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
@@ -165,21 +174,23 @@ fn login(settings: &Settings) -> Option<Translated> {
     })
 }
 
+/// Returns true if the settings ask for librdkafka's way to fetch OAuth tokens from an issuer.
 pub fn uses_oidc(settings: &Settings) -> bool {
     settings
         .get("sasl.oauthbearer.method")
         .is_some_and(|it| it.java_trim().eq_ignore_ascii_case("oidc"))
 }
 
-/// Makes a file fit for Java's parser. librdkafka's files have no escapes, so a backslash in one of its
-/// passwords or paths stands for itself.
+/// Doubles the backslashes in the values of librdkafka's keys, so that Java's parser keeps them.
+/// librdkafka's files have no escapes, so a backslash in a password or a path is a literal one.
 pub fn escape_backslashes(text: &str) -> String {
     let escaped = text.split_inclusive(['\n', '\r']).map(|line| {
         let key = line.split_once('=').map_or("", |(key, _)| key.trim());
         let key = key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key);
         // A certificate fits into one line only with `\n`.
         let is_literal = ["sasl.username", "sasl.password", "https.ca.location"].contains(&key)
-            || (KEYS.iter().any(|(theirs, _)| *theirs == key) && !key.ends_with(".pem"));
+            || (KEYS.iter().any(|(librdkafka_key, _)| *librdkafka_key == key)
+                && !key.ends_with(".pem"));
         if is_literal { line.replace('\\', r"\\") } else { line.to_owned() }
     });
     escaped.collect()

@@ -1,7 +1,8 @@
-//! The IAM login of Amazon MSK: OAUTHBEARER, with a presigned URL (Signature Version 4) as the token.
+//! Authenticates to Amazon MSK with IAM. The mechanism is OAUTHBEARER, and the token is a presigned
+//! URL (Signature Version 4).
 //!
-//! Credentials come only from variables. Profiles, roles and instance metadata would need AWS's SDK, and
-//! its command line turns each of them into these variables.
+//! Credentials come only from environment variables. Profiles, roles and instance metadata would need
+//! the AWS SDK, and the AWS CLI can export each of them as these variables.
 
 use std::sync::Arc;
 
@@ -15,11 +16,13 @@ use super::ClientConfig;
 use super::librdkafka::JAAS;
 use crate::Failure;
 
-const PACKAGE: &str = "software.amazon.msk.auth.iam.";
+const IAM_JAVA_PACKAGE: &str = "software.amazon.msk.auth.iam.";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-const EXPORT: &str = r#"eval "$(aws configure export-credentials --format env)""#;
+const PERCENT_ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const EXPORT_COMMAND: &str = r#"eval "$(aws configure export-credentials --format env)""#;
 
+/// A `Signer` signs tokens with one set of AWS credentials, for one region.
 struct Signer {
     key_id: String,
     secret: String,
@@ -27,18 +30,23 @@ struct Signer {
     region: String,
 }
 
-/// `None` unless the settings ask for IAM. A port for IAM serves both of its mechanisms.
+/// Returns the IAM login if the settings ask for IAM, and `None` otherwise.
+///
+/// MSK accepts both AWS_MSK_IAM and OAUTHBEARER on its IAM port, so OAUTHBEARER serves for both.
 pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>, Failure> {
     let handlers = ["sasl.login.callback.handler.class", "sasl.client.callback.handler.class"];
     // Some frameworks have the classes below a package of their own.
-    let has_handler =
-        handlers.map(|key| config.text(key)).iter().flatten().any(|it| it.contains(PACKAGE));
+    let has_handler = handlers
+        .map(|key| config.text(key))
+        .iter()
+        .flatten()
+        .any(|it| it.contains(IAM_JAVA_PACKAGE));
     match config.text("sasl.mechanism") {
         Some("AWS_MSK_IAM") => {}
         Some("OAUTHBEARER") if has_handler => {}
         _ => return Ok(None),
     }
-    refuse_options(config)?;
+    refuse_jaas_options(config)?;
     let variable = |name: &str| {
         config
             .env
@@ -50,7 +58,7 @@ pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>
         variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
     else {
         return Err(Failure::Told(format!(
-            "The IAM login needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To set them from a profile: {EXPORT}"
+            "The IAM login needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To set them from a profile: {EXPORT_COMMAND}"
         )));
     };
     let region = (region_of(servers).map(str::to_owned))
@@ -63,32 +71,34 @@ pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>
         })?;
     let signer = Signer { key_id, secret, session_token: variable("AWS_SESSION_TOKEN"), region };
     let agent = concat!("ottla/", env!("CARGO_PKG_VERSION"));
-    let token = move |now_ms| URL_SAFE_NO_PAD.encode(signer.url(now_ms, agent));
+    let token = move |now_ms| URL_SAFE_NO_PAD.encode(signer.presigned_url(now_ms, agent));
     Ok(Some(ClientLogin::with_own_tokens(Arc::new(token))))
 }
 
-/// Most options choose a profile or a role, and the variables could be those of another identity.
-fn refuse_options(config: &ClientConfig) -> Result<(), Failure> {
+/// Returns an error if the JAAS entry has any option. Most options choose a profile or a role, and
+/// ignoring them could authenticate the user as another identity.
+fn refuse_jaas_options(config: &ClientConfig) -> Result<(), Failure> {
     let entries = config.text(JAAS).map(jaas::parse_entries).transpose();
     let entries = entries.map_err(|error| Failure::Told(format!("{JAAS}: {error}")))?;
     match entries.iter().flatten().find_map(|entry| entry.options.keys().next()) {
         None => Ok(()),
         Some(option) => Err(Failure::Told(format!(
             "The IAM login takes its credentials only from the AWS_ variables. Remove the option {option:?} \
-             from {JAAS}, and set them for that profile or role: {EXPORT}"
+             from {JAAS}, and set them for that profile or role: {EXPORT_COMMAND}"
         ))),
     }
 }
 
-/// As in `b-1.name.id.c2.kafka.eu-west-1.amazonaws.com`.
+/// Finds the region in a broker's name, such as `b-1.name.id.c2.kafka.eu-west-1.amazonaws.com`.
 fn region_of(servers: &str) -> Option<&str> {
     let (rest, region) = servers.split_once(".amazonaws.com")?.0.rsplit_once('.')?;
     rest.rsplit('.').next()?.starts_with("kafka").then_some(region)
 }
 
 impl Signer {
-    fn url(&self, now_ms: i64, user_agent: &str) -> String {
-        let escaped = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+    /// Returns the URL that proves the right to connect, which is valid for 15 minutes.
+    fn presigned_url(&self, now_ms: i64, user_agent: &str) -> String {
+        let escaped = |text: &str| utf8_percent_encode(text, PERCENT_ENCODED).to_string();
         let now = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default();
         let time = now.strftime("%Y%m%dT%H%M%SZ");
         let scope =
@@ -104,7 +114,7 @@ impl Signer {
         let session = String::from_iter(session);
         let headers = "&X-Amz-SignedHeaders=host";
 
-        // What is signed has its parameters in alphabetical order.
+        // The request that is signed must list its parameters in alphabetical order.
         let request =
             format!("GET\n/\n{query}{session}{headers}\nhost:{host}\n\nhost\n{}", sha256(""));
         let signed = format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&request));
@@ -150,7 +160,9 @@ mod tests {
             let signer =
                 Signer { key_id: "KEYID".into(), secret: "se/cret+".into(), session_token, region };
             assert!(
-                signer.url(1_769_860_800_000, "a").ends_with(&format!("={signature}&User-Agent=a"))
+                signer
+                    .presigned_url(1_769_860_800_000, "a")
+                    .ends_with(&format!("={signature}&User-Agent=a"))
             );
         }
         assert_eq!(region_of("a.eu-west-1.elb.amazonaws.com:9098"), None);

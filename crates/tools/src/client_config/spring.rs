@@ -1,11 +1,11 @@
-//! Says what to write in place of Spring's keys. `[P]`
+//! Tells the user which Kafka setting to write in place of one of Spring's keys. `[P]`
 //!
-//! They are not translated: their values depend on profiles, placeholders and the class path.
+//! Spring's keys are not translated, because their values depend on profiles, placeholders and the class path.
 
 const PREFIXES: [&str; 2] = ["spring.kafka.", "spring.cloud.stream.kafka.binder."];
 const CLIENTS: [&str; 4] = ["producer.", "consumer.", "admin.", "streams."];
 
-/// A sentence for the warning about a key without an effect.
+/// Returns a sentence to add to the warning about an unused key, if the key is one of Spring's.
 pub fn advice(key: &str) -> Option<String> {
     if key == "spring" {
         return Some(

@@ -1,22 +1,27 @@
-//! The login at a registry, from the settings of Confluent's serializers. Errors quote no values.
+//! Reads the credentials for a schema registry from the settings of Confluent's serializers.
+//!
+//! Error messages never quote a value, because it could be a secret.
 
 use ottla_config::java_options;
-use ottla_formats::schemas::login::{BEARER_HEADERS, Login, basic};
+use ottla_formats::schemas::login::{BEARER_HEADERS, Login, basic_auth_header};
 use ottla_security::sasl::{ClientLogin, Mechanism};
 
 use crate::Failure;
 use crate::client_config::ClientConfig;
 
-/// Settings of TLS need it, since those without it are for Kafka. Others can have it.
+/// This prefix is required on a registry's TLS settings, because `ssl.*` alone applies to the
+/// brokers. It is optional on the registry's other settings.
 pub(super) const PREFIX: &str = "schema.registry.";
-const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
-const ISSUER_URL: &str = "bearer.auth.issuer.endpoint.url";
+const BEARER_SOURCE_KEY: &str = "bearer.auth.credentials.source";
+const ISSUER_URL_KEY: &str = "bearer.auth.issuer.endpoint.url";
 
+/// Returns the value of a registry setting, with or without [`PREFIX`], unless it is empty.
 pub(super) fn setting<'c>(config: &'c ClientConfig, key: &str) -> Option<&'c str> {
     let value = config.text(&format!("{PREFIX}{key}")).or_else(|| config.text(key));
     value.filter(|value| !value.is_empty())
 }
 
+/// Returns the credentials that the `basic.auth.*` and `bearer.auth.*` settings describe.
 pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
     if !matches!(setting(config, "basic.auth.credentials.source"), None | Some("USER_INFO" | "URL"))
     {
@@ -24,13 +29,13 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
     }
     let mut login = Login::default();
     let mut token = None;
-    match setting(config, BEARER_SOURCE) {
+    match setting(config, BEARER_SOURCE_KEY) {
         None | Some("STATIC_TOKEN") => token = setting(config, "bearer.auth.token"),
-        Some("OAUTHBEARER") => login.oauth = Some(client_credentials(config)?),
-        Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited(config)?),
+        Some("OAUTHBEARER") => login.oauth = Some(client_credentials_login(config)?),
+        Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited_oauth_login(config)?),
         Some(_) => {
             return Err(Failure::Told(format!(
-                "{BEARER_SOURCE} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."
+                "{BEARER_SOURCE_KEY} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."
             )));
         }
     }
@@ -38,10 +43,10 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
     let authorization = match setting(config, "basic.auth.user.info") {
         None => token.map(|token| format!("Bearer {token}")),
         Some(_) if is_bearer => {
-            let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE };
+            let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE_KEY };
             return Err(Failure::Told(format!("Set basic.auth.user.info or {other}, not both.")));
         }
-        Some(user) if user.contains(':') => Some(basic(user)),
+        Some(user) if user.contains(':') => Some(basic_auth_header(user)),
         Some(_) => return Err(Failure::told("basic.auth.user.info must be USER:PASSWORD.")),
     };
     login.headers.extend(authorization.map(|value| ("authorization", value)));
@@ -53,7 +58,8 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
     Ok(login)
 }
 
-fn inherited(config: &ClientConfig) -> Result<ClientLogin, Failure> {
+/// Returns the OAuth login for the brokers, whose tokens the registry accepts too.
+fn inherited_oauth_login(config: &ClientConfig) -> Result<ClientLogin, Failure> {
     let (_, security) = config.security()?;
     let login = security.login.filter(|login| login.mechanism() == Mechanism::OAuthBearer);
     login.ok_or_else(|| {
@@ -61,21 +67,22 @@ fn inherited(config: &ClientConfig) -> Result<ClientLogin, Failure> {
     })
 }
 
-/// Kafka's login with the same grant, which fetches and renews the tokens.
-fn client_credentials(config: &ClientConfig) -> Result<ClientLogin, Failure> {
+/// Returns a login that fetches and renews tokens with OAuth's client credentials grant. Kafka's
+/// OAUTHBEARER login does exactly that, so this passes the registry's settings under Kafka's names.
+fn client_credentials_login(config: &ClientConfig) -> Result<ClientLogin, Failure> {
     let required = |key: &str| {
         setting(config, key)
-            .ok_or_else(|| Failure::Told(format!("{BEARER_SOURCE}=OAUTHBEARER needs {key}.")))
+            .ok_or_else(|| Failure::Told(format!("{BEARER_SOURCE_KEY}=OAUTHBEARER needs {key}.")))
     };
-    let url = required(ISSUER_URL)?;
+    let url = required(ISSUER_URL_KEY)?;
     let (id, secret) = (required("bearer.auth.client.id")?, required("bearer.auth.client.secret")?);
     let entry = jaas_entry(config);
-    const KAFKA_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+    const KAFKA_URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
     let settings = |key: &str| {
         Some(String::from(match key {
             "sasl.mechanism" => "OAUTHBEARER",
             "sasl.jaas.config" => entry.as_str(),
-            KAFKA_URL => url,
+            KAFKA_URL_KEY => url,
             "sasl.oauthbearer.client.credentials.client.id" => id,
             "sasl.oauthbearer.client.credentials.client.secret" => secret,
             "sasl.oauthbearer.scope" => setting(config, "bearer.auth.scope")?,
@@ -88,10 +95,11 @@ fn client_credentials(config: &ClientConfig) -> Result<ClientLogin, Failure> {
         java_options::property(&config.env, name).or_else(|| is_list.then(|| url.to_owned()))
     };
     ClientLogin::for_client(&settings, &java)
-        .map_err(|error| Failure::Told(error.to_string().replace(KAFKA_URL, ISSUER_URL)))
+        .map_err(|error| Failure::Told(error.to_string().replace(KAFKA_URL_KEY, ISSUER_URL_KEY)))
 }
 
-/// The registry's trust store also serves the issuer. Kafka's login reads it from JAAS options.
+/// Builds a JAAS entry with the registry's trust store, which is also used to verify the token
+/// issuer. Kafka's login reads the issuer's trust store only from JAAS options.
 fn jaas_entry(config: &ClientConfig) -> String {
     let mut entry =
         "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required".to_owned();
