@@ -16,6 +16,9 @@ pub(crate) const TEMPORARY: &str = "--temporary";
 /// is no setting, so that a copy of their files cannot turn off the syncs of data that stays.
 pub const TEMPORARY_CLUSTER: &str = "OTTLA_INTERNAL_TEMPORARY_CLUSTER";
 
+/// By default, the schema registry listens on this port of all addresses.
+const REGISTRY_ADDRESS: &str = ":8081";
+
 /// Shorthands for settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Flags<'a> {
@@ -89,7 +92,6 @@ impl Flags<'_> {
             enable(settings, keys::OTTLA_SEED_RELOAD_ENABLE.name, "--reseed");
         }
         self.set_values(settings)?;
-        self.add_registry(settings);
         let log_dirs = keys::LOG_DIRS.name;
         let is_overridden = settings.get(log_dirs).is_some_and(|it| it.origin == OVERRIDE);
         let (flag, directory) = match (self.data_dir, self.temporary_dir) {
@@ -131,8 +133,9 @@ impl Flags<'_> {
         Ok(())
     }
 
-    /// An empty listener turns off the registry that a seed implies.
-    fn add_registry(self, settings: &mut GivenSettings) {
+    /// Gives the schema registry its default listener if `--schema-registry` or a seed asks for a
+    /// registry, and returns true if it did. An empty listener turns off the registry of a seed.
+    pub(crate) fn add_registry(self, settings: &mut GivenSettings) -> bool {
         let key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
         let given = settings.get(key);
         let origin = match settings.get(keys::OTTLA_SEED_DIR.name) {
@@ -142,10 +145,11 @@ impl Flags<'_> {
             Some(seed) if given.is_none() && crate::seed::has_schemas(seed.text.trim()) => {
                 seed.origin.clone()
             }
-            _ => return,
+            _ => return false,
         };
-        let text = if self.port == Some(0) { "127.0.0.1:0" } else { ":8081" }.into();
+        let text = if self.port == Some(0) { "127.0.0.1:0" } else { REGISTRY_ADDRESS }.into();
         settings.insert(key.into(), Given { text, origin });
+        true
     }
 
     /// The flags that stand for one setting each.
@@ -186,21 +190,43 @@ impl Flags<'_> {
     }
 }
 
+/// Moves the registry's default listener to loopback if all of the broker's listeners are there. A
+/// user who accepts only local Kafka clients does not expect other computers to reach the schemas.
+pub(crate) fn keep_registry_local(settings: &mut GivenSettings) {
+    let is_local = |listener: &str| {
+        listener.split_once("://").is_some_and(|(_, address)| is_loopback(address))
+    };
+    let listeners =
+        Vec::from_iter(entries(settings.get(LISTENERS).map_or("", |given| &given.text)));
+    if !listeners.is_empty()
+        && listeners.into_iter().all(is_local)
+        && let Some(registry) = settings.get_mut(keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name)
+        && registry.text == REGISTRY_ADDRESS
+    {
+        // A listener on `localhost` binds both 127.0.0.1 and ::1.
+        registry.text = format!("localhost{REGISTRY_ADDRESS}");
+    }
+}
+
+/// Returns true if the host in `HOST:PORT` is a loopback address.
+fn is_loopback(address: &str) -> bool {
+    parse_address(address).is_some_and(|(host, _)| {
+        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    })
+}
+
 /// True if changes in the web UI give nobody more than the port for clients does: only this host
 /// reaches the page, no proxy or other registry is named, and each client may do everything.
 #[doc(hidden)]
 pub fn may_write_unasked<'s>(setting: impl Fn(&str) -> Option<&'s String>) -> bool {
     let text = |name| setting(name).map_or("", |it| it.trim());
-    let is_loopback =
-        parse_address(text(keys::OTTLA_HTTP_LISTENER.name)).is_some_and(|(host, _)| {
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
-        });
     let others = [
         keys::AUTHORIZER_CLASS_NAME.name,
         keys::OTTLA_HTTP_ALLOWED_HOSTS.name,
         keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL.name,
     ];
-    is_loopback && others.into_iter().all(|name| text(name).is_empty())
+    is_loopback(text(keys::OTTLA_HTTP_LISTENER.name))
+        && others.into_iter().all(|name| text(name).is_empty())
 }
 
 /// A path as the value of `log.dirs`. That is a list whose entries are trimmed, so with some paths the
@@ -280,6 +306,26 @@ mod tests {
         assert!(is_temporary(&[("log.dirs", "/t/node-1")]));
         assert!(!is_temporary(&[("log.dirs", "/t/node-1,/t/../data")]));
         assert!(!is_temporary(&[("log.dirs", "/t/node-1"), ("metadata.log.dir", "/data")]));
+    }
+
+    #[test]
+    fn the_registry_is_on_loopback_if_all_listeners_are() {
+        let registry = |env: Pairs<'_>, overrides: Pairs<'_>| {
+            let flags = Flags { schema_registry: true, skips_lookup: true, ..Flags::default() };
+            load(flags, env, overrides).unwrap().get(keys::OTTLA_SCHEMA_REGISTRY_LISTENER).unwrap()
+        };
+        let local = ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093");
+        for (listeners, expected) in [
+            (local.1, "localhost:8081"),
+            ("PLAINTEXT://localhost:9092, CONTROLLER://[::1]:9093", "localhost:8081"),
+            ("PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093", ":8081"),
+            ("PLAINTEXT://127.0.0.1:9092,CONTROLLER://10.0.0.1:9093", ":8081"),
+        ] {
+            assert_eq!(registry(&[], &[("listeners", listeners)]), expected, "{listeners}");
+        }
+        assert_eq!(registry(&[], &[]), ":8081");
+        assert_eq!(registry(&[], &[local, ("ottla.schema.registry.listener", ":8081")]), ":8081");
+        assert_eq!(registry(&[("OTTLA_IMAGE", "true")], &[local]), ":8081");
     }
 
     #[test]

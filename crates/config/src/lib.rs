@@ -178,6 +178,7 @@ impl Config {
         let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
         let mut gathered = sources::gather(sources)?;
         flags.apply(&mut gathered)?;
+        let has_default_registry = flags.add_registry(&mut gathered.settings);
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         kafka3::translate_defaults(&mut gathered.settings);
         images::add_dev_switch(&mut gathered, variables);
@@ -191,6 +192,10 @@ impl Config {
             flags.add_web_ui(&mut gathered.settings);
         } else {
             zookeeper::complete_file(&mut gathered.settings);
+        }
+        // Docker cannot publish a port that is bound to the container's loopback.
+        if has_default_registry && container.is_none() {
+            flags::keep_registry_local(&mut gathered.settings);
         }
         tiering::complete(&mut gathered.settings);
         let mut config = Self {
@@ -221,18 +226,7 @@ impl Config {
                 return Err(ConfigError::Missing(key.name));
             }
         }
-        let advertised = config.get(keys::ADVERTISED_LISTENERS).unwrap_or_default();
-        let host_name = LazyCell::new(|| {
-            let name = match &config.container {
-                Some(container) => container.host_name.clone(),
-                None if has_file || advertised.iter().any(|one| one.contains("://:")) => {
-                    host_name()
-                }
-                None => return "localhost".to_owned(),
-            };
-            let is_usable = flags.skips_lookup || resolver::resolve(&name, 0).is_ok();
-            if is_usable { name } else { "localhost".to_owned() }
-        });
+        let host_name = LazyCell::new(|| config.default_host_name(flags));
         let node = NodeConfig::read_lazily(&config, &|| String::clone(&host_name))?;
         config.node = node;
         if config.container.is_some() {
@@ -245,6 +239,20 @@ impl Config {
         config.warnings.extend(ignored::warnings(&config));
         config.warnings.extend(warnings);
         Ok(config)
+    }
+
+    /// Returns the host name that the node advertises for a listener without a host.
+    fn default_host_name(&self, flags: Flags<'_>) -> String {
+        let advertised = self.get(keys::ADVERTISED_LISTENERS).unwrap_or_default();
+        let name = match &self.container {
+            Some(container) => container.host_name.clone(),
+            None if !self.without_file || advertised.iter().any(|one| one.contains("://:")) => {
+                host_name()
+            }
+            None => return "localhost".to_owned(),
+        };
+        let is_usable = flags.skips_lookup || resolver::resolve(&name, 0).is_ok();
+        if is_usable { name } else { "localhost".to_owned() }
     }
 
     /// A configuration from these settings only, without file and environment variables. Use it for
