@@ -129,6 +129,16 @@ def the_tools_find_a_ready_broker_and_the_output_is_the_commands(binary: Path) -
         same(user.run(script, *flags, text="book\n"), ("book\n", "own\n"))
 
 
+def the_tools_do_not_inherit_the_settings_for_another_cluster(binary: Path) -> None:
+    with new_user(binary) as user:
+        file = user.home / "team.properties"
+        file.write_text("security.protocol=SASL_SSL\nsasl.mechanisms=PLAIN\nsasl.username=team\nsasl.password=secret\n")
+        user.variables.update(OTTLA_COMMAND_CONFIG=str(file), OTTLA_SCHEMA_REGISTRY="the team's registry")
+        same(user.run(f"{ROUND_TRIP}; echo ${{OTTLA_COMMAND_CONFIG-unset}} ${{OTTLA_SCHEMA_REGISTRY-unset}}"), ("book\nunset unset\n", ""))
+        # The file that --sasl-ssl writes has the credentials for the broker and for its registry.
+        same(user.run(f"ottla schemas list --json && {ROUND_TRIP}", "--sasl-ssl=app:secret", "--schema-registry")[0], "[]\nbook\n")
+
+
 def only_options_configure_the_broker(binary: Path) -> None:
     with new_user(binary) as user:
         user.variables.update(KAFKA_NUM_PARTITIONS="many")
@@ -438,6 +448,7 @@ def spring_boot_can_still_pass_them_by_itself(binary: Path) -> None:
 
 QUICK_STEPS = [
     the_tools_find_a_ready_broker_and_the_output_is_the_commands,
+    the_tools_do_not_inherit_the_settings_for_another_cluster,
     only_options_configure_the_broker,
     the_exit_code_is_the_commands_and_a_failure_has_the_report,
     a_broker_that_was_not_used_is_named,

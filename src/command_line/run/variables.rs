@@ -25,6 +25,10 @@ const REGISTRY: [&str; 3] = [
     "MP_MESSAGING_CONNECTOR_SMALLRYE_KAFKA_SCHEMA_REGISTRY_URL",
 ];
 
+/// The command must not inherit these, because they would lead Ottla's commands to another cluster.
+/// [`for_command`] sets them again if the temporary broker needs them.
+pub const NOT_INHERITED: [&str; 2] = ["OTTLA_COMMAND_CONFIG", "OTTLA_SCHEMA_REGISTRY"];
+
 const HTTP: &str = "OTTLA_FAULTS_URL";
 
 /// The variables that are added or replaced.
