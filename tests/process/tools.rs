@@ -48,7 +48,7 @@ impl Finished {
     }
 }
 
-fn ottla(line: &str) -> Command {
+pub fn ottla(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.args(line.split_whitespace());
     command.env_remove("OTTLA_BOOTSTRAP_SERVER").env_remove("OTTLA_COMMAND_CONFIG");
@@ -334,7 +334,7 @@ fn a_secured_cluster_needs_no_flags() {
     for (name, servers, password) in [
         ("good", &*address, "s3cret"),
         ("wrong", &address, "s3cret2"),
-        ("away", "no-port", "s3cret"),
+        ("away", "no:port", "s3cret"),
     ] {
         let text = format!(
             "bootstrap.servers={servers}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
@@ -362,8 +362,8 @@ fn a_secured_cluster_needs_no_flags() {
             run(ottla(&format!("{line} {flags}")).env("OTTLA_BOOTSTRAP_SERVER", servers), file)
         };
         assert_eq!(with("", &address, "away").ok(), "a\n");
-        with("--command-config good", "no-port", "wrong").ok();
-        with(&format!("--bootstrap-server {address}"), "no-port", "away").ok();
+        with("--command-config good", "no:port", "wrong").ok();
+        with(&format!("--bootstrap-server {address}"), "no:port", "away").ok();
         with("", &address, "wrong").fails(1, "failed authentication");
         with("", "", "good").fails(1, "OTTLA_BOOTSTRAP_SERVER is empty");
         with("", "a:s3cret@", "good").fails(1, "Invalid url");

@@ -42,6 +42,7 @@ use ottla_network::client::Security;
 use ottla_types::JavaTrim as _;
 
 use self::client_config::ClientConfig;
+use self::client_config::property::{Property, Source};
 use self::console::{Console, Spelling};
 use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
 pub use self::schemas::connection::registry_from_file;
@@ -210,12 +211,12 @@ struct Connect {
 }
 
 /// Settings of a client, from a file and from options.
-type Properties = Vec<(String, String)>;
+type Properties = Vec<Property>;
 
 fn read_properties(path: &Path) -> Result<Properties, Failure> {
     match path == Path::new(variables::UNNAMED_CONFIG) {
         true => variables::config(),
-        false => Ok(parse_properties(&text_file::read_text(path)?)),
+        false => Ok(parse_properties(&text_file::read_text(path)?, Source::NamedFile)),
     }
 }
 
@@ -226,24 +227,25 @@ fn warn_of_paths(text: &str) {
     }
 }
 
-fn parse_properties(text: &str) -> Properties {
+fn parse_properties(text: &str, source: Source) -> Properties {
     let text = &client_config::librdkafka::escape_backslashes(text);
     warn_of_paths(text);
-    ottla_system::properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
+    let entries = ottla_system::properties::parse(text).into_iter();
+    entries.map(|entry| Property { key: entry.key, value: entry.value, source }).collect()
 }
 
 /// Properties of the form KEY=VALUE; a missing value is empty.
 fn pairs(texts: &[String]) -> Properties {
     let pair = |text: &String| match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), value.to_owned()),
-        None => (text.clone(), String::new()),
+        Some((key, value)) => Property::new(key, value),
+        None => Property::new(text, ""),
     };
     texts.iter().map(pair).collect()
 }
 
 /// Adds a setting if its option has a value. It replaces earlier ones.
 fn set(properties: &mut Properties, key: &str, value: Option<impl ToString>) {
-    properties.extend(value.map(|value| (key.to_owned(), value.to_string())));
+    properties.extend(value.map(|value| Property::new(key, value.to_string())));
 }
 
 /// Adds the addresses of `--map-address` to those of the settings.
@@ -259,8 +261,9 @@ fn with_mapped(mut properties: Properties, addresses: &[String]) -> Properties {
 
 /// Prints a warning for each property that is not among these.
 fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) -> io::Result<()> {
-    let mut others = properties.iter().filter(|(key, _)| !known.contains(&key.as_str()));
-    others.try_for_each(|(key, _)| writeln!(err, "Warning: the property {key} has no effect."))
+    let mut others =
+        properties.iter().map(|property| &*property.key).filter(|key| !known.contains(key));
+    others.try_for_each(|key| writeln!(err, "Warning: the property {key} has no effect."))
 }
 
 /// Lets SIGINT, SIGTERM and SIGHUP ask the client to stop, instead of ending the process.
@@ -275,7 +278,9 @@ fn end_if_signalled(stop: &AtomicUsize) -> io::Result<()> {
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
-    properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.java_trim())
+    let applies = |property: &Property| !property.is_ignored() && !variables::overrides(property);
+    let last = properties.iter().rfind(|property| property.key == key && applies(property));
+    last.map(|property| property.value.java_trim())
 }
 
 impl Connect {
@@ -349,23 +354,25 @@ fn client(
 
 /// TLS and SASL from client settings, in increasing precedence: `defaults`, a file, and options.
 pub fn client_security(
-    defaults: Properties,
+    defaults: Vec<(String, String)>,
     file: Option<&Path>,
     options: &[String],
 ) -> Result<(SecurityProtocol, Security), String> {
     let file = file.map(read_properties).transpose().map_err(|error| error.to_string())?;
+    let defaults = defaults.into_iter().map(|(key, value)| Property::new(key, value)).collect();
     let properties = [defaults, file.unwrap_or_default(), pairs(options)].concat();
     ClientConfig::new(&properties).security().map_err(|error| error.to_string())
 }
 
 /// All settings of a client, and warnings. `env` has the variables with Java's options.
 pub fn client_settings(
-    properties: &Properties,
+    properties: &[(String, String)],
     env: &[(String, String)],
     servers: &str,
     client_id: &str,
 ) -> Result<(ottla_client::ClientSettings, Vec<String>), String> {
-    let mut config = ClientConfig::new(properties);
+    let properties = properties.iter().map(|(key, value)| Property::new(key, value)).collect();
+    let mut config = ClientConfig::new(&properties);
     config.env = env.to_vec();
     config.settings(Servers::Brokers(servers), client_id).map_err(|error| error.to_string())
 }

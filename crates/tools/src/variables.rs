@@ -3,9 +3,9 @@
 //! Their names do not begin with `KAFKA_`, because a broker would take those for its settings.
 
 use std::env::var_os;
-use std::io::{self, Write as _};
 use std::path::Path;
 
+use crate::client_config::property::{Property, Source};
 use crate::text_file::read_text;
 use crate::{Failure, Properties, parse_properties};
 
@@ -51,18 +51,15 @@ pub fn config() -> Result<Properties, Failure> {
     }
     let text =
         read_text(Path::new(&path)).map_err(|it| Failure::Told(format!("{CONFIG}: {it}")))?;
-    let mut properties = parse_properties(&text);
-    if has_servers() {
-        properties.retain(|(key, _)| key != "bootstrap.servers");
-    }
-    if registry().is_some() {
-        properties.retain(|(key, _)| key != REGISTRY_SETTING);
-    }
-    // With the file of an application, a look at a topic would move that application's offsets.
-    let of_group =
-        |(key, _): &mut (String, String)| key == "group.id" || key == "group.instance.id";
-    for (key, _) in properties.extract_if(.., of_group) {
-        writeln!(io::stderr(), "Warning: {key} in the file of {CONFIG} has no effect.")?;
-    }
-    Ok(properties)
+    Ok(parse_properties(&text, Source::VariableFile))
+}
+
+/// Returns true if the setting is in the variable's file, and another variable takes its place.
+pub fn overrides(property: &Property) -> bool {
+    property.source == Source::VariableFile
+        && match property.key.as_str() {
+            "bootstrap.servers" => has_servers(),
+            REGISTRY_SETTING => registry().is_some(),
+            _ => false,
+        }
 }

@@ -100,6 +100,20 @@ impl Server {
         })
     }
 
+    /// Returns the scheme, host and port in a form that is equal for all URLs of the same server.
+    pub fn origin(&self) -> String {
+        let (scheme, default_port) =
+            if self.is_https { ("https", ":443") } else { ("http", ":80") };
+        let authority = self.authority.to_ascii_lowercase();
+        let authority = authority.strip_suffix(default_port).unwrap_or(&authority);
+        match authority.strip_prefix("127.0.0.1") {
+            Some(port) if port.is_empty() || port.starts_with(':') => {
+                format!("{scheme}://localhost{port}")
+            }
+            _ => format!("{scheme}://{authority}"),
+        }
+    }
+
     /// What precedes the APIs of Apicurio, if this is its imitation of Confluent's.
     fn apicurio_base(&self) -> Option<&str> {
         self.base.rsplit_once("/apis/ccompat/").map(|(base, _)| base)
@@ -291,6 +305,17 @@ impl RemoteRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn urls_have_the_same_origin_only_if_scheme_host_and_port_agree() {
+        let origin = |url| Server::parse(url).unwrap().origin();
+        assert_eq!(origin("https://a:b@Team.example:443/x/"), origin("https://team.example"));
+        assert_eq!(origin("http://127.0.0.1:8081"), origin("http://localhost:8081"));
+        for other in ["http://team", "http://team:443", "https://team:8443", "https://team.example"]
+        {
+            assert_ne!(origin(other), origin("https://team"));
+        }
+    }
 
     #[test]
     fn a_url_has_a_port_a_path_and_a_login_that_messages_leave_out() {

@@ -79,11 +79,14 @@ pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
     if settings.contains_key("process.roles") {
         return all;
     }
+    normalize_case(settings);
+    add_scheme_to_token_url(settings);
     for prefix in ["", REGISTRY_PREFIX] {
         let named = |key: &str| format!("{prefix}{key}");
         for (key, librdkafka_value, java_value) in VALUES {
-            if let Some(value) =
-                settings.get_mut(&named(key)).filter(|it| it.java_trim() == librdkafka_value)
+            if let Some(value) = settings
+                .get_mut(&named(key))
+                .filter(|it| it.java_trim().eq_ignore_ascii_case(librdkafka_value))
             {
                 java_value.clone_into(value);
             }
@@ -113,6 +116,34 @@ pub fn translate(settings: &mut Settings) -> SortedMap<String, Translated> {
     all
 }
 
+/// Puts values into the letter case that Java expects, for the keys whose readers compare exactly.
+fn normalize_case(settings: &mut Settings) {
+    for (key, value) in settings {
+        match key.as_str() {
+            "sasl.mechanism" | "sasl.mechanisms" => value.make_ascii_uppercase(),
+            "request.required.acks" | "compression.codec" => value.make_ascii_lowercase(),
+            // The duration after `by_duration:` keeps its case.
+            "auto.offset.reset" => {
+                let end = value.find(':').unwrap_or(value.len());
+                value[..end].make_ascii_lowercase();
+            }
+            _ => {}
+        }
+    }
+}
+
+/// librdkafka fetches tokens with curl, which takes a URL without a scheme to mean `http://`.
+fn add_scheme_to_token_url(settings: &mut Settings) {
+    if uses_oidc(settings)
+        && let Some(url) = settings.get_mut("sasl.oauthbearer.token.endpoint.url")
+        && !url.contains("://")
+        && !url.java_trim().is_empty()
+        && !url.java_trim().starts_with("file:")
+    {
+        *url = format!("http://{}", url.java_trim());
+    }
+}
+
 /// Returns false for a value that could make a command fail or lose a record which the defaults
 /// would deliver. For the same reason, [`KEYS`] leaves out librdkafka's limits on retries.
 fn is_safe_to_use(key: &str, value: &str) -> bool {
@@ -122,7 +153,8 @@ fn is_safe_to_use(key: &str, value: &str) -> bool {
         "compression.type" => Codec::ALL.iter().any(|it| it.name() == value),
         "max.request.size" => is_at_least(1 << 20),
         // Longer waits could reach a timeout.
-        "linger.ms" | "fetch.max.wait.ms" => is_at_least(0) && !is_at_least(1001),
+        "linger.ms" => value.parse().is_ok_and(|millis: f32| (0.0..=1000.0).contains(&millis)),
+        "fetch.max.wait.ms" => is_at_least(0) && !is_at_least(1001),
         "max.in.flight.requests.per.connection" | "max.partition.fetch.bytes" => is_at_least(1),
         _ => true,
     }
@@ -203,9 +235,11 @@ mod tests {
 
     use super::*;
     use crate::client_config::ClientConfig;
+    use crate::client_config::property::Source;
 
     fn config(file: &str) -> ClientConfig {
-        ClientConfig::new(&crate::parse_properties(file))
+        // Unlike the settings in a file, those of a command always get a warning if they are unused.
+        ClientConfig::new(&crate::parse_properties(file, Source::Command))
     }
 
     #[test]
@@ -221,8 +255,9 @@ mod tests {
 
     #[test]
     fn tuning_neither_fails_a_command_nor_weakens_its_writes() {
-        let mut config =
-            config("request.required.acks=0\nqueue.buffering.max.ms=0.5\nmessage.max.bytes=1000");
+        let mut config = config(
+            "request.required.acks=0\nqueue.buffering.max.ms=1000.5\nmessage.max.bytes=1000",
+        );
         assert!(config.producer(&Default::default()).unwrap().is_idempotent);
         assert_eq!(config.into_warnings().len(), 3);
     }

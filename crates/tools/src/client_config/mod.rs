@@ -1,11 +1,14 @@
 //! Kafka's client settings, as the tools read them from files and options.
 //!
-//! Each key that is read has an effect. Those that are left over when the client is made get a
-//! warning, so none is ignored silently.
+//! Each key that is read has an effect. `unused.rs` decides which of the other keys get a warning,
+//! and `risks.rs` warns about settings in a file that can spoil the result of a command.
 
 pub mod librdkafka;
 mod msk;
+pub mod property;
+pub mod risks;
 mod spring;
+mod unused;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -30,6 +33,7 @@ use ottla_system::sys::clock::SystemClock;
 use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
 
 use self::librdkafka::Translated;
+use self::property::{Property, Source};
 use crate::dates::duration_millis;
 use crate::progress::Messages;
 use crate::{Failure, Properties, Servers, variables, zookeeper};
@@ -38,6 +42,7 @@ use crate::{Failure, Properties, Servers, variables, zookeeper};
 /// stand for the default, because a script with an unset variable must not reach another cluster.
 pub const UNNAMED_SERVERS: &str = "(default)";
 pub const DEFAULT_SERVERS: &str = "localhost:9092";
+const DEFAULT_PORT: u16 = 9092;
 /// The setting behind `--map-address`.
 pub const ADDRESS_MAP: &str = "ottla.address.map";
 
@@ -61,6 +66,14 @@ pub struct ClientConfig {
     properties: BTreeMap<String, String>,
     /// What librdkafka's settings give for keys that `properties` lacks.
     translated: SortedMap<String, Translated>,
+    /// This says where each key of `properties` comes from.
+    sources: SortedMap<String, Source>,
+    /// These keys were given, but are left out of `properties`; see [`Property::is_ignored`].
+    ignored: Vec<String>,
+    /// These are the URLs in a file's `schema.registry.url`, even if something overrides them.
+    pub registry_of_file: Option<String>,
+    /// True if the command has set up a connection to a schema registry.
+    pub calls_registry: bool,
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
@@ -86,9 +99,21 @@ pub fn simple_name(class: &str) -> &str {
 }
 
 impl ClientConfig {
-    pub fn new(properties: &Properties) -> Self {
-        let mut properties = properties.iter().cloned().collect();
+    /// Collects the settings. If a key is given more than once, the last value wins.
+    pub fn new(given: &Properties) -> Self {
+        let mut properties = BTreeMap::new();
+        let mut sources = SortedMap::new();
+        let mut ignored = Vec::new();
+        for property in given {
+            if property.is_ignored() {
+                ignored.push(property.key.clone());
+            } else if !variables::overrides(property) {
+                properties.insert(property.key.clone(), property.value.clone());
+                sources.insert(property.key.clone(), property.source);
+            }
+        }
         let env = Sources::from_process(None, Vec::new()).env;
+        let registry_of_file = registry_of_file(given, &properties, &env);
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
         let mut translated = librdkafka::translate(&mut properties);
         // Variables win over librdkafka's keys, as Java's keys do.
@@ -101,6 +126,10 @@ impl ClientConfig {
         Self {
             properties,
             translated,
+            sources,
+            ignored,
+            registry_of_file,
+            calls_registry: false,
             unresolved,
             read: RefCell::default(),
             warnings: Vec::new(),
@@ -115,6 +144,26 @@ impl ClientConfig {
             return Some(value.java_trim());
         }
         self.properties.get(key).map(|value| value.java_trim())
+    }
+
+    fn source(&self, key: &str) -> Source {
+        self.sources.get(key).copied().unwrap_or(Source::Command)
+    }
+
+    /// Removes the settings that come from a file and whose key matches. If there were any, it
+    /// returns how messages refer to that file.
+    pub fn remove_from_file(&mut self, matches: fn(&str) -> bool) -> Option<&'static str> {
+        let mut file = None;
+        for (key, source) in self.sources.iter() {
+            if *source != Source::Command && matches(key) && self.properties.remove(key).is_some() {
+                file = source.file();
+            }
+        }
+        let properties = &self.properties;
+        self.translated.retain(|key, translated| {
+            !matches(key) || translated.sources.iter().all(|key| properties.contains_key(key))
+        });
+        file
     }
 
     fn number<N: FromStr + PartialOrd + std::fmt::Display>(
@@ -146,8 +195,29 @@ impl ClientConfig {
         })
     }
 
+    /// Returns the value of a boolean setting, or `None` if it is not set.
     pub fn flag(&self, key: &'static str) -> Result<Option<bool>, Failure> {
-        self.choice(key, &[("true", true), ("false", false)])
+        let Some(text) = self.text(key) else { return Ok(None) };
+        boolean(text)
+            .map(Some)
+            .ok_or_else(|| invalid(key, text, "String must be one of: true, false"))
+    }
+
+    /// Reads `linger.ms`, which can have a fraction, as in librdkafka.
+    fn linger(&self, default: Duration) -> Result<Duration, Failure> {
+        const KEY: &str = "linger.ms";
+        self.millis(KEY, default).or_else(|error| {
+            let millis = self.text(KEY).and_then(|text| text.parse::<f32>().ok());
+            // librdkafka has the same upper limit.
+            let millis = millis.filter(|millis| (0.0..=900_000.0).contains(millis)).ok_or(error)?;
+            Ok(Duration::from_micros((millis * 1000.0) as u64))
+        })
+    }
+
+    /// Reads `delivery.timeout.ms`. As in librdkafka, 0 means that there is no limit.
+    fn delivery_timeout(&self, default: Duration) -> Result<Duration, Failure> {
+        let timeout = self.millis("delivery.timeout.ms", default)?;
+        Ok(if timeout.is_zero() { Duration::from_millis(i64::MAX.unsigned_abs()) } else { timeout })
     }
 
     /// The settings of a producer; `usual` has those that are not given.
@@ -163,14 +233,14 @@ impl ClientConfig {
             partitioner: self.partitioner()?,
             compression: self.compression()?,
             batch_size: self.number("batch.size", 0, usual.batch_size)?,
-            linger: self.millis("linger.ms", usual.linger)?,
+            linger: self.linger(usual.linger)?,
             buffer_memory: self.number("buffer.memory", 0, usual.buffer_memory)?,
             max_request_size: self.number("max.request.size", 0, usual.max_request_size)?,
             max_in_flight: self.number(in_flight, 1, usual.max_in_flight)?,
             retries: self.number("retries", 0, usual.retries)?,
             retry_backoff: self.millis("retry.backoff.ms", usual.retry_backoff)?,
             request_timeout: self.millis("request.timeout.ms", usual.request_timeout)?,
-            delivery_timeout: self.millis("delivery.timeout.ms", usual.delivery_timeout)?,
+            delivery_timeout: self.delivery_timeout(usual.delivery_timeout)?,
             max_block: self.millis("max.block.ms", max_block)?,
             metadata_max_age: self.millis("metadata.max.age.ms", usual.metadata_max_age)?,
         };
@@ -305,10 +375,10 @@ impl ClientConfig {
         let classes = self.text("partition.assignment.strategy").unwrap_or_default().to_owned();
         let mut assignors = Vec::new();
         for class in classes.split(',').map(simple_name).filter(|class| !class.is_empty()) {
-            match class {
-                "RangeAssignor" | "range" => assignors.push(Assignor::Range),
-                "RoundRobinAssignor" | "roundrobin" => assignors.push(Assignor::RoundRobin),
-                "CooperativeStickyAssignor" | "cooperative-sticky" => {
+            match class.to_ascii_lowercase().as_str() {
+                "rangeassignor" | "range" => assignors.push(Assignor::Range),
+                "roundrobinassignor" | "roundrobin" => assignors.push(Assignor::RoundRobin),
+                "cooperativestickyassignor" | "cooperative-sticky" => {
                     assignors.push(Assignor::CooperativeSticky)
                 }
                 _ => self.warnings.push(format!("{class} is not built in, and has no effect.")),
@@ -403,12 +473,16 @@ impl ClientConfig {
     fn connection(&self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
         // As in Kafka, the option replaces the setting.
         let configured = self.text("bootstrap.servers");
-        let variable;
+        let implied;
         let (servers, controllers) = match servers {
-            Servers::Brokers(UNNAMED_SERVERS) if let Some(servers) = configured => (servers, false),
             Servers::Brokers(UNNAMED_SERVERS) => {
-                variable = variables::servers()?;
-                (variable.as_deref().unwrap_or(DEFAULT_SERVERS), false)
+                implied = match configured {
+                    Some(servers) => with_default_ports(servers),
+                    None => with_default_ports(
+                        variables::servers()?.as_deref().unwrap_or(DEFAULT_SERVERS),
+                    ),
+                };
+                (implied.as_str(), false)
             }
             Servers::Brokers(servers) => (servers, false),
             Servers::Controllers(servers) => (servers, true),
@@ -425,30 +499,6 @@ impl ClientConfig {
             security,
             local: None,
         })
-    }
-
-    pub fn into_warnings(mut self) -> Vec<String> {
-        let read = self.read.into_inner();
-        let unread = self.properties.keys().filter(|key| !read.contains(*key));
-        // `add-controller` takes the file of a node, where that node's keys do have an effect.
-        let is_of_node = self.properties.contains_key("process.roles");
-        let unread = unread.filter(|key| !(is_of_node && ottla_config::ignored::is_known(key)));
-        // A file that names a registry is shared with the tools that call it.
-        let skips_registry = self.properties.contains_key(variables::REGISTRY_SETTING)
-            && !read.contains(variables::REGISTRY_SETTING);
-        let is_of_registry = |key: &str| {
-            ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it))
-        };
-        let unread = unread.filter(|key| !(skips_registry && is_of_registry(key)));
-        // Values are left out, since they may be passwords.
-        // So is the rest of a key whose `=` was mistyped.
-        let unread =
-            unread.map(|key| unless_secret(key.split([':', ' ', '"']).next().unwrap_or(key)));
-        self.warnings.extend(unread.map(|key| match spring::advice(key) {
-            Some(advice) => format!("the setting {key} has no effect. {advice}"),
-            None => format!("the setting {key} has no effect."),
-        }));
-        self.warnings
     }
 
     /// The settings of a client, and the warnings.
@@ -486,6 +536,52 @@ impl ClientConfig {
     }
 }
 
+/// Returns the value of `schema.registry.url` in a file, with config providers applied.
+fn registry_of_file(
+    given: &Properties,
+    properties: &BTreeMap<String, String>,
+    env: &[(String, String)],
+) -> Option<String> {
+    const KEY: &str = variables::REGISTRY_SETTING;
+    let is_url = |property: &&Property| property.key == KEY && property.source != Source::Command;
+    let urls = given.iter().rfind(is_url)?.value.clone();
+    let mut settings = properties.clone();
+    settings.retain(|key, _| key.starts_with("config.providers"));
+    settings.insert(KEY.to_owned(), urls);
+    // If a provider fails, the reference stays in the text, and matches no server.
+    let _ = resolve_properties(&mut settings, env);
+    settings.remove(KEY).filter(|urls| !urls.java_trim().is_empty())
+}
+
+/// Parses a boolean in any of the spellings that Java or librdkafka accepts.
+fn boolean(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" => Some(true),
+        "false" | "f" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// Adds port 9092 to each host in a list that has no port, as librdkafka does.
+///
+/// Kafka's tools do not call this for their `--bootstrap-server`, because the originals refuse a
+/// host without a port.
+pub fn with_default_ports(servers: &str) -> String {
+    let with_port = |server: &str| {
+        let host = server.split_once("://").map_or(server, |(_, rest)| rest);
+        let has_port = host.contains(':') && !host.ends_with(']');
+        // A number alone is a port whose host was forgotten.
+        let is_host = !host.bytes().all(|byte| byte.is_ascii_digit())
+            && parse_address(&format!("{host}:{DEFAULT_PORT}")).is_some();
+        if is_host && !has_port { format!("{server}:{DEFAULT_PORT}") } else { server.to_owned() }
+    };
+    Vec::from_iter(servers.split(is_server_separator).map(with_port)).join(",")
+}
+
+fn is_server_separator(c: char) -> bool {
+    c == ',' || c.is_whitespace()
+}
+
 fn reset(text: &str) -> Result<Reset, Failure> {
     let millis = text.strip_prefix("by_duration:").and_then(duration_millis);
     match (text, millis) {
@@ -505,7 +601,7 @@ fn reset(text: &str) -> Result<Reset, Failure> {
 fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
     // A comma can be part of a password.
     let has_secret = unless_secret(servers) != servers;
-    let servers = servers.split(|c: char| c == ',' || c.is_whitespace());
+    let servers = servers.split(is_server_separator);
     let address = |server: &str| match parse_address(
         server.split_once("://").map_or(server, |(_, rest)| rest),
     ) {
@@ -548,6 +644,26 @@ mod tests {
     }
 
     #[test]
+    fn a_host_without_a_port_gets_kafkas_port() {
+        let found = servers(UNNAMED_SERVERS, "metadata.broker.list=a,SSL://b,c:1,[::1],10.0.0.1");
+        let expected = [("a", 9092), ("b", 9092), ("c", 1), ("::1", 9092), ("10.0.0.1", 9092)];
+        assert_eq!(found.unwrap(), expected.map(|(host, port)| (host.to_owned(), port)));
+        for wrong in ["9092", "a 9092", "a:", "user@a", "a/b"] {
+            assert!(addresses(&with_default_ports(wrong)).is_err(), "{wrong}");
+        }
+        assert_eq!(with_default_ports(UNNAMED_SERVERS), UNNAMED_SERVERS);
+        assert_eq!(with_default_ports(""), "");
+    }
+
+    #[test]
+    fn a_producer_takes_a_fraction_of_a_millisecond_and_an_unlimited_timeout() {
+        let mut config = ClientConfig::new(&properties("linger.ms=0.5 delivery.timeout.ms=0"));
+        let settings = config.producer(&ProducerSettings::default()).unwrap();
+        assert_eq!(settings.linger, Duration::from_micros(500));
+        assert!(settings.delivery_timeout.as_secs() > u32::MAX.into());
+    }
+
+    #[test]
     fn settings_have_an_effect_or_a_warning() {
         let properties = properties(
             "acks=1 linger.ms=7 compression.type=zstd compression.zstd.level=9 lingr.ms=1 \
@@ -567,7 +683,7 @@ mod tests {
     #[test]
     fn the_map_of_addresses_has_pairs() {
         let map =
-            |text: &str| ClientConfig::new(&vec![(ADDRESS_MAP.into(), text.into())]).address_map();
+            |text: &str| ClientConfig::new(&vec![Property::new(ADDRESS_MAP, text)]).address_map();
         let found = map("a:1=b:2, [::1]:3 = c:4,a:1=d:5").unwrap();
         assert_eq!((found.len(), found.get(&("a".to_owned(), 1))), (2, Some(&("d".to_owned(), 5))));
         for wrong in ["a:1", "a=b", "a:1=2", "a:1=b:2=c:3", "a:1 b:2=", "="] {
@@ -587,6 +703,8 @@ mod tests {
             "partitioner.class=com.example.Mine",
             "acks=1 enable.idempotence=true",
             "linger.ms=-1",
+            "linger.ms=NaN",
+            "enable.idempotence=yes",
             "isolation.level=committed",
             "auto.offset.reset=by_duration:P1M",
         ] {

@@ -435,7 +435,7 @@ impl Options {
     fn added(&self) -> Result<SortedMap<String, String>, Failure> {
         let mut added = SortedMap::new();
         if let Some(file) = &self.add_config_file {
-            added.extend(read_properties(file)?);
+            added.extend(read_properties(file)?.into_iter().map(|one| (one.key, one.value)));
         }
         if let Some(text) = &self.add_config {
             added.extend(settings(text)?);

@@ -10,6 +10,7 @@ use ottla_types::{Sort as _, uuid_text};
 
 use super::measure::Rate;
 use crate::client_config::ClientConfig;
+use crate::client_config::property::Property;
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };
@@ -175,7 +176,7 @@ impl Options {
             }
             properties.extend(pairs(given));
         }
-        let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
+        let mut set = |key: &str, value: String| properties.push(Property::new(key, value));
         if let Some(id) = &self.transactional_id {
             set("transactional.id", id.clone());
         } else if self.transaction_duration_ms.is_some() {

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::measure::{Rate, print_event};
 use crate::client_config::ClientConfig;
+use crate::client_config::property::Property;
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, read_properties, stop_on_signals,
 };
@@ -91,7 +92,7 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Commands("verifiable-producer");
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let mut properties = Properties::from([("acks".to_owned(), self.acks.to_string())]);
+        let mut properties = Properties::from([Property::new("acks", self.acks.to_string())]);
         if self.producer_config.is_some() {
             if self.command_config.is_some() {
                 return Err(Failure::Usage(

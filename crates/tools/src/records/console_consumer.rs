@@ -11,7 +11,7 @@ use ottla_types::TopicPartition;
 
 use super::console_format::{FormatOptions, JOIN_GRACE, SettingOptions, group_id};
 use super::printer::Printer;
-use crate::client_config::ClientConfig;
+use crate::client_config::{ClientConfig, risks};
 use crate::pattern::Pattern;
 use crate::progress::Progress;
 use crate::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
@@ -77,6 +77,9 @@ impl Tool for Options {
         let format = self.format.format(&mut config, console)?;
         let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
         let (settings, group) = (config.fetching(&usual)?, config.group()?);
+        if self.group.is_some() {
+            config.warn_of_inherited(&risks::NO_COMMITS);
+        }
         let source = self.source(&mut config)?;
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let client = config.client(servers, "console-consumer")?;

@@ -19,7 +19,7 @@ use super::kafka3_formatters::Kafka3Formatter;
 use super::schema_formatter::record_format;
 use super::text_format::TextFormat;
 use crate::client_config::{ClientConfig, simple_name};
-use crate::{Console, Failure, Properties, lookup, pairs, read_properties, warn_of_others};
+use crate::{Console, Failure, Properties, lookup, pairs, read_properties, set, warn_of_others};
 
 /// Output is written when it has reached this size, and after the records of each response. Nothing
 /// else happens until the reader of the output has taken that much.
@@ -167,7 +167,7 @@ impl FormatOptions {
             ("value.deserializer", &self.value_deserializer),
         ];
         for (key, class) in classes {
-            properties.extend(class.iter().map(|class| (key.to_owned(), class.clone())));
+            set(&mut properties, key, class.as_ref());
         }
         properties.extend(pairs(&self.formatter_property));
         properties.extend(pairs(&self.property));

@@ -14,7 +14,7 @@ use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin,
 use super::lines::LineFormat;
 use super::produce::warn;
 use super::schema_reader::SchemaReader;
-use crate::client_config::ClientConfig;
+use crate::client_config::{ClientConfig, risks};
 use crate::{
     Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };
@@ -141,6 +141,7 @@ impl Tool for Options {
             buffer_memory: BUFFER_BYTES,
             ..Default::default()
         })?;
+        config.warn_of_inherited(&risks::WEAK_WRITES);
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let client = config.client(servers, "console-producer")?;
         let input = LineInput {

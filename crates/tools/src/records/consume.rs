@@ -26,7 +26,7 @@ use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::{TextFormat, template};
 use super::topic_options::{ClusterOptions, look_up, separator};
-use crate::client_config::ClientConfig;
+use crate::client_config::{ClientConfig, risks};
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
@@ -223,6 +223,19 @@ impl Options {
         Ok(all)
     }
 
+    /// Keeps the settings in an application's file from changing the result unnoticed.
+    fn guard_against_file(&self, config: &mut ClientConfig, has_group: bool, seeks: bool) {
+        if has_group {
+            config.warn_of(&risks::NO_COMMITS);
+        } else if self.stop_at_end {
+            config.ignore_reset_to_end();
+        }
+        if !seeks {
+            config.warn_of(&risks::SKIPPED_RECORDS);
+        }
+        config.warn_of(&risks::ABORTED_RECORDS);
+    }
+
     /// A consumer that knows where to begin and to end.
     fn consumer(
         &self,
@@ -231,9 +244,10 @@ impl Options {
     ) -> Result<Consumer, Failure> {
         let usual =
             FetchSettings { reset: Reset::Earliest, creates_topics: false, ..Default::default() };
-        let settings = config.fetching(&usual)?;
         let group = config.group()?;
         let seeks = self.exact_offset().or(self.since).is_some() || self.last.is_some();
+        self.guard_against_file(&mut config, group.is_some(), seeks);
+        let settings = config.fetching(&usual)?;
         if group.is_some() && (seeks || !self.partition.is_empty()) {
             return Err(Failure::Usage(
                 "a group (--group or group.id) has its own partitions and offsets, so it cannot be \

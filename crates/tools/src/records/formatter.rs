@@ -33,8 +33,8 @@ pub struct RecordFormat {
 
 /// A property as it was given, since separators can be spaces.
 pub fn untrimmed(properties: &Properties, key: &str, default: &str) -> String {
-    let given = properties.iter().rfind(|(name, _)| name == key);
-    given.map_or(default, |(_, value)| value).to_owned()
+    let given = properties.iter().rfind(|property| property.key == key);
+    given.map_or(default, |property| &property.value).to_owned()
 }
 
 impl RecordFormat {
@@ -184,9 +184,10 @@ mod tests {
     use ottla_types::Timestamp;
 
     use super::*;
+    use crate::client_config::property::Property;
 
     fn printed(properties: &[(&str, &str)]) -> String {
-        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let owned = |(key, value): &(&str, &str)| Property::new(*key, *value);
         let format = RecordFormat::new(&properties.iter().map(owned).collect()).unwrap();
         let mut batch = BatchBuilder::new(BatchOptions::default());
         let headers = [(&b"a"[..], Some(&b"1"[..])), (b"b", None)];

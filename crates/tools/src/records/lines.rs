@@ -39,9 +39,8 @@ impl LineFormat {
     /// Reads the properties; separators must be different.
     pub fn new(properties: &Properties) -> Result<Self, String> {
         // Separators can be spaces, so values are not trimmed.
-        let text = |key: &str| {
-            properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.clone())
-        };
+        let text =
+            |key: &str| properties.iter().rfind(|one| one.key == key).map(|one| one.value.clone());
         let is = |key: &str| {
             lookup(properties, key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
         };
@@ -134,9 +133,10 @@ impl LineFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client_config::property::Property;
 
     fn format(properties: &[(&str, &str)]) -> Result<LineFormat, String> {
-        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let owned = |(key, value): &(&str, &str)| Property::new(*key, *value);
         LineFormat::new(&properties.iter().map(owned).collect())
     }
 

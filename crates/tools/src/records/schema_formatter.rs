@@ -11,6 +11,7 @@ use ottla_system::sys::clock::SystemClock;
 
 use super::console_schemas::{registry, warn_of_unread};
 use super::formatter::{RecordFormat, untrimmed};
+use crate::client_config::property::Property;
 use crate::client_config::{ClientConfig, simple_name};
 use crate::schemas::given_schema::explained;
 use crate::{Failure, Properties};
@@ -59,7 +60,8 @@ pub fn record_format(
     };
     let known = RecordFormat::PROPERTIES.into_iter().filter(|key| *key != VALUE_CLASS);
     warn_of_unread(config, &Vec::from_iter(known.chain([ID_SEPARATOR])), err)?;
-    properties.retain(|(key, _)| key != VALUE_CLASS && !(decodes_keys && key == KEY_CLASS));
+    properties
+        .retain(|Property { key, .. }| key != VALUE_CLASS && !(decodes_keys && key == KEY_CLASS));
     Ok(RecordFormat::new(&properties).map_err(Failure::Usage)?.with_schemas(schemas))
 }
 

@@ -9,7 +9,9 @@ use ottla_client::{Client, ClientError, check};
 use ottla_formats::escape::visible;
 use ottla_protocol::ErrorCode;
 
-use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret};
+use crate::client_config::{
+    ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret, with_default_ports,
+};
 use crate::{
     Failure, Properties, Servers, lookup, pairs, read_properties, set, variables, with_mapped,
 };
@@ -64,7 +66,7 @@ impl ClusterOptions {
 
     pub fn client(&self, config: ClientConfig, client_id: &str) -> Result<Client, Failure> {
         let servers = self.bootstrap_server.as_deref().unwrap_or(UNNAMED_SERVERS);
-        config.client(Servers::Brokers(servers), client_id)
+        config.client(Servers::Brokers(&with_default_ports(servers)), client_id)
     }
 
     pub fn name(&self, config: &ClientConfig) -> Result<ClusterName, Failure> {
@@ -97,7 +99,7 @@ pub struct ClusterName {
 impl ClusterName {
     /// True for the broker that `ottla` starts on this machine without options.
     pub fn is_default(&self) -> bool {
-        self.servers.replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
+        with_default_ports(&self.servers).replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
     }
 }
 

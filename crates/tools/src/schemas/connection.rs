@@ -7,7 +7,7 @@ use ottla_formats::schemas::{RemoteRegistry, Server};
 use ottla_network::HttpProxy;
 use ottla_security::tls::ClientTls;
 
-use super::login::{PREFIX, login, setting};
+use super::login::{PREFIX, is_credential, login, setting};
 use crate::client_config::ClientConfig;
 use crate::{Failure, read_properties};
 
@@ -31,6 +31,8 @@ pub(super) fn remote_registry(
     let servers = servers.ok_or_else(|| {
         Failure::told("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
     })?;
+    config.calls_registry = true;
+    withhold_credentials_of_other_registry(&servers, config);
     let needs_login = servers.iter().any(|server| server.authorization.is_none());
     let login = if needs_login { login(config)? } else { Login::default() };
     let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
@@ -47,6 +49,22 @@ pub(super) fn remote_registry(
         config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
     }
     Ok(RemoteRegistry::new(servers, login, tls, proxy))
+}
+
+/// If a file names a registry, its credentials are for that registry alone. This removes them from
+/// the settings when the command is about to call any other server.
+fn withhold_credentials_of_other_registry(servers: &[Server], config: &mut ClientConfig) {
+    let Some(urls) = &config.registry_of_file else { return };
+    let trusted =
+        Vec::from_iter(urls.split(',').filter_map(Server::parse).map(|server| server.origin()));
+    if let Some(other) = servers.iter().map(Server::origin).find(|origin| !trusted.contains(origin))
+        && let Some(file) = config.remove_from_file(is_credential)
+    {
+        config.warnings.push(format!(
+            "the registry credentials in {file} are not sent to {other}, because the file's \
+             schema.registry.url names another server."
+        ));
+    }
 }
 
 /// Java's serializers have a host and a port, and Python's a URL.

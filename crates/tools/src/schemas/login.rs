@@ -12,6 +12,7 @@ use crate::client_config::ClientConfig;
 /// This prefix is required on a registry's TLS settings, because `ssl.*` alone applies to the
 /// brokers. It is optional on the registry's other settings.
 pub(super) const PREFIX: &str = "schema.registry.";
+const BASIC_SOURCE_KEY: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE_KEY: &str = "bearer.auth.credentials.source";
 const ISSUER_URL_KEY: &str = "bearer.auth.issuer.endpoint.url";
 
@@ -21,15 +22,37 @@ pub(super) fn setting<'c>(config: &'c ClientConfig, key: &str) -> Option<&'c str
     value.filter(|value| !value.is_empty())
 }
 
+fn upper_case(config: &ClientConfig, key: &str) -> Option<String> {
+    setting(config, key).map(str::to_ascii_uppercase)
+}
+
+/// Returns true for a setting with which a client proves its identity to a registry: a password, a
+/// token, a client certificate, or the order to use the credentials for the brokers.
+pub(super) fn is_credential(key: &str) -> bool {
+    let starts_with_any =
+        |key: &str, starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
+    let short_key = key.strip_prefix(PREFIX);
+    let client_certificate = ["ssl.key", "ssl.certificate.", "ottla.ssl.key."];
+    starts_with_any(short_key.unwrap_or(key), &["basic.auth.", "bearer.auth."])
+        || short_key.is_some_and(|key| starts_with_any(key, &client_certificate))
+}
+
 /// Returns the credentials that the `basic.auth.*` and `bearer.auth.*` settings describe.
 pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
-    if !matches!(setting(config, "basic.auth.credentials.source"), None | Some("USER_INFO" | "URL"))
-    {
-        return Err(Failure::told("basic.auth.credentials.source must be USER_INFO or URL."));
-    }
+    let user_info = match upper_case(config, BASIC_SOURCE_KEY).as_deref() {
+        None | Some("USER_INFO" | "URL") => {
+            setting(config, "basic.auth.user.info").map(str::to_owned)
+        }
+        Some("SASL_INHERIT") => Some(inherited_user_info(config)?),
+        Some(_) => {
+            return Err(Failure::Told(format!(
+                "{BASIC_SOURCE_KEY} must be USER_INFO, URL or SASL_INHERIT."
+            )));
+        }
+    };
     let mut login = Login::default();
     let mut token = None;
-    match setting(config, BEARER_SOURCE_KEY) {
+    match upper_case(config, BEARER_SOURCE_KEY).as_deref() {
         None | Some("STATIC_TOKEN") => token = setting(config, "bearer.auth.token"),
         Some("OAUTHBEARER") => login.oauth = Some(client_credentials_login(config)?),
         Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited_oauth_login(config)?),
@@ -40,7 +63,7 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
         }
     }
     let is_bearer = token.is_some() || login.oauth.is_some();
-    let authorization = match setting(config, "basic.auth.user.info") {
+    let authorization = match user_info.as_deref() {
         None => token.map(|token| format!("Bearer {token}")),
         Some(_) if is_bearer => {
             let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE_KEY };
@@ -56,6 +79,26 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
         }
     }
     Ok(login)
+}
+
+/// Returns the user name and password for the brokers, as `USER:PASSWORD`.
+fn inherited_user_info(config: &ClientConfig) -> Result<String, Failure> {
+    let settings = |key: &str| match key {
+        "sasl.mechanism" => Some("PLAIN".to_owned()),
+        "sasl.jaas.config" => config.text(key).map(str::to_owned),
+        _ => None,
+    };
+    let java = |name: &str| java_options::property(&config.env, name);
+    let login = ClientLogin::for_client(&settings, &java).ok();
+    // Wherever the login has found them, the message of PLAIN is NUL, user, NUL, password.
+    let message = login.and_then(|login| login.start(0).ok()).map(|(_, message)| message);
+    match message.as_deref() {
+        Some([0, rest @ ..]) => Ok(String::from_utf8_lossy(rest).replacen('\0', ":", 1)),
+        _ => Err(Failure::told(
+            "SASL_INHERIT needs a username and a password, in sasl.jaas.config or in sasl.username \
+             and sasl.password.",
+        )),
+    }
 }
 
 /// Returns the OAuth login for the brokers, whose tokens the registry accepts too.

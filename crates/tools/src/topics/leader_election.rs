@@ -12,7 +12,7 @@ use ottla_types::{SortedSet, TopicPartition};
 
 use super::visibility::wait_for_partitions;
 use crate::json::{Partition, read_list, repeated};
-use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_properties};
+use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_properties, set};
 
 /// Timeout of the command, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -119,7 +119,7 @@ impl Tool for Options {
         let file = self.admin_config.as_deref().or(self.command_config.as_deref());
         let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
         if lookup(&properties, "default.api.timeout.ms").is_none() {
-            properties.push(("default.api.timeout.ms".into(), TIMEOUT_MS.to_string()));
+            set(&mut properties, "default.api.timeout.ms", Some(TIMEOUT_MS));
         }
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let mut client = client(servers, "adminclient-1", &properties)?;
