@@ -103,6 +103,8 @@ pub struct TimeSearch {
     /// `None` for remote batches.
     ticket: Option<Ticket>,
     log_start: Offset,
+    /// The search to run if this one finds nothing, because its only matches were deleted records.
+    fallback: Option<Box<Self>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -159,6 +161,7 @@ pub fn first_record_from(
         sought: Sought::From(target, from),
         ticket: None,
         log_start: from,
+        fallback: None,
     };
     search.run()
 }
@@ -191,7 +194,7 @@ impl TimeSearch {
                 }
             }
         }
-        Ok(None)
+        self.fallback.as_deref().map_or(Ok(None), Self::run)
     }
 }
 
@@ -258,27 +261,49 @@ impl Log {
         self.search(segment, start, Sought::Largest(timestamp)).map(Some)
     }
 
+    /// Deleted records stay in their segments until retention removes those, and still count for a
+    /// segment's largest timestamp. So segments below the log start are skipped, and the one that
+    /// contains the log start may turn out to have no match.
     fn where_from(&self, target: Timestamp, on_miss: OnMiss) -> io::Result<Option<TimeSearch>> {
-        for segment in self.segments() {
-            if segment.largest_or_modified(on_miss)? >= target {
-                let start = segment.start_for_time(target, self.log_start, on_miss)?;
-                let sought = Sought::From(target, self.log_start);
-                return self.search(segment, start, sought).map(Some);
+        let mut partly_deleted: Option<TimeSearch> = None;
+        for (segment, _) in self.segments_from(self.log_start) {
+            if segment.largest_or_modified(on_miss)? < target {
+                continue;
             }
+            let start = segment.start_for_time(target, self.log_start, on_miss)?;
+            let search = self.search(segment, start, Sought::From(target, self.log_start))?;
+            if segment.base() < self.log_start {
+                partly_deleted = Some(search);
+                continue;
+            }
+            return Ok(Some(match partly_deleted {
+                Some(first) => TimeSearch { fallback: Some(Box::new(search)), ..first },
+                None => search,
+            }));
         }
-        Ok(None)
+        Ok(partly_deleted)
     }
 
     fn search(&self, segment: &Segment, start: u64, sought: Sought) -> io::Result<TimeSearch> {
         let (file, end) = (segment.file()?, segment.size());
         let ticket = Some(self.ticket([segment]));
-        Ok(TimeSearch { file, start, end, sought, ticket, log_start: self.log_start })
+        Ok(TimeSearch {
+            file,
+            start,
+            end,
+            sought,
+            ticket,
+            log_start: self.log_start,
+            fallback: None,
+        })
     }
 
     /// True if the result of a search is invalid, because batches were removed meanwhile.
     pub fn was_truncated_since(&self, search: &TimeSearch) -> bool {
         let is_honoured = search.ticket.as_ref().is_some_and(|ticket| self.honours(ticket));
-        !is_honoured || self.log_start != search.log_start
+        !is_honoured
+            || self.log_start != search.log_start
+            || search.fallback.as_deref().is_some_and(|next| self.was_truncated_since(next))
     }
 
     /// Converts the error of a search, which can take the log directory offline.

@@ -45,6 +45,26 @@ fn timestamps_out_of_order_are_found() {
 }
 
 #[test]
+fn deleted_records_do_not_hide_later_matches() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    let times = (0..60).map(|at: i64| START.0 + (at * 37) % 50).collect::<Vec<_>>();
+    for time in &times {
+        append(&mut log, batch_at(Timestamp(*time), &["some value that is not short"])).unwrap();
+    }
+    assert!(log.segments().count() > 3);
+    for start in 0..=times.len() {
+        log.delete_records_before(Offset(start as i64)).unwrap();
+        for target in START.0..START.0 + 51 {
+            let expected = (start..times.len()).find(|at| times[*at] >= target);
+            let expected = expected.map(|at| (times[at], at as i64));
+            let found = found(&log, OffsetSpec::Timestamp(Timestamp(target)));
+            assert_eq!(found, expected, "time {target} with the log start at {start}");
+        }
+    }
+}
+
+#[test]
 fn a_nonblocking_lookup_returns_cache_misses() {
     let bench = Bench::small();
     let (mut log, _) = bench.open();
