@@ -38,6 +38,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 admin = AdminClient({"bootstrap.servers": sys.argv[1]})
 [it.result() for it in admin.alter_configs([ConfigResource("topic", "events", {"retention.ms": sys.argv[2]})]).values()]"""
 LAST_FILE = "records/zone.jsonl"
+OLD_RECORD = '{"value": "result", "timestamp": "2020-01-01T00:00:00Z"}\n'
 
 
 class Seeded(ResettableCluster):
@@ -167,6 +168,38 @@ def existing_data_stays_and_old_records_last_until_their_retention_changes(direc
             same(len(cluster.values("events")), left, "the events")
 
 
+def only_a_retention_that_the_user_sets_deletes_old_results(directory: Path, binary: Path) -> None:
+    """Kafka Streams gives its output the timestamps of its input, which are as old as the seed."""
+    def left_after_retention() -> list[str]:
+        cluster.tool(f"faults run-retention --url 127.0.0.1:{cluster.http_ports[0]}")
+        return [topic for topic in topics if cluster.values(topic)]
+
+    topics = ["orders", "created", "expiring"]
+    with Seeded(directory, binary, 1).start() as cluster:
+        cluster.tool("topics create created")
+        cluster.tool("topics --create --topic expiring --config retention.ms=604800000")
+        for topic in topics:
+            cluster.tool(f"produce {topic} --json", OLD_RECORD)
+        same(left_after_retention(), ["orders", "created"], "the topics with old records")
+        cluster.nodes[0].configure("ottla.seed.dir=")
+        cluster.restart()
+        same(left_after_retention(), ["orders", "created"], "the topics with old records after a start without the folder")
+        cluster.tool("configs --alter --entity-type brokers --entity-default --add-config log.retention.ms=604800000")
+        same(left_after_retention(), [], "the topics with old records under a dynamic retention")
+    with Seeded(directory, binary, 1, "log.retention.hours=168").start() as cluster:
+        topics = ["orders"]
+        cluster.tool("produce orders --json", OLD_RECORD)
+        same(left_after_retention(), [], "the topics with old records under a static retention")
+
+
+def old_records_are_found_by_their_time_after_a_reset_that_keeps_topics(directory: Path, binary: Path) -> None:
+    with Seeded(directory, binary, 1, "log.retention.check.interval.ms=3600000", "log.initial.task.delay.ms=3600000").start() as cluster:
+        # The record is years younger than the seed's, so it begins a new segment.
+        cluster.tool("produce events --json", '{"value": "of-a-test", "partition": 0}\n')
+        cluster.reset(KEEP_TOPICS)
+        same(cluster.tool("get-offsets --topic-partitions events:0 --time 1000"), "events:0:4\n", "the first offset after that time")
+
+
 def a_reset_returns_to_the_folder(directory: Path, binary: Path) -> None:
     for nodes in (1, 3):
         with Seeded(directory, binary, nodes).start() as cluster:
@@ -233,6 +266,7 @@ def the_flag_brings_the_registry_and_an_export_gives_the_folder_back(directory: 
 STEPS = [clients_wait_for_the_load, a_killed_load_is_refused_without_the_seed_and_repeated_with_it, a_cluster_loads_all_once_whichever_nodes_are_killed,
          the_part_of_a_killed_load_can_be_kept, no_node_takes_the_settings_of_the_loader_from_a_client,
          a_mistake_names_its_line_and_leaves_nothing, existing_data_stays_and_old_records_last_until_their_retention_changes, a_reset_returns_to_the_folder,
+         only_a_retention_that_the_user_sets_deletes_old_results, old_records_are_found_by_their_time_after_a_reset_that_keeps_topics,
          a_reset_outlasts_its_caller_and_a_killed_one_is_reported, a_secured_cluster_loads_it,
          the_flag_brings_the_registry_and_an_export_gives_the_folder_back]
 
