@@ -4,6 +4,7 @@ As in the check `seed`, a named pipe in place of a file holds a load at a known 
 
 import argparse
 import base64
+import contextlib
 import json
 import os
 import random
@@ -19,6 +20,7 @@ from rig.registry import Registry
 from rig.security import Security
 from rig.seeds import serving, tool, write_folder
 from rig.steps import expect, require, run_steps, select_steps, until
+from rig.terminal import Terminal
 from rig.values import same
 
 RESEED = "ottla.seed.reload.enable=true"
@@ -60,6 +62,19 @@ def expect_pulled(cluster: Seeded) -> None:
     expect("PartitionCount: 6", cluster.tool("topics --describe --topic refunds"))
 
 
+def spawn_with_a_pipe_as_the_last_file(cluster: Seeded) -> list[Path]:
+    """Starts each node with its own copy of the changed folder. The rehearsal and the load each wait until the pipe is written."""
+    pipes = []
+    for node in cluster.nodes:
+        folder = write_folder(node.directory / "seed", PULLED)
+        pipes.append(folder / LAST_FILE)
+        pipes[-1].unlink()
+        os.mkfifo(pipes[-1])
+        last_start(node)
+        node.configure(f"ottla.seed.dir={folder}").spawn()
+    return pipes
+
+
 def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: Path) -> None:
     def start(folder: Path, *flags: str) -> str:
         with serving([binary, "--data-dir", directory / "data", "--seed", folder, *flags], directory / "node.log") as ready:
@@ -78,6 +93,36 @@ def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: 
     expect(rf"\A--reseed has discarded the data.*new topics refunds.*{reloaded}\Z", start(clone, "--reseed"))
     for flags in (["--reseed"], []):
         same(start(clone, *flags), reloaded, "warnings and topics after the reload")
+
+
+def a_reload_prints_three_lines_and_says_to_restart_clients(directory: Path, binary: Path) -> None:
+    flags = ["--port=0", f"--data-dir={directory / 'on-a-terminal'}", f"--seed={directory / 'pulled'}", "--reseed"]
+    for files in (FILES, PULLED):
+        write_folder(directory / "pulled", files)
+        with contextlib.closing(Terminal(binary, *flags)) as terminal:
+            before_banner = terminal.see(r"(?s)(.*)Ottla \S+ is ready")[1]
+    expect(r"\A.*The seed has changed.*\n.*Loaded 5 topics.*\n.*Warning: --reseed has discarded the data.*Restart .*clients.*\n\Z", before_banner)
+
+
+def a_reload_frees_the_old_data_before_it_writes_the_new(directory: Path, binary: Path) -> None:
+    def old_logs() -> list[Path]:
+        return [log for node in cluster.nodes for log in node.data.glob("local-*")]
+
+    for nodes in (1, 3):
+        with Seeded(directory, binary, nodes, RESEED).start() as cluster:
+            add_local_data(cluster)
+            cluster.stop()
+            before = old_logs()
+            require(before, "the topic has no logs")
+            pipes = spawn_with_a_pipe_as_the_last_file(cluster)
+            until("the rehearsal has begun", lambda: all("Checking it" in node.log.read_text() for node in cluster.nodes), pause=0.02)
+            same(old_logs(), before, "the old logs while the folder is not validated")
+            for pipe in pipes:
+                pipe.write_text(FILES[LAST_FILE])
+            until("the new topics exist", lambda: any(cluster.nodes[0].data.glob("refunds-*")), pause=0.02)
+            same(old_logs(), [], "the old logs during the load")
+            for node in cluster.nodes:
+                node.kill()
 
 
 def a_reload_equals_a_first_load(directory: Path, binary: Path) -> None:
@@ -173,14 +218,7 @@ def a_killed_reload_begins_again(directory: Path, binary: Path) -> None:
         with Seeded(directory, binary, nodes, RESEED).start() as cluster:
             add_local_data(cluster)
             cluster.stop()
-            pipes = []
-            for node in cluster.nodes:
-                folder = write_folder(node.directory / "seed", PULLED)
-                pipes.append(folder / LAST_FILE)
-                pipes[-1].unlink()
-                os.mkfifo(pipes[-1])
-                last_start(node)
-                node.configure(f"ottla.seed.dir={folder}").spawn()
+            pipes = spawn_with_a_pipe_as_the_last_file(cluster)
             # Each node's rehearsal gets the file, and the load waits for it.
             for pipe in pipes:
                 pipe.write_text(FILES[LAST_FILE])
@@ -278,6 +316,7 @@ def apache_kafka_opens_the_directory_and_keeps_the_memory(directory: Path, binar
 
 
 STEPS = [a_start_names_what_differs_and_the_option_loads_it, a_reload_equals_a_first_load, a_mistake_leaves_all_as_it_was,
+         a_reload_prints_three_lines_and_says_to_restart_clients, a_reload_frees_the_old_data_before_it_writes_the_new,
          data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true,
          a_reset_is_no_load, a_killed_reload_begins_again, kills_at_any_moment_end_in_the_new_folder,
          only_all_brokers_together_reload, the_commands_take_the_flag, thousands_of_topics_are_remembered,

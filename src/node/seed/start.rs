@@ -6,10 +6,11 @@ use std::sync::Arc;
 use ottla_broker::BrokerParts;
 use ottla_broker::seed::{SeedWriter, has_mark, is_internal, is_loading};
 use ottla_broker::steps::{StepError, StepResult};
-use ottla_config::keys;
 use ottla_config::seed::{LOADING, RESETTING, listed};
 use ottla_config::topics_at_start::TopicAtStart;
+use ottla_config::{Config, keys};
 use ottla_formats::folder::{Fingerprint, Folder};
+use ottla_logging::ROUTINE;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_node::topics_at_start::wait_for_brokers;
 use ottla_system::sys::clock::{sleep, within};
@@ -44,18 +45,7 @@ pub async fn load_or_wait(
         may_reload: config.get(keys::OTTLA_SEED_RELOAD_ENABLE),
     };
     let image = parts.controller.image();
-    let others = topics_at_risk(&image, &|name| {
-        folder.topics.contains_key(name) || is_internal(&config, name)
-    });
-    if !others.is_empty() {
-        return Err(format!(
-            "the cluster is marked with an unfinished load, but may have topics of its own: {}. To \
-             keep them, start once without the seed and with {}=true. To discard them, use an empty \
-             data directory",
-            listed(&others),
-            keys::OTTLA_SEED_PARTIAL_ENABLE.name
-        ));
-    }
+    check_unfinished_load(&image, folder, &config)?;
     let mut discarded = Vec::new();
     match start_action(&image, local) {
         // There is nothing to load, but the cluster still counts as seeded, so `--reseed` works later.
@@ -78,10 +68,16 @@ pub async fn load_or_wait(
                 return Ok(warnings(&image, path, folder, fingerprint, local, Some(&reason)));
             }
             let differences = marks::differences(&image, fingerprint);
-            info!(target: LOGGER, "Discarding the data for the changed seed {shown}: {differences}");
+            info!(
+                name: ROUTINE,
+                target: LOGGER,
+                "Discarding the data for the changed seed {shown}: {differences}"
+            );
             // `ottla run` and `ottla cluster` show only warnings.
             discarded.push(format!(
-                "--reseed has discarded the data, and loaded {shown} again: {differences}"
+                "--reseed has discarded the data, and loaded {shown} again: {differences}. \
+                 Restart any running clients, because the schema ids and offsets that they have \
+                 cached are no longer valid"
             ));
         }
         StartAction::Unchanged | StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
@@ -96,12 +92,50 @@ pub async fn load_or_wait(
         ]
         .concat());
     }
-    info!(target: LOGGER, "Loading the seed {shown}");
-    let LoadSummary { summary, warnings } = load(parts, folder, &topics, local).await?;
+    let is_reload = !discarded.is_empty();
+    announce_load(path, is_reload);
+    let LoadSummary { summary, warnings } = match load(parts, folder, &topics, local).await {
+        Ok(summary) => summary,
+        Err(reason) if is_reload => {
+            let reason = reason.trim_end_matches('.');
+            return Err(format!("{reason}. --reseed had already begun to discard the old data"));
+        }
+        Err(reason) => return Err(reason),
+    };
     // Other brokers may serve clients as soon as this is sent, so nothing may be undone after it.
     metadata::finish_load(parts, fingerprint).await?;
     info!(target: LOGGER, "Loaded {summary} from {shown}");
     Ok([&discarded[..], &folder.warnings, &warnings].concat())
+}
+
+/// The short log on a terminal leaves this line out for a reload, which has already announced itself.
+fn announce_load(path: &Path, is_reload: bool) {
+    if is_reload {
+        info!(name: ROUTINE, target: LOGGER, "Loading the seed {}", path.display());
+    } else {
+        info!(target: LOGGER, "Loading the seed {}", path.display());
+    }
+}
+
+/// Fails if the cluster has the mark of an unfinished load, and topics that may not be from that load.
+fn check_unfinished_load(
+    image: &ClusterImage,
+    folder: &Folder,
+    config: &Config,
+) -> Result<(), String> {
+    let is_created_by_load =
+        |name: &str| folder.topics.contains_key(name) || is_internal(config, name);
+    let others = topics_at_risk(image, &is_created_by_load);
+    if !others.is_empty() {
+        return Err(format!(
+            "the cluster is marked with an unfinished load, but may have topics of its own: {}. To \
+             keep them, start once without the seed and with {}=true. To discard them, use an empty \
+             data directory",
+            listed(&others),
+            keys::OTTLA_SEED_PARTIAL_ENABLE.name
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the warnings of a broker that serves the cluster's existing data instead of loading its
@@ -237,6 +271,8 @@ async fn attempt(
         .await
         .map_err(StepError::Failed)?;
     metadata::delete_unfinished(parts).await.map_err(StepError::Failed)?;
+    // The first `begin` came before the deletion. This one frees the old data on every broker.
+    SeedWriter::new(parts).await.begin().await?;
     metadata::set_mark(parts, RESETTING, false).await.map_err(StepError::Failed)?;
     info!("Creating the {} topics of the seed", topics.len());
     metadata::create(parts, folder, topics).await?;

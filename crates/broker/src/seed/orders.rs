@@ -18,7 +18,7 @@ use ottla_types::{LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::report;
+use super::{is_loading, report};
 use crate::BrokerParts;
 use crate::error_code::partition_error;
 use crate::steps::{StepError, StepResult, applied, committed, keeps_leaders};
@@ -47,8 +47,9 @@ pub struct GroupOffset(
 /// The work that an order asks for. Nodes exchange the names as JSON, so they must not change.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) enum Step {
-    /// Changes nothing. A broker that already serves clients refuses here, before anything is
-    /// written.
+    /// Checks that the broker does not serve clients yet, so that it refuses before anything is
+    /// written. During a load, it also frees the disk space of the topics that the load has
+    /// deleted.
     Begin,
     /// Appends the order's batches to this topic and partition.
     Append(String, i32),
@@ -100,10 +101,7 @@ pub(super) async fn carry_out(
     let work = async {
         applied(parts, Offset(order.metadata_offset)).await;
         match order.step {
-            Step::Begin if parts.seed.get().is_some_and(|it| it.is_waiting()) => {}
-            Step::Begin => {
-                return Err(failed(format!("node {} serves clients already", parts.node_id)));
-            }
+            Step::Begin => begin(parts).await?,
             Step::Append(topic, partition) => {
                 return append(parts, &topic, partition, &batches).map(Value::from);
             }
@@ -118,6 +116,19 @@ pub(super) async fn carry_out(
         Ok(0.into())
     };
     within(TIMEOUT, Box::pin(work)).await.unwrap_or(Err(StepError::Retry))
+}
+
+async fn begin(parts: &BrokerParts) -> StepResult {
+    if !parts.seed.get().is_some_and(|seed| seed.is_waiting()) {
+        return Err(failed(format!("node {} serves clients already", parts.node_id)));
+    }
+    // Deleted logs normally stay for `file.delete.delay.ms`, so a reload would need disk space for
+    // two copies. This only removes logs whose deletion is already committed in the metadata.
+    if is_loading(&parts.image.borrow()) {
+        let store = Arc::clone(&parts.log_store);
+        blocking(move || store.remove_deleted_now()).await.map_err(failed)?;
+    }
+    Ok(())
 }
 
 fn append(parts: &BrokerParts, topic: &str, partition: i32, bytes: &Bytes) -> StepResult<i64> {

@@ -34,7 +34,8 @@ impl<'p> SeedWriter<'p> {
         Self { parts, image, clients }
     }
 
-    /// Fails if any broker already serves clients.
+    /// Fails if any broker already serves clients. If the cluster has the mark of a load, it also
+    /// waits until all brokers have freed the disk space of deleted topics.
     pub async fn begin(&self) -> StepResult {
         self.send_to_all(Step::Begin).await
     }
