@@ -11,7 +11,7 @@ use ottla_config::topic::{Overrides, get, log_config};
 use ottla_config::{Config, keys};
 use ottla_formats::folder::{Chunk, Folder, Target, summary};
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
-use ottla_types::{SortedMap, TopicPartition};
+use ottla_types::{SortedMap, Timestamp, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::{metadata, on_thread, schemas};
@@ -83,24 +83,22 @@ pub async fn fill_as_planned(
     let mut written =
         SortedMap::from_iter(targets.keys().map(|it| (it.clone(), WrittenRecords::default())));
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-    let now = parts.clock.wall();
+    let time = default_timestamp(parts, plan);
     let source = Arc::clone(folder);
     let reading = on_thread(move || {
         let sink =
             &mut |chunk| sender.blocking_send(chunk).map_err(|_| "the load has ended".to_owned());
         let mut warnings = Vec::new();
         for (name, target) in targets {
-            warnings.extend(source.read_records(&source.topics[&name], target, now, sink)?);
+            warnings.extend(source.read_records(&source.topics[&name], target, time, sink)?);
         }
         Ok(warnings)
     });
     let mut total = 0;
-    while let Some(Chunk { name, batches, records, newest, groups }) = chunks.recv().await {
+    while let Some(Chunk { name, batches, records, groups }) = chunks.recv().await {
         let first = writer.append(&name, batches).await?;
         let Some(topic) = written.get_mut(&*name.topic) else { continue };
         topic.add(name.partition, first, records);
-        // A record without a timestamp has got `now`, and must be as young after each reset.
-        topic.is_unrepeatable |= newest >= Some(now);
         let commit = |(group, read)| (group, name.partition, first + read);
         topic.commits.extend(groups.into_iter().map(commit));
         total += records as usize;
@@ -114,6 +112,16 @@ pub async fn fill_as_planned(
     let summary = summary(written.len(), folder.subjects.registry.subject_count(), total, groups);
     remember_topics(parts, &writer, folder, plan, written).await;
     Ok(LoadSummary { summary, warnings })
+}
+
+/// Returns the timestamp for records that have none in the folder.
+///
+/// A full reset repeats the time of the first load. The topics that it loads then equal those that it
+/// spares, so a join between them does not depend on which tests ran before. A reset that keeps topics
+/// uses the present time, because a running application would drop older records as late.
+fn default_timestamp(parts: &BrokerParts, plan: &LoadPlan) -> Timestamp {
+    let now = parts.clock.wall();
+    if plan.are_new { *parts.seeded.first_load.get_or_init(|| now) } else { now }
 }
 
 /// Commits the offsets of groups and waits until everything is on disk. Returns the number of

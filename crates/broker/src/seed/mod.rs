@@ -11,13 +11,13 @@ mod writer;
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ottla_config::seed::{DIGEST, LOADING, folder};
 use ottla_config::{Config, keys};
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_system::sys::hash::HashMap;
-use ottla_types::{Offset, TopicId};
+use ottla_types::{Offset, Timestamp, TopicId};
 use parking_lot::Mutex;
 
 pub use self::orders::{GroupOffset, SEED_TAG, respond};
@@ -26,13 +26,15 @@ use crate::BrokerParts;
 use crate::on_demand::ActionError;
 use crate::reset::{ResetKind, topics};
 
-/// What a node remembers of the last load of its seed. It stays empty unless resets are allowed.
+/// What a node remembers of the last load of its seed. Resets need it.
 #[derive(Debug, Default)]
 pub struct SeedState {
     /// The offset at which the seed's records end, by topic and partition.
     ends: Mutex<HashMap<(TopicId, i32), Offset>>,
     /// The topics that this node has loaded, and that a reset may not have to load again.
     pub loaded: Mutex<loaded::LoadedTopics>,
+    /// The time at which this process first loaded the seed into new topics.
+    pub first_load: OnceLock<Timestamp>,
 }
 
 /// The future that [`Seed::reset`] returns.
