@@ -5,10 +5,11 @@
 //! a JSON document, where a string would be a different value, it becomes `{"$number": "…"}`.
 
 use crate::json::Decimal;
+use crate::limits::check_record_size;
 use crate::{Encoded, Notation, Parsed, Patterns, Result, Schema, SchemaError, bail};
 
 /// A double represents every integer below this one exactly.
-const MAX_SAFE_INTEGER: f64 = (1_u64 << 53) as f64;
+pub(crate) const MAX_SAFE_INTEGER: u64 = 1 << 53;
 /// A double preserves every number with at most this many digits.
 const SAFE_DIGITS: usize = 15;
 
@@ -24,10 +25,11 @@ pub struct EncodingDetails {
     pub has_additional_properties: bool,
 }
 
-/// Where a JSON serializer puts spaces, and which characters it escapes.
+/// How a serializer spells a record, where the format leaves it a choice. In a JSON document, that is
+/// where it puts spaces and which characters it escapes. In Avro, it is how it writes arrays and maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// There are no spaces, and only the escapes that JSON requires.
+    /// JSON has no spaces, and only the escapes that it requires. In Avro, each array or map is one block.
     #[default]
     Compact,
     /// Python's `json.dumps` combines `Spaced` and `Ascii`.
@@ -38,11 +40,18 @@ pub enum Style {
     Ascii,
     /// A space follows each comma and colon.
     Spaced,
+    /// Go's hamba/avro splits arrays and maps into blocks of 100 items, and writes the size of each block.
+    Go,
 }
 
 impl Style {
-    /// All styles, with the most common first. A document that matches several styles gets the first.
-    pub const ALL: [Self; 5] = [Self::Compact, Self::Python, Self::Java, Self::Ascii, Self::Spaced];
+    /// All styles.
+    pub const ALL: [Self; 6] =
+        [Self::Compact, Self::Python, Self::Java, Self::Ascii, Self::Spaced, Self::Go];
+    /// The styles of JSON documents, with the most common first. A document that matches several gets
+    /// the first.
+    pub(crate) const OF_JSON: [Self; 5] =
+        [Self::Compact, Self::Python, Self::Java, Self::Ascii, Self::Spaced];
 
     /// Returns the name that the style has in a seed folder.
     pub fn name(self) -> &'static str {
@@ -52,6 +61,7 @@ impl Style {
             Self::Java => "java",
             Self::Ascii => "ascii",
             Self::Spaced => "spaced",
+            Self::Go => "go",
         }
     }
 }
@@ -64,14 +74,18 @@ impl Schema {
         payload: &[u8],
         patterns: &mut Patterns,
     ) -> Result<(String, EncodingDetails)> {
-        if let Parsed::Json(schema) = &self.0 {
-            return schema.decode_editable(payload, patterns);
+        match &self.0 {
+            Parsed::Json(schema) => schema.decode_editable(payload, patterns),
+            Parsed::Avro(schema) => {
+                let (json, style) = schema.decode_with_style(payload, Notation::Editable)?;
+                Ok((json, EncodingDetails { style, ..EncodingDetails::default() }))
+            }
+            Parsed::Protobuf(schema) => {
+                let json = schema.decode(payload, Notation::Editable)?;
+                let message = schema.message_of(payload);
+                Ok((json, EncodingDetails { message, ..EncodingDetails::default() }))
+            }
         }
-        let json = self.decode_as(payload, Notation::Editable)?;
-        Ok((
-            json,
-            EncodingDetails { message: self.message_of(payload), ..EncodingDetails::default() },
-        ))
     }
 
     /// Encodes JSON that [`decode_editable`](Self::decode_editable) has produced, and that may have been edited.
@@ -83,13 +97,23 @@ impl Schema {
     ) -> Result<Encoded> {
         let message = details.message.as_deref();
         match &self.0 {
+            Parsed::Json(_) | Parsed::Protobuf(_) if details.style == Style::Go => {
+                bail!("the style \"go\" is only for Avro")
+            }
             Parsed::Json(schema) if message.is_none() => {
                 schema.encode_editable(json, details, patterns).map(Encoded::from)
             }
+            Parsed::Avro(_) | Parsed::Protobuf(_) if details.has_additional_properties => {
+                bail!("\"additionalProperties\" is only for a JSON Schema")
+            }
             Parsed::Avro(_) | Parsed::Protobuf(_)
-                if details.style != Style::Compact || details.has_additional_properties =>
+                if !matches!(details.style, Style::Compact | Style::Go) =>
             {
-                bail!("\"style\" and \"additionalProperties\" are only for a JSON Schema")
+                bail!("the style \"{}\" is only for a JSON Schema", details.style.name())
+            }
+            Parsed::Avro(schema) if message.is_none() => {
+                check_record_size(json.len())?;
+                schema.encode(json, Notation::Editable, details.style)
             }
             Parsed::Protobuf(schema) if message.is_none() => match &schema.root_messages()[..] {
                 [only] => self.encode_as(json, Some(only), Notation::Editable),
@@ -120,7 +144,7 @@ pub(crate) fn fits_double(number: &str) -> bool {
     }
     let Some(double) = number.parse::<f64>().ok().filter(|it| it.is_finite()) else { return false };
     if !number.contains(['.', 'e', 'E']) {
-        return double.abs() < MAX_SAFE_INTEGER;
+        return double.abs() < MAX_SAFE_INTEGER as f64;
     }
     Decimal::reduced(&format!("{double:e}")).compare(&Decimal::reduced(number)).is_eq()
 }

@@ -285,7 +285,7 @@ impl Schema {
         match &self.0 {
             Parsed::Protobuf(schema) => schema.encode(json, message).map(Encoded::from),
             _ if message.is_some() => bail!("only a Protobuf schema has messages to choose from"),
-            Parsed::Avro(schema) => schema.encode(json, notation),
+            Parsed::Avro(schema) => schema.encode(json, notation, Style::default()),
             Parsed::Json(schema) => schema.encode(json).map(Encoded::from),
         }
     }

@@ -9,15 +9,25 @@ use indexmap::IndexSet;
 
 use super::defaults::java_double;
 use super::{Kind, Logical, Schema, Type, TypeId, is_non_finite};
-use crate::editable::fits_double;
+use crate::editable::{MAX_SAFE_INTEGER, fits_double};
 use crate::json::{Value, write_comma, write_key, write_string};
-use crate::limits::{check_record_size, deeper};
+use crate::limits::{MAX_RECORD_BYTES, check_record_size, deeper};
 use crate::path::within;
-use crate::{Budget, Notation, Result, bail};
+use crate::{Budget, Notation, Result, Style, bail};
+
+/// The JSON of a record is longer than its bytes, mostly by the names of its fields. Reserving this
+/// much more saves a small record from growing its buffer.
+const RESERVED_FOR_NAMES: usize = 128;
 
 impl Schema {
     pub fn decode(&self, payload: &[u8], notation: Notation) -> Result<String> {
+        self.decode_with_style(payload, notation).map(|(json, _)| json)
+    }
+
+    /// Decodes a record, and also returns the style in which its arrays and maps are written.
+    pub fn decode_with_style(&self, payload: &[u8], notation: Notation) -> Result<(String, Style)> {
         let mut decoder = self.decoder(payload, notation);
+        decoder.out.reserve(payload.len().min(MAX_RECORD_BYTES) + RESERVED_FOR_NAMES);
         match &self.types[self.root] {
             // Confluent's serializers write these without a length.
             root @ Type { kind: Kind::Bytes, .. } => decoder.bytes(root, payload.len())?,
@@ -25,7 +35,7 @@ impl Schema {
         }
         decoder.end()?;
         check_record_size(decoder.out.len())?;
-        Ok(decoder.out)
+        Ok((decoder.out, decoder.style))
     }
 
     /// Reads a record without printing it.
@@ -51,6 +61,7 @@ impl Schema {
             rest,
             out: String::new(),
             notation,
+            style: Style::default(),
             budget: Budget::default(),
         }
     }
@@ -61,6 +72,8 @@ struct Decoder<'a> {
     rest: &'a [u8],
     out: String,
     notation: Notation,
+    /// The style of the blocks that were read so far.
+    style: Style,
     budget: Budget,
 }
 
@@ -151,10 +164,12 @@ impl<'a> Decoder<'a> {
                     && let Some(text) = temporal.format(number, unit)
                 {
                     write_string(&mut self.out, &text);
+                } else if self.notation == Notation::Editable
+                    && number.unsigned_abs() >= MAX_SAFE_INTEGER
+                {
+                    _ = write!(self.out, "\"{number}\"");
                 } else {
-                    let start = self.out.len();
                     _ = write!(self.out, "{number}");
-                    self.protect_number(start);
                 }
             }
             Kind::Float => {
@@ -192,9 +207,12 @@ impl<'a> Decoder<'a> {
         if self.notation == Notation::Avro {
             return java_double(&format!("{number:e}")).write(&mut self.out);
         }
-        match format!("{number:?}").replace("inf", "Infinity") {
-            word if is_non_finite(&word) => write_string(&mut self.out, &word),
-            number => self.out.push_str(&number),
+        let start = self.out.len();
+        _ = write!(self.out, "{number:?}");
+        // JSON has no numbers for `NaN`, `inf` and `-inf`.
+        if let [.., b'N' | b'f'] = self.out.as_bytes() {
+            let word = self.out.split_off(start).replace("inf", "Infinity");
+            write_string(&mut self.out, &word);
         }
     }
 
@@ -236,8 +254,12 @@ impl<'a> Decoder<'a> {
     }
 
     fn string(&mut self) -> Result<()> {
-        let text = String::from_utf8_lossy(self.with_length()?);
-        write_string(&mut self.out, &text);
+        let bytes = self.with_length()?;
+        // The strict check is several times faster than the lossy one, which reads byte by byte.
+        match str::from_utf8(bytes) {
+            Ok(text) => write_string(&mut self.out, text),
+            Err(_) => write_string(&mut self.out, &String::from_utf8_lossy(bytes)),
+        }
         Ok(())
     }
 
@@ -261,6 +283,7 @@ impl<'a> Decoder<'a> {
         // A negative count is followed by the block's size, for readers that skip it.
         if count < 0 {
             self.length()?;
+            self.style = Style::Go;
         }
         Ok(count.unsigned_abs())
     }

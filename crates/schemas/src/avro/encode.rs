@@ -8,15 +8,20 @@
 
 use super::{Fields, Kind, Logical, Schema, Type, TypeId, is_non_finite};
 use crate::editable::fits_double;
-use crate::json::{MemberMap, Node};
+use crate::json::{Members, Node};
 use crate::limits::{check_record_size, deeper};
 use crate::path::{mismatch, within};
-use crate::{Budget, Doubt, DoubtKind, Encoded, Notation, Result, SchemaError, bail};
+use crate::{Budget, Doubt, DoubtKind, Encoded, Notation, Result, SchemaError, Style, bail};
+
+/// The largest number of items that hamba/avro puts into a block by default.
+const GO_BLOCK_ITEMS: i64 = 100;
 
 impl Schema {
-    pub fn encode(&self, json: &str, notation: Notation) -> Result<Encoded> {
+    pub fn encode(&self, json: &str, notation: Notation, style: Style) -> Result<Encoded> {
         let value = Node::parse(json)?;
-        let mut encoder = Encoder { types: &self.types, notation, ..Encoder::default() };
+        let out = Vec::with_capacity(json.len());
+        let mut encoder =
+            Encoder { types: &self.types, notation, style, out, ..Encoder::default() };
         match &self.types[self.root] {
             // Confluent's deserializers expect these without a length.
             root @ Type { kind: Kind::Bytes, .. } => {
@@ -32,11 +37,19 @@ impl Schema {
 struct Encoder<'a> {
     types: &'a [Type],
     notation: Notation,
+    style: Style,
     out: Vec<u8>,
     doubts: Vec<Doubt>,
     /// Within a default, which has neither logical notations nor named branches.
     is_default: bool,
     budget: Budget,
+}
+
+/// A block of an array or map whose items are being written. Its header is inserted when it ends.
+struct Block {
+    /// The position of the block's first item in the output.
+    start: usize,
+    items: i64,
 }
 
 impl Encoder<'_> {
@@ -46,24 +59,27 @@ impl Encoder<'_> {
         match (&this.kind, value) {
             (Kind::Union(branches), _) => self.union(branches, value, deeper(depth)?)?,
             (Kind::Record { fields, .. }, Node::Object(object)) => {
-                self.record(fields, &object.to_map(), deeper(depth)?)?
+                self.record(fields, object.clone(), deeper(depth)?)?
             }
             (Kind::Array(id), Node::Array(items)) => {
-                self.begin_block(items.clone().count());
+                let mut block = self.begin_block();
                 for (index, item) in items.clone().enumerate() {
                     self.value(*id, &item, deeper(depth)?)
                         .map_err(|error| within(error, &index))?;
+                    self.end_item(&mut block)?;
                 }
+                self.end_block(&block)?;
                 self.long(0);
             }
             (Kind::Map(id), Node::Object(entries)) => {
-                let entries = entries.to_map();
-                self.begin_block(entries.len());
-                for (key, item) in entries.iter() {
+                let mut block = self.begin_block();
+                for (key, item) in entries.to_map().iter() {
                     self.budget.spend_on(key)?;
                     self.with_length(key.as_bytes());
                     self.value(*id, item, deeper(depth)?).map_err(|error| within(error, key))?;
+                    self.end_item(&mut block)?;
                 }
+                self.end_block(&block)?;
                 self.long(0);
             }
             (Kind::Bytes, _) => {
@@ -168,18 +184,40 @@ impl Encoder<'_> {
         }
     }
 
-    fn record(&mut self, fields: &Fields, object: &MemberMap<'_>, depth: usize) -> Result<()> {
-        for key in object.keys() {
-            self.budget.spend_on(key)?;
-            if !self.is_default && !fields.contains_key(&**key) {
-                return Err(within(SchemaError::invalid("the schema has no such field"), key));
+    /// Returns the JSON of each field, in the order of the schema. Of two equal keys, the last counts.
+    fn values_of<'j>(
+        &mut self,
+        fields: &Fields,
+        members: Members<'j>,
+    ) -> Result<Vec<Option<Node<'j>>>> {
+        self.budget.spend(fields.len() / 16)?;
+        let mut values = vec![None; fields.len()];
+        for (position, (key, value)) in members.enumerate() {
+            self.budget.spend_on(&key)?;
+            // Programs write the fields in the order of the schema, which saves hashing their names.
+            let index = match fields.get_index(position) {
+                Some((name, _)) if **name == *key => Some(position),
+                _ => fields.get_index_of(&*key),
+            };
+            match index {
+                Some(index) => values[index] = Some(value),
+                None if self.is_default => {}
+                None => {
+                    return Err(within(SchemaError::invalid("the schema has no such field"), &key));
+                }
             }
         }
+        Ok(values)
+    }
+
+    fn record(&mut self, fields: &Fields, members: Members<'_>, depth: usize) -> Result<()> {
+        let values = self.values_of(fields, members)?;
         let was_default = self.is_default;
-        for (name, field) in fields {
-            self.budget.spend_on(name)?;
-            let given = object.get(&**name);
-            self.is_default |= given.is_none();
+        for ((name, field), given) in fields.iter().zip(&values) {
+            if given.is_none() {
+                self.budget.spend_on(name)?;
+                self.is_default = true;
+            }
             let result = match (given, &field.default) {
                 (Some(value), _) => self.value(field.type_id, value, depth),
                 (None, Some(default)) => {
@@ -223,10 +261,37 @@ impl Encoder<'_> {
         bail!("{:.500}", problems.join("; "))
     }
 
-    fn begin_block(&mut self, count: usize) {
-        if count > 0 {
-            self.long(count as i64);
+    fn begin_block(&self) -> Block {
+        Block { start: self.out.len(), items: 0 }
+    }
+
+    /// Counts the item that was just written, and begins a new block if this one is full.
+    fn end_item(&mut self, block: &mut Block) -> Result<()> {
+        block.items += 1;
+        if self.style == Style::Go && block.items == GO_BLOCK_ITEMS {
+            self.end_block(block)?;
+            *block = self.begin_block();
         }
+        Ok(())
+    }
+
+    /// Inserts the header in front of the block's items.
+    fn end_block(&mut self, block: &Block) -> Result<()> {
+        if block.items == 0 {
+            return Ok(());
+        }
+        let end = self.out.len();
+        let size = end - block.start;
+        // A negative count says that the size follows. hamba/avro omits a size of 0.
+        if self.style == Style::Go && size > 0 {
+            self.long(-block.items);
+            self.long(size as i64);
+        } else {
+            self.long(block.items);
+        }
+        let header_len = self.out.len() - end;
+        self.out[block.start..].rotate_right(header_len);
+        self.budget.spend(size / 1024)
     }
 
     fn with_length(&mut self, bytes: &[u8]) {

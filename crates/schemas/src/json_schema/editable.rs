@@ -24,7 +24,7 @@ impl Schema {
         let text = text_of(payload)?;
         let mut value = json::parse(text)?;
         let unlisted = check::check(self.nodes()?, &value, patterns)?;
-        let Some(style) = Style::ALL.into_iter().find(|style| styled(&value, *style) == text)
+        let Some(style) = Style::OF_JSON.into_iter().find(|style| styled(&value, *style) == text)
         else {
             bail!("its blanks or escapes are those of no known serializer");
         };
@@ -130,7 +130,7 @@ fn write_string(text: &str, style: Style, out: &mut String) {
     let last_plain = match style {
         Style::Python | Style::Ascii => '~',
         Style::Java => '\u{ffff}',
-        Style::Compact | Style::Spaced => char::MAX,
+        Style::Compact | Style::Spaced | Style::Go => char::MAX,
     };
     json::write_string_with(out, text, last_plain, &|out, unit| {
         _ = match style {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Format::Avro;
+use crate::{Patterns, Style};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -84,6 +85,49 @@ fn records_are_translated_in_both_directions() {
         valid(Avro, "{'type':'array','items':'int'}").decode(&sized_blocks).unwrap(),
         "[1,2,3]"
     );
+}
+
+/// The bytes were written by `avro.Marshal` of github.com/hamba/avro/v2 2.31.0.
+#[test]
+fn the_blocks_of_go_are_editable_and_give_their_bytes_back() {
+    let schema = valid(
+        Avro,
+        "{'type':'record','name':'User','fields':[
+            {'name':'emails','type':{'type':'array','items':'string'}},
+            {'name':'scores','type':{'type':'map','values':{'type':'array','items':'int'}}},
+            {'name':'tags','type':['null',{'type':'array','items':'string'}]}]}",
+    );
+    let zeros = |count| {
+        let items = vec!["0"; count].join(",");
+        format!("{{'emails':[],'scores':{{'a':[{items}]}},'tags':null}}")
+    };
+    let full_block = format!("c701c801{}", "00".repeat(100));
+    let patterns = &mut Patterns::default();
+    for (json, written) in [
+        (
+            "{'emails':['zoe@corp.example','z@b.c'],'scores':{'a':[1,-2]},'tags':['new']}".into(),
+            "032e207a6f6540636f72702e6578616d706c650a7a40622e6300010e0261030402030000020108066e657700"
+                .into(),
+        ),
+        (zeros(100), format!("0001d6010261{full_block}000000")),
+        (zeros(205), format!("0001b4030261{full_block}{full_block}090a0000000000000000")),
+    ] {
+        let byte = |at| u8::from_str_radix(&written[at..at + 2], 16).unwrap();
+        let bytes = Vec::from_iter((0..written.len()).step_by(2).map(byte));
+        let (decoded, details) = schema.decode_editable(&bytes, patterns).unwrap();
+        assert_eq!((&decoded, details.style), (&quoted(&json), Style::Go));
+        let encoded = schema.encode_editable(&decoded, &details, patterns).unwrap();
+        assert_eq!(hex(&encoded.bytes), written);
+    }
+}
+
+#[test]
+fn fields_may_come_in_any_order_and_the_last_of_two_counts() {
+    let fields = "{'name':'a','type':'int'},{'name':'b','type':'int'}";
+    let schema = valid(Avro, &format!("{{'type':'record','name':'R','fields':[{fields}]}}"));
+    for json in ["{'a':1,'b':2}", "{'b':2,'a':1}", "{'a':9,'b':2,'a':1}"] {
+        assert_eq!(schema.encode(&quoted(json), None).unwrap(), [2, 4], "{json}");
+    }
 }
 
 #[test]

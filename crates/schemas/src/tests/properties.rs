@@ -153,7 +153,7 @@ fn an_editable_document_gives_its_bytes_back_in_each_style() {
     let rng = &mut StdRng::seed_from_u64(7);
     let patterns = &mut Patterns::default();
     let schema = valid(Json, "{}");
-    for style in Style::ALL.repeat(300) {
+    for style in Style::OF_JSON.repeat(300) {
         let details = EncodingDetails { style, ..EncodingDetails::default() };
         let text = generate(rng, &grammar, 3);
         let bytes = schema.encode_editable(&text, &details, patterns).unwrap().bytes;
