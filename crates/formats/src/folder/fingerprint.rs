@@ -5,7 +5,7 @@
 //! must never change: with other checksums for the same folder, `--reseed` would discard their data.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
 use crc_fast::{CrcAlgorithm, Digest};
@@ -47,7 +47,8 @@ impl Folder {
                 add(topics, name, format!("{key}={value}").as_bytes());
             }
             if let Some(path) = &topic.records {
-                records.insert(name.clone(), of_file(path).map_err(|it| in_file(path, it))?);
+                records
+                    .insert(name.clone(), checksum_of_file(path).map_err(|it| in_file(path, it))?);
             }
             let rows = topic.offsets.iter().map(|row| (&row.group, row.name.partition, row.offset));
             let mut rows = Vec::from_iter(rows);
@@ -85,12 +86,16 @@ fn add(sums: &mut SortedMap<String, u64>, name: &str, bytes: &[u8]) {
 
 /// Returns the checksum of a file without its carriage returns. Git may add those, and in JSON they can
 /// only be white space.
-fn of_file(path: &Path) -> io::Result<u64> {
+pub fn checksum_of_file(path: &Path) -> io::Result<u64> {
     // A named pipe can be read only once, and the loader needs its contents.
     if !fs::metadata(path)?.is_file() {
         return Ok(0);
     }
-    let mut file = BufReader::with_capacity(256 << 10, File::open(path)?);
+    checksum_of_text(&mut BufReader::with_capacity(256 << 10, File::open(path)?))
+}
+
+/// Returns the checksum that a file with this text would have.
+pub fn checksum_of_text(file: &mut dyn BufRead) -> io::Result<u64> {
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
     while let piece @ [_, ..] = file.fill_buf()? {
         let mut start = 0;

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 pub use self::chunks::{Chunk, Target};
-pub use self::fingerprint::Fingerprint;
+pub use self::fingerprint::{Fingerprint, checksum_of_file, checksum_of_text};
 pub use self::records::Sink;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;
@@ -52,6 +52,11 @@ pub const ENTRIES: [&str; 8] =
 /// Of the JSON of one record. It must fit into a request to another node.
 pub const MAX_LINE_BYTES: usize = 96 << 20;
 
+/// The endings, in lower case, of the files that editors, `patch`, `git mergetool` and Windows leave
+/// behind. A download's `Zone.Identifier` follows a colon, or a substitute for one.
+const LEFTOVER_ENDINGS: [&str; 8] =
+    ["~", ".bak", ".old", ".orig", ".rej", ".swp", ".tmp", "zone.identifier"];
+
 /// An error is a sentence that begins with file and line.
 type Result<T, E = String> = std::result::Result<T, E>;
 
@@ -72,6 +77,8 @@ impl Folder {
         for (name, other) in entries(path)? {
             if name == INCOMPLETE {
                 warnings.push(in_file(&other, "the export lacks what this file lists"));
+            } else if ENTRIES[..6].contains(&&*name) {
+                check_reachable(&other)?;
             } else if !ENTRIES.contains(&&*name) {
                 warnings.push(in_file(
                     &other,
@@ -100,6 +107,7 @@ impl Folder {
 
     fn find_records(&mut self) -> Result<()> {
         for (name, path) in entries(&self.path.join(RECORDS))? {
+            check_reachable(&path)?;
             let Some((stem, "jsonl" | "ndjson" | "json")) = name.rsplit_once('.') else {
                 return Err(in_file(&path, "expected a file with the name TOPIC.jsonl"));
             };
@@ -183,14 +191,30 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     for entry in listed {
         let entry = entry.map_err(|error| in_file(directory, error))?;
         let name = entry.file_name().to_string_lossy().into_owned();
+        let lower_case = name.to_ascii_lowercase();
         let is_other = name.starts_with(['.', '#'])
-            || name.ends_with('~')
+            || LEFTOVER_ENDINGS.iter().any(|ending| lower_case.ends_with(ending))
             || name.ends_with(".md")
             || ["README", "README.txt", "Thumbs.db", "desktop.ini"].contains(&&*name);
-        all.extend((!is_other).then(|| (name, entry.path())));
+        if !is_other {
+            all.push((name, entry.path()));
+        }
     }
     all.order();
     Ok(all)
+}
+
+/// Fails if an entry of a directory leads nowhere. Otherwise a link to a directory that a container has
+/// not mounted would look like an optional file that is absent.
+fn check_reachable(path: &Path) -> Result<()> {
+    let Err(error) = fs::metadata(path) else { return Ok(()) };
+    Err(match fs::read_link(path) {
+        Ok(target) => in_file(
+            path,
+            format!("it is a link to {}, which cannot be opened: {error}", target.display()),
+        ),
+        Err(_) => in_file(path, error),
+    })
 }
 
 /// For an object that begins on that line.

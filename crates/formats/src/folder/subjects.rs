@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{
-    Result, SCHEMAS, SUBJECTS, at_line, entries, in_file, names, parse_object, read_objects,
-    read_text,
+    Result, SCHEMAS, SUBJECTS, at_line, check_reachable, entries, in_file, names, parse_object,
+    read_objects, read_text,
 };
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
@@ -218,6 +218,7 @@ impl Subjects {
         let exported: SortedSet<_> =
             named.iter().filter(|it| *it.1).filter_map(|it| it.0.parent()).collect();
         for (name, path) in entries(&folder.join(SCHEMAS))? {
+            check_reachable(&path)?;
             // Other folders have imports.
             let has_versions = path.is_dir() && is_of_topic(&name);
             if has_versions || exported.contains(&*path) {

@@ -217,6 +217,7 @@ fn a_mistake_in_a_decoded_part_names_its_line_and_field() {
         (r#"{"n": {"$number": "x"}}"#, r#"{"id": 3}"#, "/n: expected a number"),
         ("{}", r#"{"id": 5}"#, "the folder lacks schema 5"),
         ("{}", r#"{"id": 1, "style": "java"}"#, "only for a JSON Schema"),
+        ("{}", r#"{"id": 3, "style": "go"}"#, "only for Avro"),
         ("{}", r#"{"id": 3, "message": "A"}"#, "only a Protobuf schema"),
         ("{}", r#"{"id": 3, "sytle": "java"}"#, "in `value_schema`: unknown field `sytle`"),
         ("{}", "3", "expected an object such as"),
@@ -264,6 +265,18 @@ fn what_is_left_out_has_a_warning() {
     ])
     .unwrap();
     assert_eq!(lines.len(), 3, "{lines:?}");
+}
+
+#[test]
+fn what_editors_and_windows_leave_behind_is_skipped() {
+    let record = r#"{"value": {"name": "a"}}"#;
+    let files = [(TOPICS, "t:1"), ("schemas/t-value.avsc", USER), ("records/t.jsonl", record)];
+    let expected = of(&files).unwrap();
+    for ending in [".bak", ".BAK", ".orig", ".rej", ":Zone.Identifier", "\u{f03a}Zone.Identifier"] {
+        let names = files.map(|(name, _)| format!("{name}{ending}"));
+        let leftovers = names.each_ref().map(|name| (name.as_str(), "[ZoneTransfer]"));
+        assert_eq!(of(&[files, leftovers].concat()).unwrap(), expected, "{ending}");
+    }
 }
 
 #[test]
