@@ -1,8 +1,10 @@
 """Runs the export and `ottla schemas` on a registry that is far away, throttles, fails, or needs a proxy and a token.
 
-A gateway in front of Ottla's registry does all that. It also imitates what Apicurio 2.3 and Karapace 6.2 were seen to do."""
+A gateway in front of Ottla's registry does all that. It also imitates what Apicurio 2.3 and Karapace 6.2 were seen to do,
+and the responses that the source of Apicurio 3.3 gives for other groups and for soft-deleted subjects."""
 
 import argparse
+import base64
 import json
 import re
 import shutil
@@ -11,6 +13,7 @@ import ssl
 import subprocess
 import tempfile
 import time
+import uuid
 from email.utils import formatdate
 from pathlib import Path
 
@@ -18,13 +21,26 @@ from rig import add_option, certificates
 from rig.broker import Broker, free_ports
 from rig.registry import Registry, listener
 from rig.registry_gateway import Gateway, Request, Response, forward
-from rig.steps import require, run_steps, select_steps, total, until
+from rig.seeds import serving, tool
+from rig.steps import expect, refute, require, run_steps, select_steps, total, until
 from rig.values import same
 
 NOT_FOUND = Response(404, {"message": "no such route"})
 # USER:PASSWORD
 BASIC = "Basic VVNFUjpQQVNTV09SRA=="
 LOST_MAP = 'syntax = "proto3"; message M { repeated .M.AEntry a = 1; message AEntry { string key = 1; int32 value = 2; } }'
+
+
+def encoded(data: bytes) -> dict[str, str]:
+    return {"base64": base64.b64encode(data).decode()}
+
+
+def with_id(schema_id: int, payload: bytes = b"\x02") -> dict[str, str]:
+    return encoded(schema_id.to_bytes(5, "big") + payload)
+
+
+def record_of(name: str, field_type: str = "int") -> dict[str, object]:
+    return {"type": "record", "name": name, "fields": [{"name": name.lower(), "type": field_type}]}
 
 
 class Source:
@@ -49,6 +65,14 @@ class Source:
     def grow_to(self, count: int) -> None:
         for number in range(len(self.subjects()), count):
             self.registry.require("POST", f"/subjects/s{number}/versions", {"schema": '"string"'})
+
+    def register(self, subject: str, schema: object, **fields: object) -> int:
+        return int(self.registry.require("POST", f"/subjects/{subject}/versions", {"schema": json.dumps(schema), **fields})["id"])
+
+    def produce(self, topic: str, *records: dict[str, object]) -> None:
+        lines = Path(self.broker.directory, "records.jsonl")
+        lines.write_text("".join(json.dumps(record) + "\n" for record in records))
+        tool(self.broker.binary, "produce", topic, "-b", self.broker.address, "--json", "--input", lines)
 
     def ottla(self, line: str, url: str, *settings: str, code: int = 0) -> str:
         """Both outputs."""
@@ -217,7 +241,59 @@ def lists_that_are_cut_are_completed(source: Source) -> None:
         require("some may be missing" in source.export(gateway.url)[0], "a cut list has no warning")
 
 
-STEPS = [reads_are_retried_within_limits, a_signal_ends_a_throttled_export, requests_pass_a_proxy, tokens_come_with_cluster_and_pool,
+def apicurio_3(source: Source) -> Gateway:
+    """Subjects that begin with `other` stand for those outside the default group. The subject `gone` is soft-deleted."""
+    def change(request: Request) -> Response | None:
+        if request.target.startswith("/subjects?"):
+            return Response(200, [name for name in forward(source.port, request).body if not name.startswith("other")])
+        if request.target.startswith("/schemas/ids/") and (found := forward(source.port, request)).status == 200:
+            return Response(200, {key: value for key, value in found.body.items() if key in ("schema", "references")})
+        return NOT_FOUND if request.target.startswith(("/schemas?", "/subjects/other", "/subjects/gone/versions/")) else None
+
+    return Gateway(source.port, change)
+
+
+def schemas_that_no_subject_lists_are_copied_by_id(source: Source) -> None:
+    listed, hidden, deleted = (source.register(subject, record_of(name)) for subject, name in (("t-value", "A"), ("other", "B"), ("gone", "C")))
+    source.registry.require("DELETE", "/subjects/gone")
+    source.produce("t", *({"value": with_id(it)} for it in (listed, hidden, deleted)))
+    folder = Path(source.broker.directory, "copy")
+    for more in ("", "--decode"):
+        with apicurio_3(source) as gateway:
+            expect(rf"(?s)on their own: {hidden}, {deleted}\..*soft-deleted subjects.*: gone", source.ottla(f"{source.export_line} --all-records {more}", gateway.url))
+        with serving([source.broker.binary, "--temporary", "--seed", folder], folder.with_name("copy.log")) as copy:
+            addresses = ["-b", copy["bootstrap_servers"], "--schema-registry", copy["schema_registry"]]
+            same(tool(source.broker.binary, "consume", "t", "-e", "--decode", *addresses).stdout.split(), ['{"a":1}', '{"b":1}', '{"c":1}'], "the records")
+            refute("unlisted", tool(source.broker.binary, "schemas", "list", *addresses[2:]).stdout)
+        refute("WARN.*jsonl", folder.with_name("copy.log").read_text())
+
+
+def a_schema_that_records_use_and_the_export_lacks_is_a_gap(source: Source) -> None:
+    def export(topic: str, *records: dict[str, object], code: int = 0) -> str:
+        source.produce(topic, *records)
+        with apicurio_3(source) as gateway:
+            messages = source.ottla(f"{source.export_line} --all-records --topic {topic}", gateway.url, code=code)
+            require(len(gateway.requests) < 150, f"{len(gateway.requests)} requests for {topic}")
+        return messages
+
+    source.register("t-value", record_of("A"))
+    expect("Cannot read schema 900 for the values of t", export("t", {"value": with_id(900)}, code=1))
+    source.ottla(f"{source.export_line} --all-records --partial", source.url)
+    expect("schema 900", Path(source.broker.directory, "copy/incomplete.txt").read_text())
+    source.register("other-part", record_of("Part"))
+    whole = source.register("other-whole", record_of("Whole", "Part"), references=[{"name": "Part", "subject": "other-part", "version": 1}])
+    expect(f"schema {whole} for the keys of parts: it refers to version 1 of other-part", export("parts", {"key": with_id(whole), "value": None}, code=1))
+    known, unknown = uuid.UUID(source.registry.require("GET", "/subjects/t-value/versions/1")["guid"]), uuid.UUID(int=7)
+    records = ({"value": "\x02", "headers": {"__value_schema_id": encoded(b"\x01" + it.bytes)}} for it in (known, unknown))
+    expect(f"Cannot read schema {unknown} for the values of guids", export("guids", *records, code=1))
+    # Binary data only looks as if it had ids. Timestamps as 64-bit numbers are common.
+    times = (encoded((1_700_000_000_000 + (it << 24)).to_bytes(8, "big")) for it in range(1000))
+    refute("times", export("times", *({"key": it, "value": it} for it in times)))
+    expect("Warning: the values of binary seem to have schema ids .*: 900", export("binary", {"value": with_id(900)}))
+
+
+STEPS = [schemas_that_no_subject_lists_are_copied_by_id, a_schema_that_records_use_and_the_export_lacks_is_a_gap,
+         reads_are_retried_within_limits, a_signal_ends_a_throttled_export, requests_pass_a_proxy, tokens_come_with_cluster_and_pool,
          what_karapace_has_rewritten_is_named, a_refused_version_is_the_only_gap, round_trips_hardly_grow, lists_that_are_cut_are_completed,
          everyday_commands_need_few_round_trips]
 

@@ -29,7 +29,9 @@ pub fn visible(text: &str) -> String {
 /// Appends JSON with escapes for the characters that JSON itself allows raw in strings.
 pub fn append_json(json: &str, out: &mut Vec<u8>) {
     let mut start = 0;
-    for (index, c) in json.char_indices().filter(|(_, c)| *c > '~' && is_unsafe(*c)) {
+    // Each unsafe character that JSON allows begins with one of these bytes.
+    for index in memchr::memchr3_iter(0x7f, 0xc2, 0xe2, json.as_bytes()) {
+        let Some(c) = json[index..].chars().next().filter(|c| is_unsafe(*c)) else { continue };
         let _ = write!(out, "{}\\u{:04x}", &json[start..index], u32::from(c));
         start = index + c.len_utf8();
     }

@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_client::producer::NewRecord;
 use ottla_schemas::json::{Items, Members, Node};
+use ottla_schemas::limits::MAX_DEPTH;
 
 use super::fast_path;
 use super::fields::{Field, Fields};
@@ -169,6 +170,21 @@ impl JsonRecord {
                 known == all && has("value") && (has("key") || has("headers") || has("partition"))
             }
         }
+    }
+
+    /// Returns true if a line with this JSON as its decoded key or value is read back as the same JSON.
+    /// The JSON must be valid, and printed without spaces or needless escapes.
+    pub(crate) fn can_hold(json: &str) -> bool {
+        if json == "null" {
+            return false;
+        }
+        if json.starts_with(r#"{"base64":"#) && Node::parse(json).is_ok_and(|it| is_bytes(&it)) {
+            return false;
+        }
+        // The line adds a level of nesting.
+        let is_shallow = json.len() < MAX_DEPTH
+            || memchr::memchr2_iter(b'{', b'[', json.as_bytes()).nth(MAX_DEPTH - 1).is_none();
+        is_shallow || Node::parse(&format!("[{json}]")).is_ok()
     }
 
     pub fn record(&self) -> NewRecord<'_> {

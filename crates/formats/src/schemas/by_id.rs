@@ -1,7 +1,7 @@
 //! Encodes and decodes the keys and values in a seed folder, each with the schema that its own id names.
 //!
-//! The export writes a record as JSON only if [`SchemasById::encode`] turns that JSON into the original
-//! bytes. The loader calls the same function, so the two cannot disagree.
+//! The export writes a record as JSON only if that JSON is encoded to the original bytes again. The loader
+//! uses the same function to encode it, so the two cannot disagree.
 
 use std::rc::Rc;
 
@@ -15,6 +15,8 @@ use super::wire::{MAGIC_ID, take_id};
 use super::{Decoder, Part, RegistryClient, RegistryError, SchemaId};
 use crate::reader::{JsonRecord, SchemaField};
 
+/// An export stores a schema that no subject of the source lists under this prefix, followed by its id.
+pub const UNLISTED_SUBJECT_PREFIX: &str = "unlisted-schema-";
 /// The lengths of the suffixes that Kafka Streams appends to windowed keys: the start of the window,
 /// optionally followed by a sequence number or by the end of the session.
 const WINDOW_BYTES: [usize; 3] = [8, 12, 16];
@@ -54,23 +56,26 @@ impl<'r> SchemasById<'r> {
         let mut warnings = Vec::new();
         for part in Part::BOTH {
             let Some(field) = &json.schemas[part as usize] else { continue };
-            let encoded = self.encode_part(part, field, &json.record(), &mut warnings);
+            let record = json.record();
+            let text = str::from_utf8(part.of(&record).unwrap_or_default())
+                .map_err(|_| format!("the {} is not UTF-8", part.name()))?;
+            let encoded = self.encode_part(part, field, text, &record, &mut warnings);
             json.set_encoded(part, encoded.map_err(|reason| invalid(&reason).to_string())?);
         }
         Ok(warnings)
     }
 
+    /// Encodes `json`, and returns the bytes that it has as the key or value of `record`.
     fn encode_part(
         &mut self,
         part: Part,
         SchemaField { id, details }: &SchemaField,
+        json: &str,
         record: &NewRecord<'_>,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<u8>, String> {
         let name = part.name();
         let writer = self.schema(part, *id)?;
-        let json = str::from_utf8(part.of(record).unwrap_or_default())
-            .map_err(|_| format!("the {name} is not UTF-8"))?;
         let encoded = writer.schema.encode_editable(json, details, &mut self.patterns);
         let encoded =
             encoded.map_err(|error| format!("the {name} does not fit schema {id}: {error}"))?;
@@ -83,6 +88,7 @@ impl<'r> SchemasById<'r> {
         // A line that was copied from another folder may happen to fit the schema that has its id here.
         if let (Some(own), Some((subject, _))) = (&self.subjects[part as usize], &writer.version)
             && subject[context_of(subject).len()..] != *own
+            && !subject.starts_with(UNLISTED_SUBJECT_PREFIX)
             && !self.has_told_of_subject
         {
             self.has_told_of_subject = true;
@@ -94,18 +100,25 @@ impl<'r> SchemasById<'r> {
         framed(part, *id, part.id_header(record), encoded.bytes)
     }
 
-    /// Decodes the key or value to JSON, or returns `None` if it has no schema id. The caller must check that
-    /// encoding the JSON gives the same bytes again.
+    /// Decodes the key or value to JSON, or returns `None` if it has no schema id. It fails unless loading
+    /// that JSON gives the same bytes again. The warnings that such a load gives are added to `warnings`.
     pub fn decode(
         &mut self,
         part: Part,
         record: &NewRecord<'_>,
+        warnings: &mut Vec<String>,
     ) -> Option<Result<(String, SchemaField), String>> {
         let (id, payload) = part.split(record)?;
         Some(self.schema(part, id).and_then(|writer| {
             let decoded = writer.schema.decode_editable(&payload, &mut self.patterns);
             let (json, details) = decoded.map_err(|error| format!("schema {id}: {error}"))?;
-            Ok((json, SchemaField { id, details }))
+            let field = SchemaField { id, details };
+            let encoded = self.encode_part(part, &field, &json, record, warnings);
+            let encoded = encoded.map_err(|reason| invalid(&reason).to_string())?;
+            if part.of(record) != Some(&encoded) || !JsonRecord::can_hold(&json) {
+                return Err("its JSON would be encoded to other bytes".into());
+            }
+            Ok((json, field))
         }))
     }
 

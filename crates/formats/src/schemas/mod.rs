@@ -21,7 +21,7 @@ mod retries;
 mod tests;
 pub mod wire;
 
-pub use self::by_id::SchemasById;
+pub use self::by_id::{SchemasById, UNLISTED_SUBJECT_PREFIX};
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;

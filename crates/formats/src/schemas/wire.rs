@@ -46,7 +46,7 @@ impl Part {
     }
 
     /// The value of its last [header](Self::header).
-    pub(super) fn id_header<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
+    pub fn id_header<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         record.headers.iter().rfind(|(name, _)| *name == self.header())?.1
     }
 }

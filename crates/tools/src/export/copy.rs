@@ -11,11 +11,11 @@ use ottla_client::fetch::Fetched;
 use ottla_client::producer::NewRecord;
 use ottla_formats::folder::MAX_LINE_BYTES;
 use ottla_formats::json_lines;
-use ottla_formats::schemas::Part;
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use super::plan::PartitionPlan;
+use super::schema_ids::TopicSchemaIds;
 use super::staging::{StagedFile, Staging};
 use crate::Failure;
 
@@ -34,8 +34,8 @@ pub struct TopicCopy {
     pub failure: Option<(i32, ClientError)>,
     /// This is true if records that a Kafka Streams application needs were deleted before they were read.
     pub has_lost_state: bool,
-    /// This is true if some value looks as if it has the id of a schema in a registry.
-    pub has_schema_ids: bool,
+    /// These are the schema ids that the written records seem to use.
+    pub schema_ids: TopicSchemaIds,
 }
 
 /// A `PartitionCopy` tracks what an export has written of one partition.
@@ -64,7 +64,7 @@ impl TopicCopy {
     /// Drops all records, so that [`Self::finish`] removes the file. A failure is still reported.
     pub fn discard(&mut self) {
         self.partitions.clear();
-        self.has_schema_ids = false;
+        self.schema_ids = TopicSchemaIds::default();
     }
 
     fn is_before_failure(&self, partition: i32) -> bool {
@@ -119,9 +119,7 @@ impl TopicCopy {
                 copy.connect_records += 1;
                 return Ok(true);
             }
-            if !self.has_schema_ids {
-                self.has_schema_ids = seems_to_have_schema_id(&contents);
-            }
+            self.schema_ids.add(&contents);
             line.clear();
             // Some clients write timestamps before 1970. Kafka treats them as missing, which is -1.
             json_lines::append(
@@ -178,11 +176,6 @@ impl PartitionCopy {
         }
         Some((name.clone(), TailSearch::sparse(older_offsets, count - found)))
     }
-}
-
-fn seems_to_have_schema_id(record: &NewRecord<'_>) -> bool {
-    // A small 64-bit number also begins with a zero byte, as a schema id does.
-    record.value.is_some_and(|value| value.len() != 8) && Part::Value.split(record).is_some()
 }
 
 /// Returns true for the records in which Kafka Connect keeps the config or the error of a connector or

@@ -2,23 +2,29 @@
 //!
 //! The pass reads the staged subjects in the way that a broker loads a seed, so it sends no requests. It
 //! keeps a decoded line only if loading that line gives the original bytes, whichever serializer wrote them.
+//!
+//! Decoding a record and encoding it again costs more than copying it, so several threads share the files.
 
-use std::io::BufRead;
+use std::io::BufRead as _;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
-use ottla_client::producer::NewRecord;
 use ottla_formats::folder::{MAX_LINE_BYTES, RECORDS, Subjects, in_file};
 use ottla_formats::json_lines;
-use ottla_formats::reader::{JsonRecord, SchemaField};
+use ottla_formats::reader::JsonRecord;
 use ottla_formats::schemas::{Part, SchemasById};
-use ottla_types::TopicPartition;
+use ottla_types::{Sort as _, TopicPartition};
 
 use super::Export;
-use super::staging::StagedFile;
+use super::staging::Staging;
 use crate::Failure;
 
-/// The combinations of key and value to try decoding, with the preferred one first.
-const CHOICES: [[bool; 2]; 3] = [[true, true], [false, true], [true, false]];
+/// The largest number of files that are decoded at a time. Each holds its longest line in memory.
+const MAX_THREADS: usize = 4;
+/// The stack of each thread, which is as large as that of the thread that loads a seed.
+const STACK_BYTES: usize = 8 << 20;
 /// The number of lines between two checks for a signal and updates of the progress line.
 const LINES_AT_ONCE: usize = 1024;
 
@@ -33,14 +39,37 @@ struct PartCounts {
     first: Option<String>,
 }
 
-/// Decodes the records of one topic.
-struct TopicDecoder<'s> {
+/// What became of the records of one topic.
+#[derive(Default)]
+struct Summary {
     topic: String,
-    schemas: SchemasById<'s>,
     counts: [PartCounts; 2],
     /// The warnings that a broker will give when it loads the decoded records.
     warnings: Vec<String>,
 }
+
+/// Decodes the records of one topic.
+struct TopicDecoder<'s> {
+    /// The partition of the current record.
+    name: TopicPartition,
+    schemas: SchemasById<'s>,
+    summary: Summary,
+}
+
+/// The work that the threads share. Each takes the next file until none is left.
+struct Job<'j> {
+    subjects: &'j Subjects,
+    files: &'j Staging,
+    names: &'j [String],
+    is_stopping: &'j (dyn Fn() -> bool + Sync),
+    /// The index in `names` of the first file that no thread has taken.
+    next: AtomicUsize,
+    /// The approximate number of records that are done, for the progress line.
+    records: AtomicUsize,
+}
+
+/// The results of some files, each with the file's index in [`Job::names`].
+type Results = Vec<(usize, Result<Summary, Failure>)>;
 
 impl Export<'_> {
     /// Decodes all staged record files. `subjects` is the number of staged subjects.
@@ -67,14 +96,12 @@ impl Export<'_> {
                     "Cannot decode the records: {reason}\nThe folder is unchanged."
                 ))
             })?;
+        let results = self.decode_files(&subjects, &names);
+        self.check_signal()?;
         let mut decoded = 0;
         let mut bytes = 0;
-        for name in &names {
-            let (mut source, mut target) = self.files.begin_rewrite(name)?;
-            let topic = self.decode_file(&subjects, name, &mut source, &mut target)?;
-            drop(source);
-            self.files.finish_rewrite(target)?;
-            let Some(TopicDecoder { topic, counts, warnings, .. }) = topic else { continue };
+        for (_, result) in results {
+            let Summary { topic, counts, warnings } = result?;
             warnings.iter().for_each(|warning| self.warn(&format!("in {topic}, {warning}")));
             for (part, count) in Part::BOTH.into_iter().zip(counts) {
                 decoded += count.decoded;
@@ -89,112 +116,139 @@ impl Export<'_> {
         Ok(())
     }
 
-    fn decode_file<'s>(
-        &mut self,
-        subjects: &'s Subjects,
+    /// Rewrites these files, and returns their results in the same order. After a signal or an error, some
+    /// files are incomplete.
+    fn decode_files(&mut self, subjects: &Subjects, names: &[String]) -> Results {
+        let stop = self.client.stop_flag();
+        let job = Job {
+            subjects,
+            files: &self.files,
+            names,
+            is_stopping: &|| stop.load(Ordering::Relaxed) != 0,
+            next: AtomicUsize::new(0),
+            records: AtomicUsize::new(0),
+        };
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        thread::scope(|scope| {
+            let mut helpers = Vec::new();
+            for _ in 1..cores.min(MAX_THREADS).min(names.len()) {
+                let builder = thread::Builder::new().stack_size(STACK_BYTES);
+                // If a thread cannot start, the others do its share.
+                if let Ok(helper) = builder.spawn_scoped(scope, || job.work(&mut |_| {})) {
+                    helpers.push(helper);
+                }
+            }
+            let topics = names.len();
+            let mut results = job.work(&mut |records| {
+                self.progress.show(format_args!("Decoding {topics} topics: {records} records"));
+            });
+            for helper in helpers {
+                results.extend(helper.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            }
+            results.order_by_key(|(index, _)| *index);
+            results
+        })
+    }
+}
+
+impl Job<'_> {
+    fn work(&self, show_progress: &mut dyn FnMut(usize)) -> Results {
+        let mut results = Results::new();
+        while !(self.is_stopping)() {
+            let index = self.next.fetch_add(1, Ordering::Relaxed);
+            let Some(name) = self.names.get(index) else { break };
+            let result = self.decode_file(name, show_progress);
+            if result.is_err() {
+                // The export fails, so no further file needs to be begun.
+                self.next.store(self.names.len(), Ordering::Relaxed);
+            }
+            results.push((index, result));
+        }
+        results
+    }
+
+    fn decode_file(
+        &self,
         name: &str,
-        source: &mut dyn BufRead,
-        target: &mut StagedFile,
-    ) -> Result<Option<TopicDecoder<'s>>, Failure> {
+        show_progress: &mut dyn FnMut(usize),
+    ) -> Result<Summary, Failure> {
         let failed = |reason: String| Failure::Told(in_file(Path::new(name), reason));
+        let (mut source, mut target) = self.files.begin_rewrite(name)?;
         let mut decoder = None;
         let mut line = Vec::new();
         let mut new_line = Vec::new();
-        for number in 0.. {
-            if number % LINES_AT_ONCE == 0 {
-                self.check_signal()?;
-                self.progress.show(format_args!("Decoding {name:.40}: {number} records"));
-            }
+        for number in 1.. {
             line.clear();
             if source.read_until(b'\n', &mut line).map_err(|it| failed(it.to_string()))? == 0 {
                 break;
             }
-            let json = JsonRecord::parse(line.trim_ascii_end(), number + 1).map_err(failed)?;
+            let json = JsonRecord::parse(line.trim_ascii_end(), number).map_err(failed)?;
             let decoder = decoder.get_or_insert_with(|| {
-                TopicDecoder::new(subjects, json.topic.as_deref().unwrap_or_default())
+                TopicDecoder::new(self.subjects, json.topic.as_deref().unwrap_or_default())
             });
             target.write(if decoder.decode(&json, &mut new_line) { &new_line } else { &line })?;
+            if number % LINES_AT_ONCE == 0 {
+                show_progress(self.records.fetch_add(LINES_AT_ONCE, Ordering::Relaxed));
+                if (self.is_stopping)() {
+                    break;
+                }
+            }
         }
-        Ok(decoder)
+        drop(source);
+        self.files.finish_rewrite(target)?;
+        Ok(decoder.map(|decoder| decoder.summary).unwrap_or_default())
     }
 }
 
 impl<'s> TopicDecoder<'s> {
     fn new(subjects: &'s Subjects, topic: &str) -> Self {
-        let schemas = subjects.by_id(topic);
-        Self { topic: topic.to_owned(), schemas, counts: Default::default(), warnings: Vec::new() }
+        Self {
+            name: TopicPartition::new(topic, 0),
+            schemas: subjects.by_id(topic),
+            summary: Summary { topic: topic.to_owned(), ..Summary::default() },
+        }
     }
 
     /// Returns true if the key or the value was decoded. `line` then holds the record's new line.
     fn decode(&mut self, json: &JsonRecord, line: &mut Vec<u8>) -> bool {
         let record = json.record();
-        let parts = Part::BOTH.map(|part| self.schemas.decode(part, &record));
-        let candidates = parts.each_ref().map(|part| part.as_ref()?.as_ref().ok());
-        let mut refusals = [String::new(), String::new()];
-        let mut kept = [false; 2];
-        for choice in CHOICES {
-            let chosen = [0, 1].map(|index| candidates[index].filter(|_| choice[index]));
-            if chosen.map(|it| it.is_some()) != choice {
-                continue;
-            }
-            match self.write(json, &record, chosen, line) {
-                Ok(()) => {
-                    kept = choice;
-                    break;
-                }
-                Err(reason) => {
-                    let refused = refusals.iter_mut().zip(choice).filter(|(_, is_tried)| *is_tried);
-                    refused.for_each(|(refusal, _)| refusal.clone_from(&reason));
-                }
-            }
+        self.name.partition = json.partition.unwrap_or_default();
+        let offset = json.offset.unwrap_or_default();
+        let key = self.schemas.decode(Part::Key, &record, &mut self.summary.warnings);
+        let value = self.schemas.decode(Part::Value, &record, &mut self.summary.warnings);
+        let decoded = [as_decoded(&key), as_decoded(&value)];
+        line.clear();
+        if decoded[0].is_some() || decoded[1].is_some() {
+            let timestamp = json.timestamp.unwrap_or_default();
+            json_lines::append_decoded(&self.name, offset, timestamp, &record, decoded, line);
         }
-        for (index, part) in Part::BOTH.into_iter().enumerate() {
+        let is_too_long = line.len() > MAX_LINE_BYTES;
+        for (part, result) in [(Part::Key, &key), (Part::Value, &value)] {
             let Some(bytes) = part.of(&record) else { continue };
-            let count = &mut self.counts[index];
+            let count = &mut self.summary.counts[part as usize];
             count.all += 1;
-            let reason = match &parts[index] {
-                _ if kept[index] => {
+            let reason = match result {
+                Some(Ok(_)) if is_too_long => &format!("it exceeds {MAX_LINE_BYTES} bytes as JSON"),
+                Some(Ok(_)) => {
                     count.decoded += 1;
                     continue;
                 }
+                Some(Err(reason)) => reason.as_str(),
                 None if is_text(bytes) => continue,
                 None => "it has no schema id",
-                Some(Err(reason)) => reason,
-                Some(Ok(_)) => &refusals[index],
             };
             count.bytes += 1;
             count.first.get_or_insert_with(|| {
-                let [partition, offset] = [json.partition.map(i64::from), json.offset];
-                let [partition, offset] = [partition, offset].map(Option::unwrap_or_default);
+                let partition = self.name.partition;
                 format!("the first is at offset {offset} of partition {partition}: {reason}")
             });
         }
-        kept.contains(&true)
+        !line.is_empty() && !is_too_long
     }
+}
 
-    /// Writes the record to `line`. This fails if a broker would load that line as a different record.
-    fn write(
-        &mut self,
-        json: &JsonRecord,
-        record: &NewRecord<'_>,
-        decoded: [Option<&(String, SchemaField)>; 2],
-        line: &mut Vec<u8>,
-    ) -> Result<(), String> {
-        let name = TopicPartition::new(self.topic.as_str(), json.partition.unwrap_or_default());
-        let [offset, timestamp] = [json.offset, json.timestamp].map(Option::unwrap_or_default);
-        line.clear();
-        json_lines::append_decoded(&name, offset, timestamp, record, decoded, line);
-        if line.len() > MAX_LINE_BYTES {
-            return Err(format!("it exceeds {MAX_LINE_BYTES} bytes as JSON"));
-        }
-        let mut loaded = JsonRecord::parse_in_folder(line, 1)?;
-        let warnings = self.schemas.encode(&mut loaded)?;
-        self.warnings.extend(warnings);
-        if loaded.record() != *record {
-            return Err("its JSON would be encoded to other bytes".into());
-        }
-        Ok(())
-    }
+fn as_decoded<T>(result: &Option<Result<T, String>>) -> Option<&T> {
+    result.as_ref()?.as_ref().ok()
 }
 
 /// Returns true for readable text. Valid UTF-8 is not enough, because binary numbers often are valid UTF-8.
@@ -204,6 +258,8 @@ fn is_text(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::producer::NewRecord;
+    use ottla_schemas::limits::MAX_DEPTH;
     use ottla_system::testing::fuzz::fuzz;
 
     use super::*;
@@ -255,8 +311,12 @@ mod tests {
         // These would be a tombstone, base64, and a number.
         let others = [&b"?null"[..], br#"?{"base64":"AA=="}"#, br#"?{"$number":"1"}"#];
         assert_eq!(others.map(&mut is_decoded), [false; 3]);
+        // The line around a document is one more level of nesting.
+        let nested = |depth| format!("?{}{}", "[".repeat(depth), "]".repeat(depth));
+        let depths = [MAX_DEPTH - 1, MAX_DEPTH];
+        assert_eq!(depths.map(|depth| is_decoded(nested(depth).as_bytes())), [true, false]);
         fuzz(2000, &samples.map(<[u8]>::to_vec), |bytes| _ = is_decoded(bytes));
-        let [keys, values] = &decoder.counts;
+        let [keys, values] = &decoder.summary.counts;
         assert!(keys.decoded > 50 && keys.bytes > 50, "{} and {}", keys.decoded, keys.bytes);
         assert_eq!((keys.decoded, keys.decoded + keys.bytes), (values.decoded, keys.all));
     }

@@ -10,10 +10,12 @@
 mod applications;
 mod copy;
 mod decode;
+mod edits;
 mod late;
 mod offsets;
 mod plan;
 mod records;
+mod schema_ids;
 mod selection;
 mod snapshot;
 mod staging;
@@ -32,6 +34,7 @@ use ottla_config::seed::SCHEMAS;
 use ottla_formats::escape::visible;
 use ottla_formats::folder::{INCOMPLETE, SELECTION, summary};
 
+use self::schema_ids::TopicSchemaIds;
 use self::selection::Selection;
 use self::staging::Staging;
 use crate::client_config::ClientConfig;
@@ -74,6 +77,8 @@ struct Export<'e> {
     files: Staging,
     progress: Progress,
     gaps: Vec<String>,
+    /// The schema ids that the exported records of each topic use.
+    schema_ids: Vec<(String, TopicSchemaIds)>,
     err: &'e mut dyn Write,
 }
 
@@ -107,8 +112,16 @@ impl Tool for Options {
         let files = Staging::begin(&self.folder)?;
         let progress = Progress::new(true);
         let err = &mut *console.err;
-        let mut export =
-            Export { options: &self, selection, client, files, progress, gaps: Vec::new(), err };
+        let mut export = Export {
+            options: &self,
+            selection,
+            client,
+            files,
+            progress,
+            gaps: Vec::new(),
+            schema_ids: Vec::new(),
+            err,
+        };
         if self.again {
             export.tell(&format!("Repeating the export with {}.", selection.to_options()));
         }
@@ -223,6 +236,14 @@ impl Export<'_> {
                     "To get them back, export with {previous}. After that, --again repeats those options."
                 ));
             }
+        }
+        let edited = self.files.edited()?;
+        if !edited.is_empty() {
+            self.warn(&format!(
+                "this export undoes your edits to {}. If you masked data there, mask it again before \
+                 you commit the folder",
+                listed(&edited)
+            ));
         }
         self.files.commit()
     }

@@ -49,7 +49,11 @@ impl Export<'_> {
             {
                 warn_of_open_transaction(&plan.name, plan.log, self.err);
             }
-            without_schemas.extend((copy.has_schema_ids && !has_registry).then(|| topic.clone()));
+            if has_registry {
+                self.schema_ids.push((topic.clone(), std::mem::take(&mut copy.schema_ids)));
+            } else if copy.schema_ids.values.is_plausible {
+                without_schemas.push(topic.clone());
+            }
             if let Some((_, error)) = copy.failure.take() {
                 self.unless_refused(&format!("the records of {topic}"), error)?;
             } else if copy.skips_records(&|_| Some(0)) {

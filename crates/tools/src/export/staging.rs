@@ -4,6 +4,8 @@
 //! people wrote. So `.exported` lists the export's own files, and new ones wait in `.export/new`. Renaming
 //! that to `.export/ready` commits them. They are then moved into place, by the next export if this one is
 //! killed. Meanwhile `topics.txt` is missing, so that no mixture can be loaded.
+//!
+//! Files are synced only by the commit, because some are rewritten before it.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
@@ -14,12 +16,15 @@ use ottla_formats::folder::{ENTRIES, TOPICS, in_file};
 use ottla_system::sys::os::files;
 use ottla_types::SortedSet;
 
+use super::edits;
 use crate::Failure;
 
 const MANIFEST: &str = ".exported";
 const WORK: &str = ".export";
 const NEW: &str = ".export/new";
 const UNORDERED: &str = ".export/new/.unordered";
+/// The extension of a file while it is being rewritten.
+const BEFORE_REWRITE: &str = "old";
 const READY: &str = ".export/ready";
 /// It also hides from git what a killed export has left.
 const LOCK: &str = ".export/.gitignore";
@@ -113,7 +118,7 @@ impl Staging {
         }
         let ordered_len = parts.iter().try_fold(0, |end, it| (it.start == end).then_some(it.end));
         if ordered_len == Some(at(path, path.metadata())?.len()) {
-            return self.append_to(name)?.finish();
+            return Ok(());
         }
         let unordered = &self.folder.join(UNORDERED);
         at(path, fs::rename(path, unordered))?;
@@ -127,13 +132,14 @@ impl Staging {
         }
         drop(source);
         at(unordered, fs::remove_file(unordered))?;
-        target.finish()
+        target.close()
     }
 
-    /// Gives what a finished file has, and an empty one in its place for [`Self::finish_rewrite`].
+    /// Returns the contents of a finished file, and an empty file in its place for
+    /// [`Self::finish_rewrite`]. Different files can be rewritten at the same time.
     pub fn begin_rewrite(&self, name: &str) -> Result<(BufReader<File>, StagedFile), Failure> {
         let path = self.directory().join(name);
-        let old = self.folder.join(UNORDERED);
+        let old = path.with_extension(BEFORE_REWRITE);
         at(&path, fs::rename(&path, &old))?;
         Ok((
             BufReader::with_capacity(256 << 10, at(&path, File::open(old))?),
@@ -142,9 +148,9 @@ impl Staging {
     }
 
     pub fn finish_rewrite(&self, file: StagedFile) -> Result<(), Failure> {
-        let old = &self.folder.join(UNORDERED);
+        let old = &file.path.with_extension(BEFORE_REWRITE);
         at(old, fs::remove_file(old))?;
-        file.finish()
+        file.close()
     }
 
     /// Where the files are until the commit.
@@ -159,12 +165,31 @@ impl Staging {
     pub fn write(&mut self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let mut file = self.create(name)?;
         file.write(bytes)?;
-        file.finish()
+        file.close()
     }
 
     /// The files that a commit would remove now.
     pub fn outdated(&self) -> impl Iterator<Item = &String> {
         self.previous.difference(&self.written)
+    }
+
+    /// Returns the files whose edits since the previous export a commit would undo now.
+    pub fn edited(&self) -> Result<Vec<String>, Failure> {
+        let path = &self.folder.join(MANIFEST);
+        let manifest = unless_missing(path, fs::read_to_string(path))?;
+        let mut edited = Vec::new();
+        for (name, exported) in edits::recorded_checksums(&manifest) {
+            if !self.previous.contains(name) {
+                continue;
+            }
+            // A file that is absent has no checksum, so a deletion counts as an edit too.
+            let present = edits::checksum(&self.folder, name).ok();
+            if present != Some(exported) && present != edits::checksum(&self.directory(), name).ok()
+            {
+                edited.push(name.to_owned());
+            }
+        }
+        Ok(edited)
     }
 
     pub fn commit(self) -> Result<(), Failure> {
@@ -177,7 +202,13 @@ impl Staging {
         let new = &self.folder.join(NEW);
         let mut file = StagedFile::create(new.join(MANIFEST))?;
         self.written.iter().try_for_each(|name| file.write(format!("{name}\n").as_bytes()))?;
-        file.finish()?;
+        for name in self.written.iter() {
+            let path = &new.join(name);
+            sync(path)?;
+            file.write(at(path, edits::manifest_line(new, name))?.as_bytes())?;
+        }
+        file.close()?;
+        sync(&new.join(MANIFEST))?;
         at(new, fs::rename(new, self.folder.join(READY)))
     }
 }
@@ -214,14 +245,15 @@ impl StagedFile {
         at(&self.path, self.file.write_all(bytes))
     }
 
-    /// For a file that is continued later.
+    /// Writes what is still buffered.
     pub fn close(mut self) -> Result<(), Failure> {
         at(&self.path, self.file.flush())
     }
+}
 
-    pub fn finish(mut self) -> Result<(), Failure> {
-        at(&self.path, self.file.flush().and_then(|()| files::sync(self.file.get_ref())))
-    }
+fn sync(path: &Path) -> Result<(), Failure> {
+    // Windows syncs only a file that is open for writing.
+    at(path, File::options().write(true).open(path).and_then(|file| files::sync(&file)))
 }
 
 fn create_parent(path: &Path) -> Result<(), Failure> {
@@ -301,6 +333,31 @@ mod tests {
         let names = [TOPICS, "records/a.jsonl", "records/own.jsonl", "../outside"];
         assert_eq!(texts(folder, names), ["2", "", "own", "own"]);
         assert!(!folder.join("schemas").exists() && !folder.join(WORK).exists());
+    }
+
+    #[test]
+    fn only_edits_that_the_commit_would_undo_are_named() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path();
+        let text = format!("a\n{}\n", super::super::topics::OWN_LINES);
+        let names = [TOPICS, "records/a.jsonl", "records/b.jsonl", "records/c.jsonl"];
+        let edited = |names: &[&str]| staged(folder, "new", names).edited().unwrap();
+        staged(folder, &text, &names).commit().unwrap();
+        // Topics below the marker are kept, and git on Windows changes line endings.
+        fs::write(folder.join(TOPICS), format!("{text}mine\n")).unwrap();
+        fs::write(folder.join(names[1]), text.replace('\n', "\r\n")).unwrap();
+        assert_eq!(edited(&names), [""; 0]);
+
+        fs::write(folder.join(TOPICS), format!("b\n{text}")).unwrap();
+        fs::write(folder.join(names[1]), "new").unwrap();
+        fs::write(folder.join(names[2]), "masked").unwrap();
+        fs::remove_file(folder.join(names[3])).unwrap();
+        assert_eq!(edited(&names), [names[2], names[3], TOPICS]);
+        assert_eq!(edited(&[TOPICS]), [names[1], names[2], TOPICS]);
+
+        // Earlier releases have listed only the names.
+        fs::write(folder.join(MANIFEST), names.join("\n")).unwrap();
+        assert_eq!(edited(&names), [""; 0]);
     }
 
     #[test]

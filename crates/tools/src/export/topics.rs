@@ -15,7 +15,8 @@ use crate::text_file::read_text;
 
 const HEADING: &str =
     "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";
-const OWN_LINES: &str = "# Add your own topics below this line. They stay.";
+/// The lines of `topics.txt` below this one are the user's, and each export keeps them.
+pub const OWN_LINES: &str = "# Add your own topics below this line. They stay.";
 const GROUP_TOPIC: &str = "__consumer_offsets";
 pub const REGISTRY_TOPIC: &str = "_schemas";
 /// Those of Kafka, and of the monitoring and licences of vendors.

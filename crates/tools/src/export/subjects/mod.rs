@@ -1,6 +1,7 @@
 //! Exports the subjects of a schema registry. It sends only requests that read.
 
 mod reader;
+mod unlisted;
 
 use std::sync::atomic::Ordering;
 
@@ -17,6 +18,7 @@ use ottla_types::{SortedSet, TopicPartition};
 use serde_json::{Map, Value};
 
 use self::reader::{Lines, items};
+use self::unlisted::Listed;
 use super::Export;
 use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
@@ -42,6 +44,8 @@ struct SuspectSubjects {
     json_schemas: SortedSet<String>,
     /// These subjects have Protobuf schemas in which Karapace seems to have turned maps into lists.
     lost_maps: SortedSet<String>,
+    /// These subjects are soft-deleted, and the registry no longer returns their versions.
+    without_versions: SortedSet<String>,
 }
 
 impl SuspectSubjects {
@@ -70,7 +74,9 @@ impl SuspectSubjects {
         const MAPS: &str = "Karapace has turned the maps of these Protobuf schemas into lists, so \
                             serializers need auto.register.schemas=false and use.latest.version=true \
                             for their copies";
-        let mut kinds = vec![(LEVELS, &self.unknown_levels)];
+        const DELETED: &str = "the registry no longer returns the versions of these soft-deleted \
+                               subjects, so the export has only those that its records use";
+        let mut kinds = vec![(LEVELS, &self.unknown_levels), (DELETED, &self.without_versions)];
         if is_karapace {
             kinds.extend([(KEYS, &self.json_schemas), (MAPS, &self.lost_maps)]);
         }
@@ -130,13 +136,8 @@ impl Export<'_> {
         }
         let subjects = SortedSet::from_iter(found.names);
         let names = FileNames::new(&mut subjects.iter());
-        let mut scopes = subjects.clone();
-        scopes.extend(subjects.iter().map(|it| context_of(it).to_owned()));
-        if scopes.iter().any(|it| !context_of(it).is_empty()) {
-            scopes.insert(GLOBAL_CONTEXT.to_owned());
-        }
-        let scopes =
-            Vec::from_iter(scopes.iter().map(String::as_str).filter(|scope| !scope.is_empty()));
+        let scopes = scopes_of(&subjects);
+        let scopes = Vec::from_iter(scopes.iter().map(String::as_str));
         let listed = listing.versions("deleted=true").unwrap_or_default();
         let global = reader::config("", listing.get("/config"));
         let hides_inheritance = registry.is_apicurio() && !reader::is_level_none(&global);
@@ -144,6 +145,7 @@ impl Export<'_> {
         let mut index = self.files.create(SUBJECTS)?;
         index.write(&self.store(global, &names)?)?;
         let mut suspects = SuspectSubjects::default();
+        let mut exported = Listed::default();
         for (at, chunk) in scopes.chunks(SUBJECTS_AT_ONCE).enumerate() {
             self.progress.show(format_args!(
                 "Reading subject {} of {}",
@@ -160,19 +162,29 @@ impl Export<'_> {
             }
             let versions = versions(listing, chunk, &subjects, &listed);
             for ((scope, config), versions) in chunk.iter().zip(configs).zip(versions) {
+                if subjects.contains(*scope) && versions.as_ref().is_ok_and(Vec::is_empty) {
+                    suspects.without_versions.insert((*scope).to_owned());
+                }
                 let mut lines =
                     self.or_gap(&format!("the compatibility level of {scope}"), config)?;
                 lines.extend(self.or_gap(&format!("the subject {scope}"), versions)?);
-                lines.iter().for_each(|line| suspects.note(line));
+                for line in &lines {
+                    suspects.note(line);
+                    exported.add(line);
+                }
                 index.write(&self.store(lines, &names)?)?;
             }
         }
-        index.finish()?;
+        let unlisted = self.unlisted_schemas(listing, &subjects, &exported)?;
+        let count = subjects.len() - suspects.without_versions.len() + unlisted.len();
+        index.write(&self.store(unlisted, &names)?)?;
+        index.close()?;
+        self.check_guids()?;
         let is_karapace = listed.is_empty()
             && !(suspects.json_schemas.is_empty() && suspects.lost_maps.is_empty())
             && listing.get("/_health").is_ok_and(|health| health.get("karapace_version").is_some());
         suspects.warnings(is_karapace).iter().for_each(|warning| self.warn(warning));
-        Ok(subjects.len())
+        Ok(count)
     }
 
     /// Writes the schemas to their files, and returns the text for `subjects.jsonl`.
@@ -227,8 +239,19 @@ impl Export<'_> {
     }
 }
 
-/// Returns the versions of each scope, in the order of `scopes`. A scope is a subject or a context. Requests
-/// are sent only for the subjects that are not in `listed`.
+/// Returns the *scopes* that can have settings of their own: the subjects and their contexts.
+fn scopes_of(subjects: &SortedSet<String>) -> SortedSet<String> {
+    let mut scopes = subjects.clone();
+    scopes.extend(subjects.iter().map(|it| context_of(it).to_owned()));
+    if scopes.iter().any(|it| !context_of(it).is_empty()) {
+        scopes.insert(GLOBAL_CONTEXT.to_owned());
+    }
+    scopes.remove("");
+    scopes
+}
+
+/// Returns the versions of each scope, in the order of `scopes`. Requests are sent only for the subjects
+/// that are not in `listed`.
 fn versions(
     listing: &Listing<'_>,
     scopes: &[&str],

@@ -3,7 +3,7 @@
 use ottla_formats::folder::subjects::Line;
 use ottla_formats::schemas::client::{APICURIO_ARTIFACTS, segment};
 use ottla_formats::schemas::listing::Listing;
-use ottla_formats::schemas::{RegistryError, SchemaVersion};
+use ottla_formats::schemas::{RegistryError, SchemaVersion, UNLISTED_SUBJECT_PREFIX};
 use ottla_schemas::Format;
 use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
@@ -89,6 +89,7 @@ pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
 }
 
 /// Returns the versions of each subject, in the order of `subjects`. It sends one request for each version.
+/// A soft-deleted subject has none if the registry no longer returns them.
 pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
     let all = get_for_each(listing, subjects, "/subjects", "/versions?deleted=true");
     let live = get_for_each(listing, subjects, "/subjects", "/versions");
@@ -108,6 +109,10 @@ pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
         let (all, live) = plan?;
         // Take all of this subject's responses first, or an error would leave some to the next subject.
         let own = Vec::from_iter(responses.by_ref().take(all.len()));
+        // Apicurio 3 lists the versions of a soft-deleted subject, but returns them only by id.
+        if live.is_empty() && own.iter().all(|it| it.as_ref().is_err_and(is_not_found)) {
+            return Ok(Vec::new());
+        }
         let found = all.into_iter().zip(own);
         found
             .map(|(number, found)| version(subject, number, !live.contains(&number), &found?))
@@ -152,7 +157,19 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 /// Turns a response with status 404 into `null`.
 fn or_null(response: Response) -> Response {
     match response {
-        Err(RegistryError::Refused { status: 404, .. }) => Ok(Value::Null),
+        Err(error) if is_not_found(&error) => Ok(Value::Null),
         response => response,
     }
+}
+
+/// Returns true if the registry has responded with status 404.
+pub(super) fn is_not_found(error: &RegistryError) -> bool {
+    matches!(error, RegistryError::Refused { status: 404, .. })
+}
+
+/// Turns a response of `/schemas/ids/ID` into the line of a soft-deleted subject that has only this schema.
+pub(super) fn unlisted_version(id: i32, found: &Value) -> Result<Line, RegistryError> {
+    let mut fields = found.as_object().cloned().unwrap_or_default();
+    fields.insert("id".to_owned(), id.into());
+    version(&format!("{UNLISTED_SUBJECT_PREFIX}{id}"), 1, true, &fields.into())
 }
