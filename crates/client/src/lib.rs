@@ -35,6 +35,7 @@ pub mod scram;
 mod session;
 pub mod share_consumer;
 pub mod share_groups;
+pub mod sizes;
 pub mod streams_groups;
 mod target;
 pub mod transactions;
@@ -146,6 +147,8 @@ pub struct Client {
     route: Rc<Route>,
     /// A fork does not repeat that a broker cannot be reached.
     is_fork: bool,
+    /// What the user can do if no bootstrap server can be reached. It is reported at most once.
+    no_broker_advice: Option<&'static str>,
     /// Not 0 after a request to stop.
     stop: Arc<AtomicUsize>,
 }
@@ -173,6 +176,7 @@ impl Client {
             first_server: 0,
             skipped_peers: SortedSet::new(),
             is_fork: false,
+            no_broker_advice: None,
             stop: Arc::default(),
         }
     }
@@ -205,6 +209,17 @@ impl Client {
         }
     }
 
+    /// Returns a [fork](Self::fork) that gives up after `timeout`, for facts that the caller can do
+    /// without.
+    pub fn fork_with_timeout(&self, timeout: Duration) -> Self {
+        let mut fork = self.fork();
+        let settings = Rc::make_mut(&mut fork.settings);
+        settings.request_timeout = settings.request_timeout.min(timeout);
+        settings.api_timeout = settings.api_timeout.min(timeout);
+        fork.brokers = self.brokers.clone();
+        fork
+    }
+
     /// Any value but 0 in this flag, such as the number of a signal, ends retries and waits soon.
     pub fn stop_flag(&self) -> Arc<AtomicUsize> {
         Arc::clone(&self.stop)
@@ -218,6 +233,26 @@ impl Client {
     fn report(&mut self, warning: &str) {
         if !self.is_fork {
             self.route.report(warning);
+        }
+    }
+
+    /// Sets the advice that is reported when the client starts to retry because it has never reached
+    /// the cluster.
+    pub fn with_no_broker_advice(self, advice: &'static str) -> Self {
+        Self { no_broker_advice: Some(advice), ..self }
+    }
+
+    /// Reports that a broker cannot be reached. The client will retry for `patience`, if it is known.
+    fn report_unreachable(&mut self, error: &ClientError, patience: Option<Duration>) {
+        self.report(&error.to_string());
+        let has_reached_cluster =
+            !self.brokers.is_empty() || self.route.cluster_id.borrow().is_some();
+        if !has_reached_cluster
+            && !self.settings.controllers
+            && let Some(advice) = self.no_broker_advice.take()
+        {
+            let limit = patience.map(|time| format!(" for up to {} s", time.as_secs_f64()));
+            self.report(&format!("Retrying{}. {advice}", limit.unwrap_or_default()));
         }
     }
 
@@ -455,7 +490,7 @@ impl Client {
         }
         if !*reported && matches!(error, ClientError::Unreachable { .. }) {
             *reported = true;
-            self.report(&error.to_string());
+            self.report_unreachable(&error, Some(self.settings.api_timeout));
         }
         self.pause(BACKOFF);
         let may_have_moved = matches!(error, ClientError::Unreachable { .. })

@@ -249,7 +249,7 @@ impl<K> Session<K> {
         let now = self.now();
         let since = self.unreachable.entry((host.clone(), *port)).or_insert(Some(now));
         if since.take_if(|since| now >= *since + REPORT_DELAY).is_some() {
-            self.client.report(&error.to_string());
+            self.client.report_unreachable(error, None);
         }
     }
 }
