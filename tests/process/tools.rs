@@ -275,6 +275,42 @@ fn topics_are_printed_as_json() {
 }
 
 #[test]
+fn topics_alter_changes_and_removes_settings() {
+    let tools = Tools::with_topic();
+    let described = || tools.json("topics describe t")[0].clone();
+    assert_eq!(tools.out("topics alter t -c retention.ms=5 -c cleanup.policy=compact,delete"), "");
+    assert_eq!(described()["configs"]["retention.ms"], "5");
+    tools.out("topics alter t --delete-config retention.ms -p 4");
+    assert_eq!(described()["configs"].get("retention.ms"), None);
+    assert_eq!(described()["configs"]["cleanup.policy"], "compact,delete");
+    // Partitions cannot be removed, so a refused setting must keep them from being added.
+    tools.run("topics alter t -c retention.ms=soon -p 5", "").fails(1, "were not changed");
+    assert_eq!(described()["partition_count"], 4);
+    tools
+        .run("topics alter t -c retention.ms=7 -p 2", "")
+        .fails(1, "Only the settings were changed");
+    tools.run("topics alter t", "").fails(1, "say what to change");
+    tools.run("topics alter other -c retention.ms=5", "").fails(1, "'other' does not exist");
+    tools.out("topics alter other -c retention.ms=5 --if-exists");
+}
+
+#[test]
+fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
+    let tools = Tools::with_topic();
+    tools.run("produce t -p 0", "a\nb\n").ok();
+    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute");
+    let preview = tools.run("groups reset-offsets g --topic t:0 --to-latest", "");
+    assert_eq!(
+        preview.err,
+        "\nThis is a preview, and no offset was changed. To apply it, add --execute.\n"
+    );
+    assert_eq!(preview.ok(), tools.out("groups reset-offsets g --topic t:0 --to-latest --dry-run"));
+    tools.run("groups delete g --dry-run", "").fails(1, "--dry-run");
+    tools.run("groups delete-offsets g --topic t --dry-run", "").fails(1, "--dry-run");
+    assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
+}
+
+#[test]
 fn groups_of_all_types_are_printed_as_json() {
     let tools = Tools::with_topic();
     tools.run("produce t -p 0", "a\nb\nc\n").ok();

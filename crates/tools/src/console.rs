@@ -22,6 +22,17 @@ pub struct Console<'c> {
 }
 
 impl Console<'_> {
+    /// Returns true if the output is for a person to read, so that it can differ from Kafka's.
+    /// Kafka's spelling never counts, because scripts often have a terminal from `docker exec -t`.
+    pub fn is_interactive(&self) -> bool {
+        self.spelling == Spelling::Ottla && io::stdout().is_terminal()
+    }
+
+    /// Tells a person about a change for which Kafka's tool prints nothing.
+    pub fn confirm(&mut self, line: &str) -> io::Result<()> {
+        if self.is_interactive() { writeln!(self.out, "{line}") } else { Ok(()) }
+    }
+
     /// Prints an error that Kafka's tool has on the standard output.
     pub fn error(&mut self, line: &str) -> io::Result<()> {
         self.has_failed = true;

@@ -4,13 +4,14 @@
 //! Options, output and exit codes are Kafka's; `compat-tests/checks/commands/tools.py` compares
 //! them with the Java tools. Each tool has a parser for its options and a function that does the
 //! work. This module has what they share. `ottla produce`, `consume`, `schemas` and `export` are
-//! Ottla's own.
+//! Ottla's own. So are the verbs of `ottla topics` and `ottla groups`, which call the same functions
+//! as Kafka's tools; see `everyday`.
 
 mod client_config;
 mod cluster;
 mod console;
-mod daily_help;
 mod dates;
+mod everyday;
 mod export;
 mod groups;
 mod json;
@@ -34,21 +35,23 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use clap::{Args, Command, Parser};
 use ottla_client::{Client, ClientError};
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::client::Security;
-use ottla_types::JavaTrim as _;
+use ottla_types::{JavaTrim as _, KAFKA_VERSION};
 
 use self::client_config::ClientConfig;
 use self::client_config::property::{Property, Source};
 use self::console::{Console, Spelling};
+use self::everyday::Reading;
 use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
 pub use self::schemas::connection::registry_from_file;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
-use self::syntax::{Entry, Given, Syntax, entry, run};
+use self::syntax::{Entry, Given, Syntax, entry, run, warn_of_ignored};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
@@ -101,46 +104,43 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     let program = Path::new(arguments.first()?).file_name()?.to_str()?;
     let name = program.strip_suffix(".sh").or_else(|| program.strip_suffix(".exe"));
     let name = name.unwrap_or(program);
-    let tool = |name: &str| TOOLS.iter().find(|tool| tool.name == name);
-    if let Some(tool) = name.strip_prefix("kafka-").and_then(tool) {
+    if let Some(tool) = name.strip_prefix("kafka-").and_then(kafka_tool) {
         // Under Kafka's names, tools require their servers as the originals do.
         let arguments = with_defaults(tool, arguments.get(1..)?, false);
-        return Some(run(tool, program, arguments, Spelling::Kafka, out, err));
+        return Some(run(tool, program, arguments, out, err));
     }
-    if let Some(arguments) = daily_help::as_option(arguments) {
-        return run_named(&arguments, out, err);
-    }
-    let name = arguments.get(1)?.to_str()?;
+    let mut name = arguments.get(1)?.to_str()?;
     let called = format!("{program} {name}");
     let arguments = arguments.get(2..)?;
     if let Some(tool) = NATIVE_TOOLS.iter().find(|tool| tool.name == name) {
-        return Some(run(tool, &called, arguments.to_vec(), Spelling::Ottla, out, err));
+        return Some(run(tool, &called, arguments.to_vec(), out, err));
+    }
+    if let Some(command) = everyday::find(name) {
+        match command.read(arguments) {
+            Reading::Kafka(tool) => name = tool,
+            Reading::Version => return Some(u8::from(writeln!(out, "{KAFKA_VERSION}").is_err())),
+            Reading::Everyday { arguments, ignored } => {
+                warn_of_ignored(&ignored, err);
+                return Some(run(&command.entry, &called, arguments, out, err));
+            }
+        }
     }
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command =
         arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
-    // Kafka's `groups` only lists.
-    let is_action = |it: &OsString| it != "list" && spelling::ACTIONS.iter().any(|word| it == word);
-    let acts_on_group = arguments.first().is_some_and(is_action);
-    let typed = name;
-    let name = if name == "groups" && acts_on_group { "consumer-groups" } else { name };
-    // Errors point to the help of the tool that runs.
-    let called = format!("{program} {name}");
-    let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
-    let command = (tool.command)();
-    if let Some(examples) = daily_help::examples(program, typed, &command, arguments) {
-        // The rest of the help meets the same error.
-        let _ = write!(out, "{examples}");
-        return Some(run(tool, &called, vec!["-h".into()], Spelling::Ottla, out, err));
-    }
-    let options = spelling::of_words(name, &command, arguments.to_vec());
-    let spelling = if options == arguments { Spelling::Kafka } else { Spelling::Ottla };
-    Some(run(tool, &called, with_defaults(tool, &options, !options.is_empty()), spelling, out, err))
+    let tool = kafka_tool(name).filter(|_| name != "cluster" || has_command)?;
+    let arguments = with_defaults(tool, arguments, !arguments.is_empty());
+    Some(run(tool, &format!("{program} {name}"), arguments, out, err))
+}
+
+/// Returns Kafka's tool with this name, which is written without `kafka-`.
+fn kafka_tool(name: &str) -> Option<&'static Entry> {
+    TOOLS.iter().find(|tool| tool.name == name)
 }
 
 /// Adds the options for which variables or the default servers stand in.
 fn with_defaults(tool: &Entry, arguments: &[OsString], has_default_servers: bool) -> Vec<OsString> {
-    let command = (tool.command)();
+    let command = tool.options();
     let mut arguments = match zookeeper::TOOLS.contains(&tool.name) {
         true => zookeeper::rewrite(arguments),
         false => arguments.to_vec(),
@@ -159,9 +159,11 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().map(|tool| tool.name)
 }
 
-/// The options of all tools.
+/// Returns the options of all tools, for the help and for completions. Where a command with verbs
+/// has the name of one of Kafka's tools, it returns the command with verbs.
 pub fn commands() -> impl Iterator<Item = Command> {
-    NATIVE_TOOLS.iter().chain(TOOLS).map(|tool| (tool.command)().name(tool.name))
+    let all = NATIVE_TOOLS.iter().chain(TOOLS);
+    all.map(|tool| everyday::find(tool.name).map_or(tool, |command| &command.entry).options())
 }
 
 /// A tool: its options, and its function.
@@ -195,6 +197,13 @@ impl Failure {
         Self::Told(text.into())
     }
 }
+
+/// How long a table on a terminal waits for numbers that it can do without, such as sizes and lag.
+const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What every command says if it cannot reach a broker.
+const NO_BROKER_ADVICE: &str =
+    "Start a broker with `ottla --dev`, or name one with -b HOST:PORT or OTTLA_BOOTSTRAP_SERVER.";
 
 /// Options of all tools that connect to a cluster.
 #[derive(Debug, Args)]

@@ -19,22 +19,6 @@ const OLD_NAMES: [(&str, &str); 3] = [
     ("i", "input-topic"),
 ];
 
-/// Options that can be written as words, in the tools for topics and groups.
-pub const ACTIONS: [&str; 8] =
-    ["list", "describe", "create", "alter", "empty", "delete", "reset-offsets", "delete-offsets"];
-
-/// Short options beside these words, in the tools that have the long one.
-const SHORT_NAMES: [(&str, &str); 4] = [
-    ("-b", "bootstrap-server"),
-    ("-p", "partitions"),
-    ("-r", "replication-factor"),
-    ("-c", "config"),
-];
-
-/// Marks a value of `--topic` as a name. Otherwise it is a pattern, with which `delete a.b` would
-/// also delete `a-b`. No argument of a process can contain this character.
-pub const EXACT_NAME: char = '\0';
-
 /// Ids of options that Kafka lacks, and that would make one of Kafka's abbreviations ambiguous.
 const NEVER_ABBREVIATED: [&str; 2] = ["map_address", "empty"];
 
@@ -42,12 +26,22 @@ const NEVER_ABBREVIATED: [&str; 2] = ["map_address", "empty"];
 #[derive(Debug, Default)]
 pub struct Rewritten {
     pub arguments: Vec<OsString>,
-    /// Those that were left out.
-    pub ignored: Vec<String>,
+    /// The arguments that belong to no option.
+    pub words: Vec<OsString>,
+    /// The values that were attached to options that take none, such as `=true`.
+    pub unused_values: Vec<String>,
 }
 
-/// The option with this name, or with this old name.
-fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+impl Rewritten {
+    /// Returns the arguments that Kafka's tools ignore.
+    pub fn ignored(&self) -> Vec<String> {
+        let words = self.words.iter().map(|word| word.to_string_lossy().into_owned());
+        words.chain(self.unused_values.iter().cloned()).collect()
+    }
+}
+
+/// Returns the option with this long name, or with this old name.
+pub fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
     let named = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
     named(name).or_else(|| named(OLD_NAMES.iter().find(|(old, _)| *old == name)?.1))
 }
@@ -60,18 +54,61 @@ fn abbreviated<'c>(command: &'c Command, start: &str) -> Option<&'c Arg> {
     all.next().filter(|_| all.next().is_none())
 }
 
-/// The option that an argument names, and the value after its `=`.
-fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Option<(&'c Arg, Option<&'t str>)> {
+/// An option, and the value that is attached to it in the same argument.
+type Found<'c, 't> = Option<(&'c Arg, Option<&'t str>)>;
+
+/// Splits `--name=value` or `-name=value` into the name and the value.
+fn name_and_value(text: &str) -> Option<(&str, Option<&str>)> {
     let rest = text.strip_prefix("--").or_else(|| text.strip_prefix('-'))?;
-    let (name, value) = rest.split_once('=').map_or((rest, None), |(name, it)| (name, Some(it)));
-    let may_abbreviate = text.starts_with("--") && !name.is_empty();
-    let short = || abbreviated(command, name).filter(|_| may_abbreviate);
-    Some((option(command, name).or_else(short)?, value))
+    Some(rest.split_once('=').map_or((rest, None), |(name, value)| (name, Some(value))))
+}
+
+/// Finds the option whose full long name the argument has, after one dash or two.
+pub fn long_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
+    let (name, value) = name_and_value(text)?;
+    Some((option(command, name)?, value))
+}
+
+/// Finds the option of `-p`, `-p3`, `-p=3`, `-bhost:9092` or `-Xkey=value`. An argument that has
+/// only letters, such as `-part`, is more likely a mistyped long option, and is not found.
+pub fn short_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
+    let mut rest = text.strip_prefix('-')?.chars();
+    let letter = rest.next()?;
+    let arg = command.get_arguments().find(|arg| arg.get_short() == Some(letter))?;
+    let rest = rest.as_str();
+    if rest.is_empty() {
+        return Some((arg, None));
+    }
+    let is_value = rest.starts_with(|c: char| c.is_ascii_digit()) || rest.contains([':', '=']);
+    (is_value && arg.get_action().takes_values())
+        .then(|| (arg, Some(rest.strip_prefix('=').unwrap_or(rest))))
+}
+
+/// Finds the option that an argument names in any of the ways that Kafka's tools accept.
+pub fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
+    let (name, value) = name_and_value(text)?;
+    if let Some(arg) = option(command, name) {
+        Some((arg, value))
+    } else if text.starts_with("--") && !name.is_empty() {
+        Some((abbreviated(command, name)?, value))
+    } else {
+        short_option(command, text)
+    }
 }
 
 /// Rewrites the arguments of a tool without commands.
 pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
     let has_positionals = command.get_positionals().next().is_some();
+    rewrite(arguments, &|text| named_in(command, text), has_positionals)
+}
+
+/// Writes each option that `find` knows as `--name` or `--name=value`. With `has_positionals`, the
+/// other words stay among the arguments.
+pub fn rewrite<'c>(
+    arguments: Vec<OsString>,
+    find: &dyn for<'t> Fn(&'t str) -> Found<'c, 't>,
+    has_positionals: bool,
+) -> Rewritten {
     let mut rewritten = Rewritten::default();
     let mut rest = arguments.into_iter().peekable();
     let mut has_ended = false;
@@ -84,11 +121,11 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
         if has_ended || text == "-" || !text.starts_with('-') {
             match has_positionals {
                 true => rewritten.arguments.push(argument),
-                false => rewritten.ignored.push(text),
+                false => rewritten.words.push(argument),
             }
             continue;
         }
-        let Some((arg, value)) = argument.to_str().and_then(|text| named_in(command, text)) else {
+        let Some((arg, value)) = argument.to_str().and_then(find) else {
             // Clap reports it.
             rewritten.arguments.push(argument);
             continue;
@@ -97,7 +134,7 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
         let needs_value = arg.get_num_args().is_none_or(|range| range.min_values() > 0);
         let value = match value {
             value if !arg.get_action().takes_values() => {
-                rewritten.ignored.extend(value.map(|value| format!("={value}")));
+                rewritten.unused_values.extend(value.map(|value| format!("={value}")));
                 None
             }
             Some(value) => Some(value.into()),
@@ -110,45 +147,6 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
         rewritten.arguments.push(spelled);
     }
     rewritten
-}
-
-/// Rewrites `-p`, `-p3` and `-p=3`. Letters after the first are a long name with one dash.
-fn of_short_name(command: &Command, argument: &OsString) -> Option<OsString> {
-    let (short, rest) = argument.to_str()?.split_at_checked(2)?;
-    let (_, long) = SHORT_NAMES.iter().find(|it| it.0 == short)?;
-    option(command, long)?;
-    match rest.chars().next() {
-        None | Some('=') => Some(format!("--{long}{rest}").into()),
-        Some('0'..='9') => Some(format!("--{long}={rest}").into()),
-        Some(_) => None,
-    }
-}
-
-/// Whether the tool takes [`ACTIONS`] as words.
-pub fn has_words(tool: &str) -> bool {
-    tool == "topics" || tool.ends_with("groups")
-}
-
-/// Rewrites `topics create orders` as `topics --create --topic orders`, and likewise for groups.
-/// Arguments that have an action as an option keep the meaning that they have in Kafka.
-pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
-    let long = |it: &OsString| of_short_name(command, it).unwrap_or_else(|| it.clone());
-    let Rewritten { arguments: options, ignored } =
-        of_options(command, arguments.iter().map(long).collect());
-    let Some((action, names)) = ignored.split_first() else { return arguments };
-    let has_action = ACTIONS.iter().any(|it| options.contains(&format!("--{it}").into()));
-    if !has_words(tool) || has_action || !ACTIONS.contains(&action.as_str()) {
-        return arguments;
-    }
-    // The value of an unknown option looks like a name, and the error would be about that.
-    let are_known = options.iter().all(|it| named_in(command, &it.to_string_lossy()).is_some());
-    let names = if are_known { names } else { &[] };
-    let names = names.iter().map(|name| match tool {
-        "topics" if action != "create" => format!("--topic={EXACT_NAME}{name}"),
-        "topics" => format!("--topic={name}"),
-        _ => format!("--group={name}"),
-    });
-    [format!("--{action}")].into_iter().chain(names).map(OsString::from).chain(options).collect()
 }
 
 /// Replaces old names in the arguments of a tool with commands.
@@ -194,7 +192,10 @@ fn add_default(
         let is_short =
             |arg: &&Arg| arg.get_short().is_some_and(|it| text.starts_with(&format!("-{it}")));
         let arg = named_in(owner, text).map(|(arg, _)| arg);
-        let arg = arg.or_else(|| owner.get_arguments().find(is_short));
+        // In a tool with commands, clap reads the short options by its own rules.
+        let is_read_by_clap = command.has_subcommands();
+        let arg =
+            arg.or_else(|| owner.get_arguments().find(|arg| is_read_by_clap && is_short(arg)));
         arg.is_some_and(replaces)
     };
     let is_positional = owner.get_positionals().next().is_some()
@@ -212,7 +213,7 @@ mod tests {
     use super::*;
 
     fn tool(name: &str) -> Command {
-        crate::commands().find(|command| command.get_name() == name).unwrap()
+        crate::kafka_tool(name).unwrap().options()
     }
 
     fn words(line: &str) -> Vec<OsString> {
@@ -224,42 +225,26 @@ mod tests {
         for (name, line, expected, ignored) in [
             ("topics", "-list -topic a -partitions=2", "--list --topic=a --partitions=2", ""),
             ("topics", "--topic --list --desc", "--topic=--list --describe", ""),
-            ("topics", "--list true --create=no -- --alter", "--list --create", "true =no --alter"),
+            ("topics", "--list true --create=no -- --alter", "--list --create", "true --alter =no"),
             ("topics", "--e --em --empty", "--exclude-internal --em --empty", ""),
             ("topics", "--nothing -x --topic", "--nothing -x --topic", ""),
             ("console-producer", "--broker-list a:1", "--bootstrap-server=a:1", ""),
             ("console-producer", "--compression-codec -sync", "--compression-codec --sync", ""),
             ("console-producer", "--compression-codec lz4", "--compression-codec=lz4", ""),
             ("console-consumer", "--whitelist a.*", "--include=a.*", ""),
+            ("configs", "-b a:1 --all", "--bootstrap-server=a:1 --all", ""),
+            ("acls", "-b=a:1 -bad", "--bootstrap-server=a:1 -bad", ""),
+            ("log-dirs", "-broker-list=1 -ba:1", "--broker-list=1 --bootstrap-server=a:1", ""),
             ("log-dirs", "--broker-list 1", "--broker-list=1", ""),
             ("e2e-latency", "a:1 topic 5 1 10", "a:1 topic 5 1 10", ""),
         ] {
             let rewritten = of_options(&tool(name), words(line));
             assert_eq!(rewritten.arguments, words(expected), "{line}");
-            assert_eq!(rewritten.ignored.join(" "), ignored, "{line}");
+            assert_eq!(rewritten.ignored().join(" "), ignored, "{line}");
         }
         let renamed =
             of_commands(&tool("verifiable-producer"), words("--broker-list=a:1 --topic t"));
         assert_eq!(renamed, words("--bootstrap-server=a:1 --topic t"));
-    }
-
-    #[test]
-    fn words_stand_for_an_action_and_its_names() {
-        for (name, line, expected) in [
-            ("topics", "create --partitions 3 a.b", "--create --topic=a.b --partitions=3"),
-            ("topics", "--if-exists delete a.b", "--delete --topic=\0a.b --if-exists"),
-            ("share-groups", "describe a b", "--describe --group=a --group=b"),
-            ("topics", "delete --list", "delete --list"),
-            ("topics", "--topic delete", "--topic delete"),
-            ("features", "describe", "describe"),
-        ] {
-            let command = tool(name);
-            assert_eq!(of_words(name, &command, words(line)), words(expected));
-            fuzz(50, &[line.into()], |bytes| {
-                let once = of_words(name, &command, words(&String::from_utf8_lossy(bytes)));
-                assert_eq!(of_words(name, &command, once.clone()), once);
-            });
-        }
     }
 
     #[test]
@@ -270,6 +255,9 @@ mod tests {
             ("cluster", "cluster-id", Some(1)),
             ("log-dirs", "--describe --broker-list 1", Some(0)),
             ("topics", "--list -bootstrap-server a:1", None),
+            ("topics", "--describe --topic -bad", Some(0)),
+            ("configs", "--describe -b a:1", None),
+            ("features", "-b a:1 describe", None),
             ("console-producer", "--broker-list=a:1", None),
             ("features", "--bootstrap-controller a:1 describe", None),
             ("cluster", "cluster-id -C a:1", None),

@@ -10,6 +10,7 @@ use std::io::{self, IsTerminal as _, Write};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use ottla_formats::escape::visible;
 use ottla_types::KAFKA_VERSION;
 
 use crate::client_config::unless_secret;
@@ -30,6 +31,9 @@ pub enum Syntax {
     TerseCommands(&'static str),
     /// Not one of Kafka's tools: the usual rules, and exit code 2 for invalid arguments.
     Native,
+    /// A command with verbs, such as `ottla topics`. It has the usual rules too, but invalid
+    /// arguments give the exit code 1, as in Kafka's tool with the same name.
+    Verbs,
 }
 
 /// The options that were given.
@@ -76,6 +80,13 @@ fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write)
     }
 }
 
+/// Prints a warning for each argument that was left out of the command line.
+pub fn warn_of_ignored(arguments: &[String], err: &mut dyn Write) {
+    for argument in arguments {
+        let _ = writeln!(err, "Warning: the argument '{}' has no effect.", visible(argument));
+    }
+}
+
 /// Fails if the options do not fit their types; otherwise has the result of the tool.
 type Start = fn(&Given<'_>, &mut Console<'_>) -> Result<Result<(), Failure>, clap::Error>;
 
@@ -86,6 +97,31 @@ pub struct Entry {
     pub command: fn() -> Command,
     syntax: Syntax,
     start: Start,
+}
+
+impl Entry {
+    /// Returns the tool's options, in which `-b` stands for `--bootstrap-server`.
+    pub fn options(&self) -> Command {
+        let command = with_short_bootstrap_server((self.command)().name(self.name));
+        match self.syntax {
+            // The options beside the verbs describe the connection, which every verb needs.
+            Syntax::Verbs => command.mut_args(|arg| arg.global(true)),
+            _ => command,
+        }
+    }
+}
+
+fn with_short_bootstrap_server(command: Command) -> Command {
+    let command = command.mut_args(|arg| match arg.get_long() {
+        Some("bootstrap-server") => arg.short('b'),
+        _ => arg,
+    });
+    command.mut_subcommands(with_short_bootstrap_server)
+}
+
+/// Returns `--help` and `--version` as Kafka's tools without commands have them.
+pub fn help_and_version() -> [Arg; 2] {
+    ["help", "version"].map(|name| Arg::new(name).long(name).action(ArgAction::SetTrue))
 }
 
 pub const fn entry<T: Tool>(name: &'static str) -> Entry {
@@ -102,7 +138,6 @@ pub fn run(
     tool: &Entry,
     called: &str,
     arguments: Vec<OsString>,
-    spelling: Spelling,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
@@ -110,16 +145,23 @@ pub fn run(
     let prints_data = matches!(tool.syntax, Syntax::Native) || tool.name.contains("console-");
     let out = &mut Escaping { inner: out, is_on: !prints_data && io::stdout().is_terminal() };
     let err = &mut Escaping { inner: &mut Messages(err), is_on: io::stderr().is_terminal() };
+    let spelling = match tool.syntax {
+        Syntax::Native | Syntax::Verbs => Spelling::Ottla,
+        _ => Spelling::Kafka,
+    };
     let console = &mut Console { out, err, spelling, has_failed: false };
-    let command = (tool.command)()
+    let command = tool
+        .options()
         .bin_name(called)
         .no_binary_name(true)
-        .infer_long_args(!matches!(tool.syntax, Syntax::Native))
+        .infer_long_args(spelling == Spelling::Kafka)
         .disable_version_flag(true);
     let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let text = text.join(" ");
     let (help, done) = match tool.syntax {
-        Syntax::Native => (String::new(), run_native(tool, command, arguments, &text, console)),
+        Syntax::Native | Syntax::Verbs => {
+            (String::new(), run_native(tool, command, arguments, &text, console))
+        }
         Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, console),
         Syntax::Commands(name) | Syntax::TerseCommands(name) => {
             run_commands(tool, command, name, arguments, &text, console)
@@ -134,9 +176,7 @@ pub fn run(
                 let _ = writeln!(console.err, "error: {reason}");
                 return 2;
             }
-            Syntax::Options(_) if spelling == Spelling::Ottla => {
-                writeln!(console.err, "{reason}\n`{called} -h` lists the options.")
-            }
+            Syntax::Verbs => writeln!(console.err, "error: {reason}"),
             Syntax::Options(_) => writeln!(console.err, "{reason}\n{help}"),
             Syntax::Commands(name) => writeln!(console.err, "{help}{name}: error: {reason}"),
             Syntax::TerseCommands(_) => {
@@ -144,6 +184,9 @@ pub fn run(
             }
         },
         Err(Failure::Printed(line)) => console.error(&line),
+        Err(failure) if matches!(tool.syntax, Syntax::Verbs) => {
+            writeln!(console.err, "Error: {failure}")
+        }
         Err(failure) => writeln!(console.err, "{failure}"),
     };
     1
@@ -164,7 +207,16 @@ fn run_native(
         Err(help) if !help.use_stderr() => return Ok(write!(console.out, "{}", help.render())?),
         Err(error) => error,
     };
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        return Err(Failure::Usage(
+            format!("a command is missing\n\n{}", error.render()).trim_end().into(),
+        ));
+    }
     if error.kind() == ErrorKind::UnknownArgument {
+        if matches!(tool.syntax, Syntax::Verbs) {
+            // clap's tip would turn the refused option of `delete a --dry-run` into a second name.
+            error.remove(ContextKind::Suggested);
+        }
         // It can be a piece of a setting that lacks its quotes.
         let argument = unless_secret(&context(&error, ContextKind::InvalidArg).concat()).to_owned();
         error.insert(ContextKind::InvalidArg, ContextValue::String(argument));
@@ -183,25 +235,22 @@ fn run_options(
     text: &str,
     console: &mut Console<'_>,
 ) -> Done {
-    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     // An option without a value can be repeated.
     let command =
         command.mut_args(|arg| match (arg.get_action().takes_values(), arg.get_id().clone()) {
             (true, _) => arg,
             (false, id) => arg.overrides_with(id),
         });
-    let mut command = command.disable_help_flag(true).arg(flag("help")).arg(flag("version"));
+    let mut command = command.disable_help_flag(true).args(help_and_version());
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let help = command.render_help().to_string();
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
     let refused = |error: &clap::Error| Failure::Told(format!("{prefix}{}", invalid_option(error)));
-    let spelling::Rewritten { arguments, ignored } = spelling::of_options(&command, arguments);
-    let has_words = console.spelling == Spelling::Ottla;
-    let topics = arguments.iter().filter(|it| it.to_string_lossy().starts_with("--topic="));
-    let has_several_topics = tool.name == "topics" && topics.count() > 1;
+    let line = spelling::of_options(&command, arguments);
+    let (ignored, arguments) = (line.ignored(), line.arguments);
     let done = match command.try_get_matches_from_mut(&arguments) {
         // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
-        _ if arguments.iter().any(|it| it == "-h" || has_words && it == "--help") => {
+        _ if arguments.iter().any(|it| it == "-h") => {
             write!(console.out, "{about}\n\n{help}").map_err(Failure::from)
         }
         Ok(matches) if matches.get_flag("version") => {
@@ -209,15 +258,10 @@ fn run_options(
         }
         Ok(matches) if text.is_empty() || matches.get_flag("help") => Err(Failure::Usage(about)),
         Ok(matches) => {
-            for argument in ignored {
-                let _ = writeln!(console.err, "Warning: the argument '{argument}' has no effect.");
-            }
+            warn_of_ignored(&ignored, console.err);
             warn_of_options(&command, &matches, console.err);
             let given = Given { matches: &matches, arguments: text };
             (tool.start)(&given, console).unwrap_or_else(|error| Err(refused(&error)))
-        }
-        Err(_) if has_words && has_several_topics => {
-            Err(Failure::Usage("This command takes the name of one topic.".into()))
         }
         Err(error) => Err(refused(&error)),
     };
@@ -236,17 +280,18 @@ fn run_commands(
     command.build();
     let arguments = spelling::of_commands(&command, arguments);
     let usage = command.render_usage().to_string().replacen("Usage", "usage", 1) + "\n";
+    // Kafka's messages name `-b` only where Kafka's own tool has it.
+    let refused = |error: &clap::Error| Failure::Usage(invalid_argument(&(tool.command)(), error));
     let done = match command.clone().try_get_matches_from(arguments) {
         Ok(matches) => {
             warn_of_options(&command, &matches, console.err);
             let given = Given { matches: &matches, arguments: text };
-            (tool.start)(&given, console)
-                .unwrap_or_else(|error| Err(Failure::Usage(invalid_argument(&command, &error))))
+            (tool.start)(&given, console).unwrap_or_else(|error| Err(refused(&error)))
         }
         Err(error) if !error.use_stderr() => {
             write!(console.out, "{}", error.render()).map_err(Failure::from)
         }
-        Err(error) => Err(Failure::Usage(invalid_argument(&command, &error))),
+        Err(error) => Err(refused(&error)),
     };
     (usage, done)
 }

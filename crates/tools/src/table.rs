@@ -1,4 +1,4 @@
-//! Tables as Kafka's tools print them: padded columns, with tabs or spaces between. `[P]`
+//! Tables with padded columns, as Kafka's tools print them and for terminals. `[P]`
 
 use std::io::{self, Write};
 
@@ -71,6 +71,41 @@ fn line(columns: &[Column], cells: &[String]) -> String {
     Vec::from_iter(padded).join(" ")
 }
 
+/// The number of spaces between two columns on a terminal.
+pub(crate) const GAP: usize = 2;
+
+/// Prints a table for a terminal, in which each column is as wide as its widest cell. The first row
+/// has the titles. A column whose other cells are all empty is left out.
+pub(crate) fn print_aligned(rows: &[Vec<String>], out: &mut dyn Write) -> io::Result<()> {
+    let mut lines = vec![String::new(); rows.len()];
+    for column in 0..rows.first().map_or(0, Vec::len) {
+        if rows[1..].iter().all(|row| row[column].is_empty()) {
+            continue;
+        }
+        let widest = rows.iter().map(|row| width(&row[column])).max().unwrap_or(0);
+        for (line, row) in lines.iter_mut().zip(rows) {
+            *line += &padded(&row[column], widest + GAP);
+        }
+    }
+    lines.iter().try_for_each(|line| writeln!(out, "{}", line.trim_end()))
+}
+
+/// Returns the first row of a table for [`print_aligned`].
+pub(crate) fn titles(titles: &[&str]) -> Vec<String> {
+    titles.iter().map(|title| (*title).to_owned()).collect()
+}
+
+/// Returns an upper bound of the columns that a text takes on a terminal. The letters that take two
+/// columns begin with those of Korean.
+pub(crate) fn width(text: &str) -> usize {
+    text.chars().map(|letter| if letter < '\u{1100}' { 1 } else { 2 }).sum()
+}
+
+/// Appends spaces to a text until it has this width.
+pub(crate) fn padded(text: &str, to: usize) -> String {
+    text.to_owned() + &" ".repeat(to.saturating_sub(width(text)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,6 +117,14 @@ mod tests {
         print(["Id", "State"], &rows, &mut out).unwrap();
         let text = String::from_utf8(out).unwrap();
         assert_eq!(text, "Id  \tState \t\n1   \tstable\t\n1000\t      \t\n");
+    }
+
+    #[test]
+    fn an_aligned_table_has_no_empty_column_and_no_trailing_space() {
+        let rows = [["TOPIC", "ELR", "SIZE"], ["payments", "", "1 B"], ["注文", "", "-"]];
+        let mut out = Vec::new();
+        print_aligned(&rows.map(|row| titles(&row)), &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "TOPIC     SIZE\npayments  1 B\n注文      -\n");
     }
 
     #[test]

@@ -44,7 +44,7 @@ const MAX_BODY_BYTES: usize = 4096;
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// Connect to this address instead of the first listener in the settings.
-    #[arg(long, value_name = "HOST:PORT", value_parser = host_and_port)]
+    #[arg(short, long, value_name = "HOST:PORT", value_parser = host_and_port)]
     bootstrap_server: Option<Address>,
     /// Succeed only if the node is also in the ISR of all its partitions. Needs ottla.http.listener.
     #[arg(long, conflicts_with = "bootstrap_server")]

@@ -36,7 +36,7 @@ use self::librdkafka::Translated;
 use self::property::{Property, Source};
 use crate::dates::duration_millis;
 use crate::progress::Messages;
-use crate::{Failure, Properties, Servers, variables, zookeeper};
+use crate::{Failure, NO_BROKER_ADVICE, Properties, Servers, variables, zookeeper};
 
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
 /// stand for the default, because a script with an unset variable must not reach another cluster.
@@ -532,7 +532,8 @@ impl ClientConfig {
         let (settings, warnings) = self.settings(servers, client_id)?;
         let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
         warnings.iter().for_each(|warning| report(&format!("Warning: {warning}")));
-        Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
+        Ok(Client::new(settings, SystemClock::shared(), Box::new(report))
+            .with_no_broker_advice(NO_BROKER_ADVICE))
     }
 }
 
@@ -567,6 +568,10 @@ fn boolean(text: &str) -> Option<bool> {
 /// Kafka's tools do not call this for their `--bootstrap-server`, because the originals refuse a
 /// host without a port.
 pub fn with_default_ports(servers: &str) -> String {
+    // The value of `--zookeeper` has a default port of its own.
+    if servers.starts_with(zookeeper::PREFIX) {
+        return servers.to_owned();
+    }
     let with_port = |server: &str| {
         let host = server.split_once("://").map_or(server, |(_, rest)| rest);
         let has_port = host.contains(':') && !host.ends_with(']');
@@ -678,6 +683,11 @@ mod tests {
         let unread = ["lingr.ms", "ssl.key.password", "transactional.id"];
         let warnings = unread.map(|key| format!("the setting {key} has no effect."));
         assert_eq!(config.into_warnings(), warnings);
+    }
+
+    #[test]
+    fn an_address_of_zookeeper_does_not_get_the_port_of_a_broker() {
+        assert_eq!(with_default_ports("zookeeper://a,b"), "zookeeper://a,b");
     }
 
     #[test]

@@ -21,7 +21,7 @@ mod snapshot;
 mod staging;
 mod streams_state;
 mod subjects;
-mod topics;
+pub mod topics;
 
 use std::fmt::Display;
 use std::io::Write;

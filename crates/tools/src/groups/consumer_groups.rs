@@ -1,7 +1,8 @@
 //! `kafka-consumer-groups`: lists, describes and deletes groups, and moves their offsets.
 //!
 //! As in Kafka, a command that the broker refuses prints the error to standard output and exits
-//! with code 0. Only invalid options exit with 1. [`Spelling::Ottla`] has the usual rules.
+//! with code 0. Only invalid options exit with 1. The verbs of `ottla groups` call the same
+//! functions, and exit with 1 after any error.
 
 use clap::Parser;
 use ottla_client::groups::{GroupType, commit_each, committed_by_each, delete_each, describe_each};
@@ -10,12 +11,13 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_types::{SortedMap, SortedSet};
 
 use super::group_options::{
-    GroupOptions, chosen, escape_names, exclude_each_other, print_error, require_one, usage,
+    GroupOptions, ListOptions, Selection, View, chosen, escape_names, exclude_each_other,
+    print_error, report_deletions, require_one, usage,
 };
-use super::groups_reset::{Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
+use super::groups_reset::{Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS};
 use super::shared_lookups::SharedLookups;
-use super::{groups_delete_offsets, groups_describe, groups_reset, json_output};
-use crate::{Console, Failure, Given, Spelling, Tool};
+use super::{groups_delete_offsets, groups_describe, groups_reset, json_output, overview};
+use crate::{Console, Failure, Given, Tool};
 
 /// Shows consumer groups with their members and lag, resets their offsets, or deletes them.
 #[derive(Debug, Parser)]
@@ -44,7 +46,7 @@ const ACTIONS: [&str; 6] =
     ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 /// Types of groups of consumers; brokers write them in small letters, too.
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
-const STATES: [&str; 7] = [
+pub(super) const STATES: [&str; 7] = [
     "PreparingRebalance",
     "CompletingRebalance",
     "Stable",
@@ -67,9 +69,6 @@ impl Tool for Options {
             return Ok(());
         }
         match self.work(console) {
-            Err(Failure::Client(error)) if console.spelling == Spelling::Ottla => {
-                print_error(console, &error.to_string())
-            }
             Err(Failure::Client(error)) if !self.groups.json => print_error(
                 console,
                 &format!("Executing consumer group command failed due to {error}"),
@@ -124,146 +123,176 @@ impl Options {
 
     fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         let (options, client) = (&self.groups, &mut self.groups.client()?);
+        let groups = &options.selection();
         if options.list {
-            return self.print_list(client, console);
-        }
-        let groups = match options.all_groups {
-            true => consumer_groups(client)?.into_iter().map(|it| it.group_id.into()).collect(),
-            false => options.group.clone(),
-        };
-        if options.json {
-            json_output::describe(client, &groups, GroupType::Consumer, options, console)
+            list(client, &options.list_options(), self.kind.as_deref(), console)
         } else if options.describe {
-            let print = match () {
-                () if options.members => groups_describe::members,
-                () if options.state.is_some() => groups_describe::states,
-                () => groups_describe::offsets,
-            };
-            print(client, &groups, options.verbose, console)
+            describe(client, groups, options.view(), console)
         } else if options.reset_offsets {
-            self.reset_offsets(client, &groups, console)
+            let Self { topic: topics, all_topics, reset: options, relative, .. } = self;
+            let reset = Reset { groups, topics, all_topics: *all_topics, options, relative };
+            reset_offsets(client, reset, console)
         } else if options.delete_offsets {
-            let group = groups.first().map_or("", String::as_str);
+            let group = options.group.first().map_or("", String::as_str);
             groups_delete_offsets::of_topics(client, group, &self.topic, console)
         } else {
-            let names = Vec::from_iter(groups.iter().map(String::as_str));
-            let results = groups.iter().zip(delete_each(client, &names)).collect();
-            options.report_deletions(client, GroupType::Consumer, results, console)
+            delete(client, groups, options.if_exists, console)
         }
-    }
-
-    /// Resets the offsets of each group, or prints the result without changing them.
-    fn reset_offsets(
-        &self,
-        client: &mut Client,
-        groups: &[String],
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let mut plans = Plans::new();
-        let names = Vec::from_iter(groups.iter().map(String::as_str));
-        let planned = self.plan_resets(client, &names, &mut plans, console);
-        // As with Kafka's tool, the groups before one that cannot be planned are reset.
-        if self.reset.execute {
-            let changed = plans.iter().filter(|(_, offsets)| !offsets.is_empty());
-            let commits = Vec::from_iter(changed.map(|(group, offsets)| (*group, offsets)));
-            commit_each(client, &commits).into_iter().collect::<Result<(), _>>()?;
-        }
-        planned?;
-        self.reset.print(&plans, self.groups.group.len() == 1, GroupType::Consumer, console)
-    }
-
-    fn plan_resets<'g>(
-        &self,
-        client: &mut Client,
-        groups: &[&'g str],
-        plans: &mut Plans<'g>,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let described = describe_each(client, groups);
-        // Each further call would wait for its timeout, too.
-        if let Some(Err(error)) = described.first()
-            && !matches!(error, ClientError::Refused(_))
-        {
-            return Err(error.clone().into());
-        }
-        let committed: SortedMap<_, _> =
-            groups.iter().map(ToString::to_string).zip(committed_by_each(client, groups)).collect();
-        let current = &|_: &mut Client, group: &str| -> Result<Offsets, ClientError> {
-            Ok(committed[group].clone()?.into_iter().map(|(name, it)| (name, it.offset)).collect())
-        };
-        // An error is left to the first group that needs these partitions.
-        let named = groups_reset::all_partitions(client, &self.topic).unwrap_or_default();
-        let expected: SortedSet<_> = match self.topic.is_empty() {
-            true if self.reset.from_file.is_some() && groups.len() == 1 => SortedSet::new(),
-            true => committed.values().flatten().flat_map(SortedMap::keys).cloned().collect(),
-            false => named.iter().cloned().collect(),
-        };
-        let lookups = &SharedLookups::new(client, &expected)?;
-        for (group, described) in groups.iter().copied().zip(described) {
-            let offsets = plans.entry(group).or_default();
-            if !groups_reset::is_inactive(group, described, console)? {
-                continue;
-            }
-            let plan =
-                Plan { options: &self.reset, relative: &self.relative, group, current, lookups };
-            *offsets = if self.reset.from_file.is_some() {
-                plan.of_file(client, self.groups.group.len() == 1, console)?
-            } else if self.all_topics {
-                let names = Vec::from_iter(current(client, group)?.into_keys());
-                plan.of_partitions(client, &names, console)?
-            } else if self.topic.is_empty() {
-                return usage("One of the reset scopes should be defined: --all-topics, --topic.");
-            } else if named.is_empty() {
-                let names = groups_reset::all_partitions(client, &self.topic)?;
-                plan.of_partitions(client, &names, console)?
-            } else {
-                plan.of_partitions(client, &named, console)?
-            };
-        }
-        Ok(())
-    }
-
-    fn print_list(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let mut groups = consumer_groups(client)?;
-        let (state, kind) = (self.groups.state.as_deref(), self.kind.as_deref());
-        if state.is_none() && kind.is_none() && !self.groups.json {
-            for group in &groups {
-                writeln!(console.out, "{}", console.name(&group.group_id))?;
-            }
-            return Ok(());
-        }
-        let states = chosen(state, &STATES, "state")?;
-        let kinds = chosen(kind, &TYPES, "types")?;
-        let fits = |chosen: &[&str], is: &str| {
-            chosen.is_empty() || chosen.iter().any(|one| one.eq_ignore_ascii_case(is))
-        };
-        groups.retain(|group| fits(&states, &group.group_state) && fits(&kinds, &group.group_type));
-        if self.groups.json {
-            return json_output::list(&groups, console);
-        }
-        escape_names(&mut groups, console);
-        let width = groups.iter().map(|group| group.group_id.len()).max().unwrap_or(0).max(15) + 10;
-        let mut line = |group: &str, group_type: &str, group_state: &str| {
-            write!(console.out, "{group:<width$}")?;
-            if kind.is_some() {
-                write!(console.out, " {group_type:<20}")?;
-            }
-            if state.is_some() {
-                write!(console.out, " {group_state:<20}")?;
-            }
-            writeln!(console.out)
-        };
-        line("GROUP", "TYPE", "STATE")?;
-        for group in &groups {
-            let kind = TYPES.iter().find(|kind| kind.eq_ignore_ascii_case(&group.group_type));
-            line(&group.group_id, kind.unwrap_or(&"Unknown"), &group.group_state)?;
-        }
-        Ok(())
     }
 }
 
+/// Prints the offsets, the members or the state of each group.
+pub fn describe(
+    client: &mut Client,
+    groups: &Selection,
+    view: View,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = groups.names(client, GroupType::Consumer)?;
+    if view.json {
+        json_output::describe(client, &groups, GroupType::Consumer, view, console)
+    } else if view.members {
+        groups_describe::members(client, &groups, view.verbose, console)
+    } else if view.state {
+        groups_describe::states(client, &groups, view.verbose, console)
+    } else {
+        groups_describe::offsets(client, &groups, view.verbose, console)
+    }
+}
+
+/// Deletes groups with their offsets. With `if_exists`, a missing group is no error.
+pub fn delete(
+    client: &mut Client,
+    groups: &Selection,
+    if_exists: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = groups.names(client, GroupType::Consumer)?;
+    let names = Vec::from_iter(groups.iter().map(String::as_str));
+    let results = groups.iter().zip(delete_each(client, &names)).collect();
+    report_deletions(client, GroupType::Consumer, results, if_exists, console)
+}
+
+/// Resets the offsets of each group, or prints the result without changing them.
+pub fn reset_offsets(
+    client: &mut Client,
+    reset: Reset<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = reset.groups.names(client, GroupType::Consumer)?;
+    let mut plans = Plans::new();
+    let names = Vec::from_iter(groups.iter().map(String::as_str));
+    let planned = plan_resets(client, reset, &names, &mut plans, console);
+    // As with Kafka's tool, the groups before one that cannot be planned are reset.
+    if reset.options.execute {
+        let changed = plans.iter().filter(|(_, offsets)| !offsets.is_empty());
+        let commits = Vec::from_iter(changed.map(|(group, offsets)| (*group, offsets)));
+        commit_each(client, &commits).into_iter().collect::<Result<(), _>>()?;
+    }
+    planned?;
+    reset.options.print(&plans, reset.groups.is_one_group(), GroupType::Consumer, console)
+}
+
+fn plan_resets<'g>(
+    client: &mut Client,
+    reset: Reset<'_>,
+    groups: &[&'g str],
+    plans: &mut Plans<'g>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let described = describe_each(client, groups);
+    // Each further call would wait for its timeout, too.
+    if let Some(Err(error)) = described.first()
+        && !matches!(error, ClientError::Refused(_))
+    {
+        return Err(error.clone().into());
+    }
+    let committed: SortedMap<_, _> =
+        groups.iter().map(ToString::to_string).zip(committed_by_each(client, groups)).collect();
+    let current = &|_: &mut Client, group: &str| -> Result<Offsets, ClientError> {
+        Ok(committed[group].clone()?.into_iter().map(|(name, it)| (name, it.offset)).collect())
+    };
+    // An error is left to the first group that needs these partitions.
+    let named = groups_reset::all_partitions(client, reset.topics).unwrap_or_default();
+    let expected: SortedSet<_> = match reset.topics.is_empty() {
+        true if reset.options.from_file.is_some() && groups.len() == 1 => SortedSet::new(),
+        true => committed.values().flatten().flat_map(SortedMap::keys).cloned().collect(),
+        false => named.iter().cloned().collect(),
+    };
+    let lookups = &SharedLookups::new(client, &expected)?;
+    for (group, described) in groups.iter().copied().zip(described) {
+        let offsets = plans.entry(group).or_default();
+        if !groups_reset::is_inactive(group, described, console)? {
+            continue;
+        }
+        let plan =
+            Plan { options: reset.options, relative: reset.relative, group, current, lookups };
+        *offsets = if reset.options.from_file.is_some() {
+            plan.of_file(client, reset.groups.is_one_group(), console)?
+        } else if reset.all_topics {
+            let names = Vec::from_iter(current(client, group)?.into_keys());
+            plan.of_partitions(client, &names, console)?
+        } else if reset.topics.is_empty() {
+            return usage("One of the reset scopes should be defined: --all-topics, --topic.");
+        } else if named.is_empty() {
+            let names = groups_reset::all_partitions(client, reset.topics)?;
+            plan.of_partitions(client, &names, console)?
+        } else {
+            plan.of_partitions(client, &named, console)?
+        };
+    }
+    Ok(())
+}
+
+/// Lists the consumer groups. `kind` is the value of `--type`.
+pub fn list(
+    client: &mut Client,
+    options: &ListOptions,
+    kind: Option<&str>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let mut groups = consumer_groups(client)?;
+    let state = options.state.as_deref();
+    if state.is_none() && kind.is_none() && !options.json && !console.is_interactive() {
+        for group in &groups {
+            writeln!(console.out, "{}", console.name(&group.group_id))?;
+        }
+        return Ok(());
+    }
+    let states = chosen(state, &STATES, "state")?;
+    let kinds = chosen(kind, &TYPES, "types")?;
+    let fits = |chosen: &[&str], is: &str| {
+        chosen.is_empty() || chosen.iter().any(|one| one.eq_ignore_ascii_case(is))
+    };
+    groups.retain(|group| fits(&states, &group.group_state) && fits(&kinds, &group.group_type));
+    if options.json {
+        return json_output::list(&groups, console);
+    }
+    if console.is_interactive() {
+        return overview::print(client, &groups, console);
+    }
+    escape_names(&mut groups, console);
+    let width = groups.iter().map(|group| group.group_id.len()).max().unwrap_or(0).max(15) + 10;
+    let mut line = |group: &str, group_type: &str, group_state: &str| {
+        write!(console.out, "{group:<width$}")?;
+        if kind.is_some() {
+            write!(console.out, " {group_type:<20}")?;
+        }
+        if state.is_some() {
+            write!(console.out, " {group_state:<20}")?;
+        }
+        writeln!(console.out)
+    };
+    line("GROUP", "TYPE", "STATE")?;
+    for group in &groups {
+        let kind = TYPES.iter().find(|kind| kind.eq_ignore_ascii_case(&group.group_type));
+        line(&group.group_id, kind.unwrap_or(&"Unknown"), &group.group_state)?;
+    }
+    Ok(())
+}
+
 /// Groups of consumers, whichever protocol they speak.
-fn consumer_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
+pub(super) fn consumer_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
     let mut groups = client.groups(&[], &[])?;
     groups.retain(|group| {
         (group.group_type.is_empty()

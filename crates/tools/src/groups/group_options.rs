@@ -1,12 +1,13 @@
 //! What `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups` have in common.
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use ottla_client::groups::{Group, GroupType, describe_as};
 use ottla_client::{Client, ClientError};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use super::json_output;
+use super::consumer_groups::consumer_groups;
+use super::{json_output, overview};
 use crate::table::{self, Column};
 use crate::{Connect, Console, Failure, Given, Servers, client, set};
 
@@ -38,7 +39,7 @@ pub struct GroupOptions {
     pub delete: bool,
     /// With --delete, a group that does not exist is no error.
     #[arg(long)]
-    if_exists: bool,
+    pub if_exists: bool,
     /// Deletes offsets of a group.
     #[arg(long)]
     pub delete_offsets: bool,
@@ -60,6 +61,72 @@ pub struct GroupOptions {
     /// Describes states, or lists groups with their state, or only those in some states.
     #[arg(long, num_args = 0..=1, default_missing_value = "")]
     pub state: Option<String>,
+}
+
+/// The groups that an operation acts on.
+#[derive(Clone, Debug)]
+pub enum Selection {
+    /// All groups of the operation's type.
+    All,
+    /// The groups with these names.
+    Named(Vec<String>),
+}
+
+impl Selection {
+    /// Returns the names of the selected groups. The type `Consumer` includes classic groups.
+    pub fn names(&self, client: &mut Client, kind: GroupType) -> Result<Vec<String>, ClientError> {
+        let all = match self {
+            Self::Named(names) => return Ok(names.clone()),
+            Self::All if kind == GroupType::Consumer => consumer_groups(client)?,
+            Self::All => groups_of(client, kind)?,
+        };
+        Ok(all.into_iter().map(|group| group.group_id.into()).collect())
+    }
+
+    /// Returns true if the user has named exactly one group.
+    pub fn is_one_group(&self) -> bool {
+        matches!(self, Self::Named(names) if names.len() == 1)
+    }
+
+    /// Returns the group of an operation that takes only one.
+    pub fn only_group(&self) -> Result<&str, Failure> {
+        match self {
+            Self::Named(names) if names.len() == 1 => Ok(&names[0]),
+            _ => usage("Found multiple arguments for option group, but you asked for only one"),
+        }
+    }
+}
+
+/// What a description of groups shows.
+#[derive(Clone, Copy, Debug, Args)]
+#[command(group = ArgGroup::new("view").args(["offsets", "members", "state"]))]
+pub struct View {
+    /// Show the offset and lag of each partition. This is the default.
+    #[arg(long)]
+    pub offsets: bool,
+    /// Show the members, with their hosts and client ids.
+    #[arg(long)]
+    pub members: bool,
+    /// Show the group's state and its coordinator.
+    #[arg(long)]
+    pub state: bool,
+    /// Show more columns, such as epochs and assignments.
+    #[arg(long)]
+    pub verbose: bool,
+    /// Print a JSON array.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Which groups a list shows, and in which format.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ListOptions {
+    /// Show only groups in these states, such as Stable,Empty.
+    #[arg(long, num_args = 0..=1, default_missing_value = "")]
+    pub state: Option<String>,
+    /// Print a JSON array.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// An error where Kafka's tools have it.
@@ -181,72 +248,75 @@ impl GroupOptions {
         client(Servers::Brokers(servers), "adminclient-1", &properties)
     }
 
-    /// The groups that the options name, or all of that type.
-    pub fn names(&self, client: &mut Client, kind: GroupType) -> Result<Vec<String>, ClientError> {
-        match self.all_groups {
-            true => Ok(groups_of(client, kind)?.into_iter().map(|it| it.group_id.into()).collect()),
-            false => Ok(self.group.clone()),
-        }
+    /// Returns the groups that `--group` and `--all-groups` select.
+    pub fn selection(&self) -> Selection {
+        if self.all_groups { Selection::All } else { Selection::Named(self.group.clone()) }
     }
 
-    /// The group of an action that takes only one.
-    pub fn only_group(&self) -> Result<&str, Failure> {
-        match &self.group[..] {
-            [group] => Ok(group),
-            _ => usage("Found multiple arguments for option group, but you asked for only one"),
-        }
+    /// Returns the options of `--describe`.
+    pub fn view(&self) -> View {
+        let Self { offsets, members, verbose, json, .. } = *self;
+        View { offsets, members, state: self.state.is_some(), verbose, json }
     }
 
-    /// Prints which groups were deleted. `--if-exists` leaves out those that were missing.
-    pub fn report_deletions(
-        &self,
-        client: &mut Client,
-        kind: GroupType,
-        mut results: Deletions<'_>,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        if self.if_exists {
-            let is_missing = |error: &ClientError| error.code() == Some(ErrorCode::GroupIdNotFound);
-            // `check_deletion` says the same of a group that has another type, or that ACLs hide.
-            let is_certain = kind == GroupType::Consumer;
-            let all = if is_certain { Vec::new() } else { client.groups(&[], &[])? };
-            let mut is_absent = |group: &str| {
-                all.iter().all(|it| *it.group_id != *group)
-                    && describe_as(client, group, kind).as_ref().is_err_and(is_missing)
-            };
-            results.retain(|(group, result)| {
-                !(result.as_ref().is_err_and(is_missing) && (is_certain || is_absent(group)))
-            });
-            if results.is_empty() {
-                return Ok(());
-            }
-        }
-        print_deletions(kind, &results, console)
+    /// Returns the options of `--list`.
+    pub fn list_options(&self) -> ListOptions {
+        ListOptions { state: self.state.clone(), json: self.json }
     }
+}
 
-    /// `--list` for share or streams groups, which can have these states.
-    pub fn print_list(
-        &self,
-        client: &mut Client,
-        (kind, states): (GroupType, &[&str]),
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let states = chosen(self.state.as_deref(), states, "state")?;
-        let mut groups = groups_of(client, kind)?;
-        groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
-        if self.json {
-            return json_output::list(&groups, console);
-        }
-        escape_names(&mut groups, console);
-        let lines = match self.state {
-            None => groups.into_iter().map(|group| group.group_id.into()).collect(),
-            Some(_) => {
-                let rows = groups.into_iter().map(|it| [it.group_id.into(), it.group_state.into()]);
-                table::lines([Column::growing("GROUP"), Column::fixed("STATE", 0)], rows.collect())
-            }
+/// Prints which groups were deleted. `--if-exists` leaves out those that were missing.
+pub fn report_deletions(
+    client: &mut Client,
+    kind: GroupType,
+    mut results: Deletions<'_>,
+    if_exists: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if if_exists {
+        let is_missing = |error: &ClientError| error.code() == Some(ErrorCode::GroupIdNotFound);
+        // `check_deletion` says the same of a group that has another type, or that ACLs hide.
+        let is_certain = kind == GroupType::Consumer;
+        let all = if is_certain { Vec::new() } else { client.groups(&[], &[])? };
+        let mut is_absent = |group: &str| {
+            all.iter().all(|it| *it.group_id != *group)
+                && describe_as(client, group, kind).as_ref().is_err_and(is_missing)
         };
-        Ok(lines.iter().try_for_each(|line| writeln!(console.out, "{line}"))?)
+        results.retain(|(group, result)| {
+            !(result.as_ref().is_err_and(is_missing) && (is_certain || is_absent(group)))
+        });
+        if results.is_empty() {
+            return Ok(());
+        }
     }
+    print_deletions(kind, &results, console)
+}
+
+/// Lists the share groups or the streams groups, which can have these states.
+pub fn print_list(
+    client: &mut Client,
+    (kind, states): (GroupType, &[&str]),
+    options: &ListOptions,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let states = chosen(options.state.as_deref(), states, "state")?;
+    let mut groups = groups_of(client, kind)?;
+    groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
+    if options.json {
+        return json_output::list(&groups, console);
+    }
+    if console.is_interactive() {
+        return overview::print(client, &groups, console);
+    }
+    escape_names(&mut groups, console);
+    let lines = match options.state {
+        None => groups.into_iter().map(|group| group.group_id.into()).collect(),
+        Some(_) => {
+            let rows = groups.into_iter().map(|it| [it.group_id.into(), it.group_state.into()]);
+            table::lines([Column::growing("GROUP"), Column::fixed("STATE", 0)], rows.collect())
+        }
+    };
+    Ok(lines.iter().try_for_each(|line| writeln!(console.out, "{line}"))?)
 }
 
 /// The result of deleting each group.

@@ -11,7 +11,7 @@ use ottla_formats::offsets_file::{self, export};
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
-use super::group_options::print_error;
+use super::group_options::{Selection, print_error};
 use super::shared_lookups::SharedLookups;
 use crate::dates::{duration_millis, timestamp_millis};
 use crate::table::{self, Column};
@@ -38,31 +38,31 @@ pub const SCENARIOS: [&str; 8] = [
 /// The options of a reset.
 #[derive(Debug, Args)]
 pub struct ResetOptions {
-    /// Only shows what a reset would do.
+    /// Only show the new offsets.
     #[arg(long)]
     pub dry_run: bool,
-    /// Does the reset.
+    /// Change the offsets.
     #[arg(long)]
     pub execute: bool,
-    /// Prints the new offsets in lines of TOPIC,PARTITION,OFFSET.
+    /// Print the new offsets as lines of TOPIC,PARTITION,OFFSET.
     #[arg(long)]
     export: bool,
-    /// To this offset.
-    #[arg(long, allow_hyphen_values = true)]
+    /// Move to this offset.
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     to_offset: Option<i64>,
-    /// To the offsets in a file that --export made.
+    /// Move to the offsets in a file that --export has written.
     #[arg(long, value_name = "FILE")]
     pub from_file: Option<PathBuf>,
-    /// To the first record from that time on: YYYY-MM-DDThh:mm:ss.sss.
-    #[arg(long)]
+    /// Move to this time, such as 2026-01-31T12:00:00.000 (UTC).
+    #[arg(long, value_name = "TIME")]
     to_datetime: Option<String>,
-    /// To the first record.
+    /// Move to the first record, to read everything again.
     #[arg(long)]
     to_earliest: bool,
-    /// To the end.
+    /// Move to the end, to skip all waiting records.
     #[arg(long)]
     to_latest: bool,
-    /// To where the group is.
+    /// Keep the current offsets, for example to --export them.
     #[arg(long)]
     to_current: bool,
 }
@@ -70,12 +70,42 @@ pub struct ResetOptions {
 /// Those that `kafka-share-groups` does not have.
 #[derive(Debug, Default, Args)]
 pub struct RelativeOptions {
-    /// To the first record of the last PnDTnHnMnS.
-    #[arg(long)]
+    /// Move to this long ago, such as PT1H for one hour.
+    #[arg(long, value_name = "DURATION")]
     by_duration: Option<String>,
-    /// So many records forwards, or backwards.
-    #[arg(long, allow_hyphen_values = true)]
+    /// Move forward by N records, or back if N is negative.
+    #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
+}
+
+/// A reset of offsets, as both spellings of the command describe it.
+#[derive(Clone, Copy, Debug)]
+pub struct Reset<'r> {
+    pub groups: &'r Selection,
+    /// The topics to reset, each written as `TOPIC` or `TOPIC:0,1,2`.
+    pub topics: &'r [String],
+    /// True for all topics in which the group has offsets.
+    pub all_topics: bool,
+    pub options: &'r ResetOptions,
+    pub relative: &'r RelativeOptions,
+}
+
+impl Reset<'_> {
+    /// Returns the number of options that say where the offsets move to. It must be 1.
+    pub fn position_count(&self) -> usize {
+        let Self { options, relative, .. } = self;
+        let given = [
+            options.to_earliest,
+            options.to_latest,
+            options.to_current,
+            options.to_offset.is_some(),
+            options.to_datetime.is_some(),
+            options.from_file.is_some(),
+            relative.by_duration.is_some(),
+            relative.shift_by.is_some(),
+        ];
+        given.into_iter().filter(|is_given| *is_given).count()
+    }
 }
 
 impl ResetOptions {

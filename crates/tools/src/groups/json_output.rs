@@ -8,7 +8,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_types::{Sort as _, SortedSet, TopicPartition};
 use serde_json::Value;
 
-use super::group_options::GroupOptions;
+use super::group_options::View;
 use super::groups_describe::{Row, rows_of_each};
 use crate::json_output::{object, print};
 use crate::progress::Progress;
@@ -36,10 +36,10 @@ pub fn describe(
     client: &mut Client,
     names: &[String],
     kind: GroupType,
-    options: &GroupOptions,
+    view: View,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let shows_all = !options.members && !options.offsets && options.state.is_none();
+    let shows_all = !view.members && !view.offsets && !view.state;
     let mut progress = Progress::new(true);
     let mut all = Vec::new();
     let names = Vec::from_iter(names.iter().map(String::as_str));
@@ -61,7 +61,7 @@ pub fn describe(
         groups.push(group);
     }
     let groups = Vec::from_iter(names.into_iter().zip(&groups));
-    let has_rows = (shows_all || options.offsets) && kind != GroupType::Share;
+    let has_rows = (shows_all || view.offsets) && kind != GroupType::Share;
     let mut tables = rows_of_each(client, if has_rows { &groups } else { &[] }).into_iter();
     for (name, group) in groups {
         let mut fields = vec![
@@ -74,11 +74,11 @@ pub fn describe(
             ("target_epoch", group.epochs.map(|(_, target)| target).into()),
             ("member_count", group.members.len().into()),
         ];
-        if shows_all || options.members {
+        if shows_all || view.members {
             fields
                 .push(("members", group.members.iter().map(|it| member(it, group.kind)).collect()));
         }
-        if shows_all || options.offsets {
+        if shows_all || view.offsets {
             let offsets = tables.next().transpose().and_then(|rows| offsets(client, name, rows));
             fields.push(("offsets", offsets.map_err(|error| failed(name, error))?.into()));
         }

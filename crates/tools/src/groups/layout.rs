@@ -1,15 +1,14 @@
 //! Fits the description of a group into a terminal. Names are moved or wrapped, and never shortened.
 
-use std::io::{self, IsTerminal as _};
+use std::io;
 
 use ottla_types::SortedMap;
 
 use super::group_options::MISSING;
-use crate::table::{self, Column};
-use crate::{Console, Spelling};
+use crate::Console;
+use crate::table::{self, Column, GAP, padded, width};
 
 const WIDTH: usize = 100;
-const GAP: usize = 2;
 /// What leaves a table of partitions until it fits, and the title of the column that refers to it.
 const MOVABLE: [(&[&str], &str); 3] = [
     (&["GROUP"], "GROUP"),
@@ -24,9 +23,8 @@ pub enum Layout {
 }
 
 impl Layout {
-    /// Scripts with Kafka's spelling often have a terminal, from `docker exec -t`.
     pub fn of(console: &Console<'_>) -> Self {
-        match console.spelling == Spelling::Ottla && io::stdout().is_terminal() {
+        match console.is_interactive() {
             true => Self::Narrow,
             false => Self::Kafka,
         }
@@ -144,15 +142,6 @@ fn wrapped(label: &str, indent: usize, text: &str) -> Vec<String> {
     lines
 }
 
-/// An upper bound: the letters that take two columns begin with those of Korean.
-fn width(text: &str) -> usize {
-    text.chars().map(|it| if it < '\u{1100}' { 1 } else { 2 }).sum()
-}
-
 fn widest(cells: &[String]) -> usize {
     cells.iter().map(|it| width(it)).max().unwrap_or(0)
-}
-
-fn padded(text: &str, to: usize) -> String {
-    text.to_owned() + &" ".repeat(to.saturating_sub(width(text)))
 }

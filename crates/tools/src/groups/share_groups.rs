@@ -4,17 +4,17 @@
 //! with code 0. Invalid options exit with 1, and so does a reset of a group with members.
 
 use clap::Parser;
-use ottla_client::groups::{Group, GroupType, delete};
-use ottla_client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
+use ottla_client::groups::{self, Group, GroupType};
+use ottla_client::share_groups::{self, alter_offsets, start_offsets};
 use ottla_client::{Client, ClientError};
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 
 use super::group_options::{
-    GroupOptions, cell, check_deletion, escape_members, exclude_each_other, groups_of, print_error,
-    require_one, usage,
+    GroupOptions, ListOptions, Selection, View, cell, check_deletion, escape_members,
+    exclude_each_other, groups_of, print_error, print_list, report_deletions, require_one, usage,
 };
-use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
+use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions};
 use super::layout::Layout;
 use super::shared_lookups::SharedLookups;
 use super::{groups_describe, json_output};
@@ -105,114 +105,143 @@ impl Options {
 
     fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         let (options, client) = (&self.groups, &mut self.groups.client()?);
+        let groups = &options.selection();
         if options.list {
-            options.print_list(client, (GroupType::Share, &STATES), console)
-        } else if options.json {
-            let groups = options.names(client, GroupType::Share)?;
-            json_output::describe(client, &groups, GroupType::Share, options, console)
+            list(client, &options.list_options(), console)
         } else if options.describe {
-            self.describe(client, console)
+            describe(client, groups, options.view(), console)
         } else if options.reset_offsets {
-            self.reset_offsets(client, options.only_group()?, console)
+            let Self { topic: topics, all_topics, reset: options, .. } = self;
+            let relative = &RelativeOptions::default();
+            let reset = Reset { groups, topics, all_topics: *all_topics, options, relative };
+            reset_offsets(client, reset, console)
         } else if options.delete_offsets {
-            self.delete_offsets(client, options.only_group()?, console)
+            delete_offsets(client, groups.only_group()?, &self.topic, console)
         } else {
-            let groups = SortedSet::from_iter(options.names(client, GroupType::Share)?);
-            let listed = groups_of(client, GroupType::Share)?;
-            let results = groups.iter().map(|group| {
-                let checked = check_deletion(&listed, GroupType::Share, group);
-                (group, checked.and_then(|()| delete(client, group)))
-            });
-            let results = results.collect();
-            options.report_deletions(client, GroupType::Share, results, console)
+            delete(client, groups, options.if_exists, console)
         }
     }
+}
 
-    fn describe(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let (options, mut groups) = (&self.groups, SortedMap::new());
-        for name in options.names(client, GroupType::Share)? {
-            let mut group = describe(client, &name)?;
-            escape_members(&mut group, console);
-            groups.insert(name, group);
-        }
-        let layout = Layout::of(console);
-        for (name, group) in &groups {
-            if (options.members || options.state.is_some()) && group.state == "Empty" {
-                let note = layout.sentence(format!("Share group '{name}' has no active members."));
-                writeln!(console.err, "\n{note}")?;
-            }
-            let lines = match () {
-                () if options.members && group.members.is_empty() => continue,
-                () if options.members => members(name, group, options.verbose, layout),
-                () if options.state.is_some() => {
-                    state(client, name, group, options.verbose, layout)
-                }
-                () => offsets(client, name, options.verbose, layout)?,
-            };
-            writeln!(console.out, "\n{}", lines.join("\n"))?;
-        }
-        Ok(())
+/// Lists the share groups.
+pub fn list(
+    client: &mut Client,
+    options: &ListOptions,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    print_list(client, (GroupType::Share, &STATES), options, console)
+}
+
+/// Deletes share groups. With `if_exists`, a missing group is no error.
+pub fn delete(
+    client: &mut Client,
+    groups: &Selection,
+    if_exists: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let names = SortedSet::from_iter(groups.names(client, GroupType::Share)?);
+    let listed = groups_of(client, GroupType::Share)?;
+    let results = names.iter().map(|group| {
+        let checked = check_deletion(&listed, GroupType::Share, group);
+        (group, checked.and_then(|()| groups::delete(client, group)))
+    });
+    let results = results.collect();
+    report_deletions(client, GroupType::Share, results, if_exists, console)
+}
+
+/// Prints the start offsets, the members or the state of each group.
+pub fn describe(
+    client: &mut Client,
+    groups: &Selection,
+    view: View,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let names = groups.names(client, GroupType::Share)?;
+    if view.json {
+        return json_output::describe(client, &names, GroupType::Share, view, console);
     }
-
-    fn reset_offsets(
-        &self,
-        client: &mut Client,
-        group: &str,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        match describe(client, group) {
-            Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
-            Ok(_) => return Err(Failure::Told(format!("Share group '{group}' is not empty."))),
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
-            Err(error) => return Err(Failure::Told(error.to_string())),
+    let mut groups = SortedMap::new();
+    for name in names {
+        let mut group = share_groups::describe(client, &name)?;
+        escape_members(&mut group, console);
+        groups.insert(name, group);
+    }
+    let layout = Layout::of(console);
+    for (name, group) in &groups {
+        if (view.members || view.state) && group.state == "Empty" {
+            let note = layout.sentence(format!("Share group '{name}' has no active members."));
+            writeln!(console.err, "\n{note}")?;
         }
-        let relative = &RelativeOptions::default();
-        let lookups = &SharedLookups::default();
-        let plan =
-            Plan { options: &self.reset, relative, group, current: &current_offsets, lookups };
-        let offsets = if self.reset.from_file.is_some() {
-            plan.of_file(client, true, console)?
-        } else {
-            let names = match self.all_topics {
-                true => {
-                    let all = start_offsets(client, group)?.into_iter();
-                    all.filter(|(_, start)| start.is_ok()).map(|(name, _)| name).collect()
-                }
-                false => groups_reset::all_partitions(client, &self.topic)?,
-            };
-            plan.of_partitions(client, &names, console)?
+        let lines = match () {
+            () if view.members && group.members.is_empty() => continue,
+            () if view.members => members(name, group, view.verbose, layout),
+            () if view.state => state(client, name, group, view.verbose, layout),
+            () => offsets(client, name, view.verbose, layout)?,
         };
-        let mut plans = Plans::new();
-        if !offsets.is_empty() {
-            if self.reset.execute {
-                alter_offsets(client, group, &offsets).map_err(|it| not_altered(it, &offsets))?;
-            }
-            plans.insert(group, offsets);
-        }
-        self.reset.print(&plans, true, GroupType::Share, console)
+        writeln!(console.out, "\n{}", lines.join("\n"))?;
     }
+    Ok(())
+}
 
-    fn delete_offsets(
-        &self,
-        client: &mut Client,
-        group: &str,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let topics = self.topic.iter().map(String::as_str).collect();
-        let results = match delete_offsets(client, group, &topics) {
-            Ok(results) => results,
-            Err(error) => {
-                print_error(console, &error.to_string())?;
-                topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
-            }
-        };
-        console.has_failed |= results.iter().any(|(_, result)| result.is_err());
-        let rows = results.into_iter().map(|(topic, result)| {
-            [topic, result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into())]
-        });
-        let columns = [Column::growing("TOPIC"), Column::fixed("STATUS", 0)];
-        Ok(writeln!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?)
+/// Moves the start offsets of one group, or prints the result without changing them.
+pub fn reset_offsets(
+    client: &mut Client,
+    reset: Reset<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let Reset { options, relative, .. } = reset;
+    let group = reset.groups.only_group()?;
+    match share_groups::describe(client, group) {
+        Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
+        Ok(_) => return Err(Failure::Told(format!("Share group '{group}' is not empty."))),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+        Err(error) => return Err(Failure::Told(error.to_string())),
     }
+    let lookups = &SharedLookups::default();
+    let plan = Plan { options, relative, group, current: &current_offsets, lookups };
+    let offsets = if options.from_file.is_some() {
+        plan.of_file(client, true, console)?
+    } else {
+        let names = match reset.all_topics {
+            true => {
+                let all = start_offsets(client, group)?.into_iter();
+                all.filter(|(_, start)| start.is_ok()).map(|(name, _)| name).collect()
+            }
+            false => groups_reset::all_partitions(client, reset.topics)?,
+        };
+        plan.of_partitions(client, &names, console)?
+    };
+    let mut plans = Plans::new();
+    if !offsets.is_empty() {
+        if options.execute {
+            alter_offsets(client, group, &offsets).map_err(|it| not_altered(it, &offsets))?;
+        }
+        plans.insert(group, offsets);
+    }
+    options.print(&plans, true, GroupType::Share, console)
+}
+
+/// Deletes the start offsets that a group has in these topics.
+pub fn delete_offsets(
+    client: &mut Client,
+    group: &str,
+    topics: &[String],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let topics = topics.iter().map(String::as_str).collect();
+    let results = match share_groups::delete_offsets(client, group, &topics) {
+        Ok(results) => results,
+        Err(error) => {
+            print_error(console, &error.to_string())?;
+            topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
+        }
+    };
+    console.has_failed |= results.iter().any(|(_, result)| result.is_err());
+    let rows = results.into_iter().map(|(topic, result)| {
+        [topic, result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into())]
+    });
+    let columns = [Column::growing("TOPIC"), Column::fixed("STATUS", 0)];
+    Ok(writeln!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?)
 }
 
 /// A partition whose start offset cannot be read is an error: `--to-current` would take its end.

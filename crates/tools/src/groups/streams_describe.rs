@@ -12,7 +12,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
 use ottla_protocol::{ErrorCode, Str};
 use ottla_types::SortedSet;
 
-use super::group_options::{GroupOptions, cell, escape_members, print_error};
+use super::group_options::{View, cell, escape_members, print_error};
 use super::groups_describe;
 use super::layout::Layout;
 use crate::table::Column;
@@ -28,19 +28,19 @@ const FETCH_FAILED: i8 = 2;
 pub fn print(
     client: &mut Client,
     name: &str,
-    options: &GroupOptions,
+    view: View,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let mut described = describe(client, name, false)?;
     escape_members(&mut described.group, console);
-    let (group, verbose) = (&described.group, options.verbose);
+    let (group, verbose) = (&described.group, view.verbose);
     let Some(topology_epoch) = described.topology_epoch else {
         let text = "Topology information is missing";
         return Err(ClientError::refused(ErrorCode::StreamsInvalidTopology, text).into());
     };
     let layout = Layout::of(console);
     let lines = match () {
-        () if options.state.is_some() => {
+        () if view.state => {
             if group.state == "Empty" {
                 let text =
                     layout.sentence(format!("Streams group '{name}' has no active members."));
@@ -53,7 +53,7 @@ pub fn print(
         }
         // As in Kafka, only partitions with an active task are shown.
         () if group.members.is_empty() => return Ok(()),
-        () if options.members => members(name, group, topology_epoch, verbose, layout),
+        () if view.members => members(name, group, topology_epoch, verbose, layout),
         () => offsets(client, name, group, verbose, layout)?,
     };
     Ok(writeln!(console.out, "{}", lines.join("\n"))?)

@@ -5,23 +5,23 @@
 //! or offset that cannot be deleted or reset is only printed.
 
 use clap::Parser;
-use ottla_client::groups::{GroupType, commit, delete, describe_as};
+use ottla_client::groups::{self, GroupType, commit, describe_as};
 use ottla_client::leaders::Results;
-use ottla_client::streams_groups::describe;
+use ottla_client::streams_groups;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_types::{SortedSet, TopicPartition};
 
 use super::group_options::{
-    Deletions, GroupOptions, check_deletion, exclude_each_other, groups_of, print_error,
-    require_one, usage,
+    Deletions, GroupOptions, ListOptions, Selection, View, check_deletion, exclude_each_other,
+    groups_of, print_error, print_list, report_deletions, require_one, usage,
 };
 use super::groups_reset::{
-    self, Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS, committed_offsets,
+    self, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS, committed_offsets,
 };
 use super::shared_lookups::SharedLookups;
 use super::{groups_delete_offsets, json_output, streams_describe};
-use crate::topics::manage as topics;
+use crate::topics::operations as topics;
 use crate::{Console, Failure, Given, Tool};
 
 /// Shows streams groups with their tasks and lag, resets their offsets, or deletes them.
@@ -128,143 +128,197 @@ impl Options {
 
     fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         let (options, client) = (&self.groups, &mut self.groups.client()?);
+        let groups = &options.selection();
+        let (topics, all_topics) = (&self.input_topic[..], self.all_input_topics);
+        let deletes_all = self.delete_all_internal_topics;
         if options.list {
-            return options.print_list(client, (GroupType::Streams, &STATES), console);
-        }
-        let groups = options.names(client, GroupType::Streams)?;
-        if options.json {
-            json_output::describe(client, &groups, GroupType::Streams, options, console)
-        } else if options.describe && self.topology {
-            streams_describe::topologies(client, &groups, console)
+            list(client, &options.list_options(), console)
         } else if options.describe {
-            groups.iter().try_for_each(|it| streams_describe::print(client, it, options, console))
+            describe(client, groups, options.view(), self.topology, console)
         } else if options.reset_offsets {
-            self.reset_offsets(client, &groups, console)
-        } else if options.delete_offsets && self.all_input_topics {
-            let group = options.only_group()?;
-            let names = input_partitions(client, group)?.into_iter().collect();
-            groups_delete_offsets::of_partitions(client, group, names, Results::new(), console)
-        } else if options.delete_offsets {
-            let group = options.only_group()?;
-            groups_delete_offsets::of_topics(client, group, &self.input_topic, console)
-        } else {
-            self.delete(client, &groups.into_iter().collect(), console)
-        }
-    }
-
-    fn reset_offsets(
-        &self,
-        client: &mut Client,
-        groups: &[String],
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let (mut plans, is_only) = (Plans::new(), self.groups.group.len() == 1);
-        for group in groups {
-            let described = describe_as(client, group, GroupType::Streams);
-            let (exists, offsets) = (described.is_ok(), plans.entry(group).or_default());
-            if !groups_reset::is_inactive(group, described, console)? {
-                continue;
-            }
-            let Some(planned) = self.plan(client, group, is_only, console)? else { continue };
-            *offsets = planned;
-            if self.reset.execute && !offsets.is_empty() {
-                commit(client, group, offsets)?;
-            }
-            if self.reset.execute && exists {
-                self.delete_topics_after_reset(client, group, console)?;
-            }
-        }
-        self.reset.print(&plans, is_only, GroupType::Streams, console)
-    }
-
-    /// The new offsets of a group; `None` after printing why there are none. Its state then stays,
-    /// whereas Kafka's tool would delete the internal topics all the same.
-    fn plan(
-        &self,
-        client: &mut Client,
-        group: &str,
-        is_only: bool,
-        console: &mut Console<'_>,
-    ) -> Result<Option<Offsets>, Failure> {
-        let current = &committed_offsets;
-        let lookups = &SharedLookups::default();
-        let plan = Plan { options: &self.reset, relative: &self.relative, group, current, lookups };
-        if self.reset.from_file.is_some() {
-            return Ok(Some(plan.of_file(client, is_only, console)?).filter(|it| !it.is_empty()));
-        }
-        let names = if self.all_input_topics {
-            input_partitions(client, group)?
-        } else if self.input_topic.is_empty() {
-            return usage(
-                "One of the reset scopes should be defined: --all-input-topics, --input-topic.",
-            );
-        } else {
-            let names = groups_reset::all_partitions(client, &self.input_topic)?;
-            groups_reset::check_partitions(client, &names)?;
-            let committed = current(client, group)?;
-            if !names.iter().all(|name| committed.contains_key(name)) {
-                let text = format!("One or more topics are not part of the group '{group}'.");
-                return print_error(console, &text).map(|()| None);
-            }
-            names
-        };
-        plan.of_partitions(client, &names, console).map(Some)
-    }
-
-    fn delete_topics_after_reset(
-        &self,
-        client: &mut Client,
-        group: &str,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let names = match self.delete_all_internal_topics {
-            true => internal_topics(client, group, console)?,
-            false => self.delete_internal_topic.iter().map(|name| name.as_str().into()).collect(),
-        };
-        let reason = match topics::delete(client, names) {
-            Ok(()) => return Ok(()),
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                "because the topics do not exist.".to_owned()
-            }
-            Err(error) => format!("due to {error}"),
-        };
-        print_error(
-            console,
-            &format!("Deleting internal topics for group '{group}' failed {reason}"),
-        )
-    }
-
-    fn delete(
-        &self,
-        client: &mut Client,
-        groups: &SortedSet<String>,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let listed = groups_of(client, GroupType::Streams)?;
-        let (mut results, mut topic_results) = (Deletions::new(), Deletions::new());
-        for group in groups {
-            let checked = check_deletion(&listed, GroupType::Streams, group);
-            // Only the group knows its topics.
-            let names = match checked.is_ok() && self.delete_all_internal_topics {
-                true => internal_topics(client, group, console)?,
-                false => Vec::new(),
+            let reset = Reset {
+                groups,
+                topics,
+                all_topics,
+                options: &self.reset,
+                relative: &self.relative,
             };
-            let deleted = checked.and_then(|()| delete(client, group));
-            if deleted.is_ok() && !names.is_empty() {
-                let mut result = Ok(());
-                for name in names {
-                    if let Err(error) = topics::delete(client, vec![name.clone()]) {
-                        console.error(&format!("Failed to delete internal topic: {name}"))?;
-                        result = result.and(Err(error));
-                    }
-                }
-                topic_results.push((group, result));
-            }
-            results.push((group, deleted));
+            let deleted = InternalTopics { all: deletes_all, named: &self.delete_internal_topic };
+            reset_offsets(client, reset, deleted, console)
+        } else if options.delete_offsets {
+            delete_offsets(client, groups.only_group()?, topics, all_topics, console)
+        } else {
+            delete(client, groups, options.if_exists, deletes_all, console)
         }
-        self.groups.report_deletions(client, GroupType::Streams, results, console)?;
-        print_topic_deletions(&topic_results, console)
     }
+}
+
+/// Lists the streams groups.
+pub fn list(
+    client: &mut Client,
+    options: &ListOptions,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    print_list(client, (GroupType::Streams, &STATES), options, console)
+}
+
+/// Prints the offsets, the members, the state or the topology of each group.
+pub fn describe(
+    client: &mut Client,
+    groups: &Selection,
+    view: View,
+    shows_topology: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = groups.names(client, GroupType::Streams)?;
+    if view.json {
+        json_output::describe(client, &groups, GroupType::Streams, view, console)
+    } else if shows_topology {
+        streams_describe::topologies(client, &groups, console)
+    } else {
+        groups.iter().try_for_each(|group| streams_describe::print(client, group, view, console))
+    }
+}
+
+/// Deletes the offsets that a group has in these topics, or in all its input topics.
+pub fn delete_offsets(
+    client: &mut Client,
+    group: &str,
+    topics: &[String],
+    all_topics: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if all_topics {
+        let names = input_partitions(client, group)?.into_iter().collect();
+        groups_delete_offsets::of_partitions(client, group, names, Results::new(), console)
+    } else {
+        groups_delete_offsets::of_topics(client, group, topics, console)
+    }
+}
+
+/// The internal topics that are deleted after a reset.
+#[derive(Clone, Copy, Debug)]
+pub struct InternalTopics<'t> {
+    /// True for all repartition and changelog topics of the group. `named` is then not used.
+    pub all: bool,
+    pub named: &'t [String],
+}
+
+/// Resets the offsets of each group, or prints the result without changing them.
+pub fn reset_offsets(
+    client: &mut Client,
+    reset: Reset<'_>,
+    deleted: InternalTopics<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = reset.groups.names(client, GroupType::Streams)?;
+    let mut plans = Plans::new();
+    for group in &groups {
+        let described = describe_as(client, group, GroupType::Streams);
+        let (exists, offsets) = (described.is_ok(), plans.entry(group).or_default());
+        if !groups_reset::is_inactive(group, described, console)? {
+            continue;
+        }
+        let Some(planned) = plan(client, reset, group, console)? else { continue };
+        *offsets = planned;
+        if reset.options.execute && !offsets.is_empty() {
+            commit(client, group, offsets)?;
+        }
+        if reset.options.execute && exists {
+            delete_topics_after_reset(client, group, deleted, console)?;
+        }
+    }
+    reset.options.print(&plans, reset.groups.is_one_group(), GroupType::Streams, console)
+}
+
+/// The new offsets of a group; `None` after printing why there are none. Its state then stays,
+/// whereas Kafka's tool would delete the internal topics all the same.
+fn plan(
+    client: &mut Client,
+    reset: Reset<'_>,
+    group: &str,
+    console: &mut Console<'_>,
+) -> Result<Option<Offsets>, Failure> {
+    let current = &committed_offsets;
+    let lookups = &SharedLookups::default();
+    let plan = Plan { options: reset.options, relative: reset.relative, group, current, lookups };
+    if reset.options.from_file.is_some() {
+        return Ok(Some(plan.of_file(client, reset.groups.is_one_group(), console)?)
+            .filter(|it| !it.is_empty()));
+    }
+    let names = if reset.all_topics {
+        input_partitions(client, group)?
+    } else if reset.topics.is_empty() {
+        return usage(
+            "One of the reset scopes should be defined: --all-input-topics, --input-topic.",
+        );
+    } else {
+        let names = groups_reset::all_partitions(client, reset.topics)?;
+        groups_reset::check_partitions(client, &names)?;
+        let committed = current(client, group)?;
+        if !names.iter().all(|name| committed.contains_key(name)) {
+            let text = format!("One or more topics are not part of the group '{group}'.");
+            return print_error(console, &text).map(|()| None);
+        }
+        names
+    };
+    plan.of_partitions(client, &names, console).map(Some)
+}
+
+fn delete_topics_after_reset(
+    client: &mut Client,
+    group: &str,
+    deleted: InternalTopics<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let names = match deleted.all {
+        true => internal_topics(client, group, console)?,
+        false => deleted.named.iter().map(|name| name.as_str().into()).collect(),
+    };
+    let reason = match topics::delete(client, names) {
+        Ok(()) => return Ok(()),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            "because the topics do not exist.".to_owned()
+        }
+        Err(error) => format!("due to {error}"),
+    };
+    print_error(console, &format!("Deleting internal topics for group '{group}' failed {reason}"))
+}
+
+/// Deletes streams groups, and with `deletes_topics` their internal topics. With `if_exists`, a
+/// missing group is no error.
+pub fn delete(
+    client: &mut Client,
+    groups: &Selection,
+    if_exists: bool,
+    deletes_topics: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let groups = &SortedSet::from_iter(groups.names(client, GroupType::Streams)?);
+    let listed = groups_of(client, GroupType::Streams)?;
+    let (mut results, mut topic_results) = (Deletions::new(), Deletions::new());
+    for group in groups {
+        let checked = check_deletion(&listed, GroupType::Streams, group);
+        // Only the group knows its topics.
+        let names = match checked.is_ok() && deletes_topics {
+            true => internal_topics(client, group, console)?,
+            false => Vec::new(),
+        };
+        let deleted = checked.and_then(|()| groups::delete(client, group));
+        if deleted.is_ok() && !names.is_empty() {
+            let mut result = Ok(());
+            for name in names {
+                if let Err(error) = topics::delete(client, vec![name.clone()]) {
+                    console.error(&format!("Failed to delete internal topic: {name}"))?;
+                    result = result.and(Err(error));
+                }
+            }
+            topic_results.push((group, result));
+        }
+        results.push((group, deleted));
+    }
+    report_deletions(client, GroupType::Streams, results, if_exists, console)?;
+    print_topic_deletions(&topic_results, console)
 }
 
 fn print_topic_deletions(
@@ -295,7 +349,7 @@ fn print_topic_deletions(
 
 /// The partitions of input topics in which the group has offsets.
 fn input_partitions(client: &mut Client, group: &str) -> Result<Vec<TopicPartition>, ClientError> {
-    let described = describe(client, group, false)?;
+    let described = streams_groups::describe(client, group, false)?;
     let (topics, committed) = (described.input_topics(), committed_offsets(client, group)?);
     Ok(committed.into_keys().filter(|name| topics.contains(&*name.topic)).collect())
 }
@@ -308,7 +362,7 @@ fn internal_topics(
     console: &mut Console<'_>,
 ) -> Result<Vec<Str>, Failure> {
     let mut names = Vec::new();
-    for topic in describe(client, group, false)?.internal_topics() {
+    for topic in streams_groups::describe(client, group, false)?.internal_topics() {
         if is_named_as_internal(topic, group) {
             names.push(topic.into());
             continue;

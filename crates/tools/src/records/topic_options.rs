@@ -13,7 +13,8 @@ use crate::client_config::{
     ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret, with_default_ports,
 };
 use crate::{
-    Failure, Properties, Servers, lookup, pairs, read_properties, set, variables, with_mapped,
+    Failure, NO_BROKER_ADVICE, Properties, Servers, lookup, pairs, read_properties, set, variables,
+    with_mapped,
 };
 
 /// Enough for a broker or topic that the previous line of a script has asked for.
@@ -67,6 +68,14 @@ impl ClusterOptions {
     pub fn client(&self, config: ClientConfig, client_id: &str) -> Result<Client, Failure> {
         let servers = self.bootstrap_server.as_deref().unwrap_or(UNNAMED_SERVERS);
         config.client(Servers::Brokers(&with_default_ports(servers)), client_id)
+    }
+
+    /// Returns a client for the verbs of `topics` and `groups`. It keeps Kafka's request timeout,
+    /// because a broker may need 30 seconds to create or delete a topic.
+    pub fn admin_client(&self, timeout_ms: Option<i64>) -> Result<Client, Failure> {
+        let mut properties = with_mapped(self.settings.properties()?, &self.map_address);
+        set(&mut properties, "default.api.timeout.ms", timeout_ms);
+        self.client(ClientConfig::new(&properties), "adminclient-1")
     }
 
     pub fn name(&self, config: &ClientConfig) -> Result<ClusterName, Failure> {
@@ -134,10 +143,7 @@ pub fn look_up(client: &mut Client, name: &str, is_expected: bool) -> Result<Opt
 
 pub fn explain(name: &str, error: ClientError) -> Failure {
     match error {
-        ClientError::Unreachable { .. } => Failure::Told(format!(
-            "{error}\nStart a broker with `ottla`, or name one with --bootstrap-server or \
-             OTTLA_BOOTSTRAP_SERVER."
-        )),
+        ClientError::Unreachable { .. } => Failure::Told(format!("{error}\n{NO_BROKER_ADVICE}")),
         ClientError::Refused(_) => Failure::Told(format!("Topic '{name}': {error}")),
         error => error.into(),
     }

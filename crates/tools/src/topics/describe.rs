@@ -1,5 +1,6 @@
-//! What `kafka-topics --describe` prints.
+//! Describes topics, and prints the descriptions in Kafka's format or as JSON.
 
+use clap::Args;
 use ottla_client::{Client, ClientError, check};
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::describe_topic_partitions_request::{
@@ -15,6 +16,7 @@ use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::tables;
 use crate::cluster::configs::{self, Resource};
 use crate::json_output::{self, object};
 use crate::{Console, Failure, joined};
@@ -22,30 +24,68 @@ use crate::{Console, Failure, joined};
 /// `config_source` of defaults.
 const DEFAULT_CONFIG: i8 = 5;
 
-/// What to leave out.
-#[derive(Clone, Copy, Debug)]
+/// The default of Kafka's tool for the most partitions in one response.
+pub const PARTITIONS_PER_RESPONSE: i32 = 2000;
+
+/// The options that limit a description to some topics or partitions.
+#[derive(Clone, Copy, Debug, Args)]
 pub struct Filter {
-    /// Only partitions with replicas that are not in sync.
-    pub under_replicated: bool,
-    /// Only partitions whose leader is not alive.
-    pub unavailable: bool,
-    /// Only partitions with too few replicas in sync.
-    pub under_min_isr: bool,
-    /// Only partitions with exactly as many as required.
-    pub at_min_isr: bool,
-    /// Only topics with settings of their own, without their partitions.
-    pub overrides: bool,
+    /// Show only partitions with a replica that is not in sync.
+    #[arg(long)]
+    under_replicated_partitions: bool,
+    /// Show only partitions without a leader.
+    #[arg(long)]
+    unavailable_partitions: bool,
+    /// Show only partitions with an ISR below min.insync.replicas.
+    #[arg(long)]
+    under_min_isr_partitions: bool,
+    /// Show only partitions with an ISR of exactly that size.
+    #[arg(long)]
+    at_min_isr_partitions: bool,
+    /// Show only topics that have settings of their own.
+    #[arg(long)]
+    topics_with_overrides: bool,
 }
 
+impl Filter {
+    /// Returns true if the user asks for partitions in trouble, and not for whole topics.
+    pub fn selects_partitions(self) -> bool {
+        self.under_replicated_partitions
+            || self.unavailable_partitions
+            || self.under_min_isr_partitions
+            || self.at_min_isr_partitions
+    }
+
+    /// Returns false if the user asks only for the topics' settings.
+    pub(super) fn shows_partitions(self) -> bool {
+        !self.topics_with_overrides
+    }
+}
+
+/// A topic, with those of its partitions that pass the filter.
+pub(super) struct Description<'t> {
+    pub topic: &'t MetadataResponseTopic,
+    /// The number of all its partitions.
+    pub partition_count: usize,
+    pub replication_factor: usize,
+    /// The settings that differ from Kafka's defaults.
+    pub settings: Vec<DescribeConfigsResourceResult>,
+    pub partitions: Vec<Partition>,
+}
+
+/// The state of a partition.
 #[derive(Debug)]
-struct Partition {
-    index: i32,
-    leader: i32,
-    replicas: Vec<i32>,
-    isr: Vec<i32>,
-    /// `None` if the broker does not return them.
-    elr: Option<Vec<i32>>,
-    last_known_elr: Option<Vec<i32>>,
+pub(super) struct Partition {
+    pub index: i32,
+    /// This is negative if the partition has no leader.
+    pub leader: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    /// The eligible leader replicas, or `None` if the broker does not return them.
+    pub elr: Option<Vec<i32>>,
+    pub last_known_elr: Option<Vec<i32>>,
+    /// The reassignment that is in progress.
+    pub moving: Option<OngoingPartitionReassignment>,
 }
 
 /// Reassignments by topic and partition.
@@ -55,12 +95,40 @@ type Reassignments = SortedMap<(String, i32), OngoingPartitionReassignment>;
 /// API that also returns eligible leaders.
 pub fn print(
     client: &mut Client,
-    topics: Vec<MetadataResponseTopic>,
+    topics: &[MetadataResponseTopic],
     filter: Filter,
     limit: Option<i32>,
     as_json: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    let described = describe(client, topics, filter, limit)?;
+    if as_json {
+        return json_output::print(described.iter().map(topic_json).collect(), console);
+    }
+    if console.is_interactive() {
+        return tables::print_descriptions(client, &described, filter, console);
+    }
+    for description in &described {
+        if !filter.selects_partitions() {
+            print_topic(description, console)?;
+        }
+        if filter.shows_partitions() {
+            let name = description.topic.name.as_deref().unwrap_or_default();
+            for partition in &description.partitions {
+                print_partition(name, partition, console)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the descriptions of the topics that pass the filter.
+fn describe<'t>(
+    client: &mut Client,
+    topics: &'t [MetadataResponseTopic],
+    filter: Filter,
+    limit: Option<i32>,
+) -> Result<Vec<Description<'t>>, ClientError> {
     let names: Vec<String> =
         topics.iter().filter_map(|topic| Some(topic.name.as_deref()?.into())).collect();
     let details = match limit {
@@ -70,50 +138,55 @@ pub fn print(
     let resources = names.iter().map(|name| Resource::Topic(name.clone())).collect();
     let settings = configs::describe(client, resources, false)?;
     let live: SortedSet<i32> = client.brokers().keys().copied().collect();
-    let reassignments = reassignments(client)?;
+    let mut reassignments = reassignments(client)?;
     let mut details = details.unwrap_or_default();
     let mut described = Vec::new();
-    for (topic, settings) in topics.iter().zip(settings) {
+    for (topic, mut settings) in topics.iter().zip(settings) {
         let name = topic.name.as_deref().unwrap_or_default();
         let mut partitions = details.remove(name).unwrap_or_else(|| from_metadata(topic));
         partitions.order_by_key(|partition| partition.index);
-        let moving = |index| reassignments.get(&(name.to_owned(), index));
-        let chosen: Vec<_> = settings.iter().filter(|entry| !is_default(entry)).collect();
-        let shows_partitions = filter.under_replicated
-            || filter.unavailable
-            || filter.under_min_isr
-            || filter.at_min_isr;
-        let shows_topic = !shows_partitions && (!filter.overrides || !chosen.is_empty());
-        let count = partitions.len();
-        let replicas = partitions.first().map_or(0, |first| factor(first, moving(first.index)));
+        for partition in &mut partitions {
+            partition.moving = reassignments.remove(&(name.to_owned(), partition.index));
+        }
+        let partition_count = partitions.len();
+        let replication_factor = partitions.first().map_or(0, factor);
         let min_isr = settings.iter().find(|entry| &*entry.name == "min.insync.replicas");
         let min_isr = min_isr.and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(1);
-        partitions.retain(|partition| {
-            let in_sync = partition.isr.len();
-            !shows_partitions
-                || filter.under_replicated && factor(partition, moving(partition.index)) > in_sync
-                || filter.unavailable && !live.contains(&partition.leader)
-                || filter.under_min_isr && (partition.leader < 0 || in_sync < min_isr)
-                || filter.at_min_isr && in_sync == min_isr
-        });
-        if !as_json {
-            if shows_topic {
-                print_topic(topic, count, replicas, &chosen, console)?;
-            }
-            for partition in partitions.iter().filter(|_| !filter.overrides) {
-                print_partition(name, partition, moving(partition.index), console)?;
-            }
-        } else if shows_topic || shows_partitions && !partitions.is_empty() {
-            let configs = chosen.iter().map(|it| (it.name.as_str(), it.value.as_deref().into()));
-            let mut entry = summary(topic);
-            entry["replication_factor"] = replicas.into();
-            entry["configs"] = object(configs.collect());
-            entry["partitions"] =
-                partitions.iter().map(|it| partition_json(it, moving(it.index))).collect();
-            described.push(entry);
+        settings.retain(|entry| !is_default(entry));
+        let is_shown = if filter.selects_partitions() {
+            partitions.retain(|partition| {
+                let in_sync = partition.isr.len();
+                filter.under_replicated_partitions && factor(partition) > in_sync
+                    || filter.unavailable_partitions && !live.contains(&partition.leader)
+                    || filter.under_min_isr_partitions
+                        && (partition.leader < 0 || in_sync < min_isr)
+                    || filter.at_min_isr_partitions && in_sync == min_isr
+            });
+            !partitions.is_empty()
+        } else {
+            !filter.topics_with_overrides || !settings.is_empty()
+        };
+        if is_shown {
+            described.push(Description {
+                topic,
+                partition_count,
+                replication_factor,
+                settings,
+                partitions,
+            });
         }
     }
-    if as_json { json_output::print(described, console) } else { Ok(()) }
+    Ok(described)
+}
+
+fn topic_json(description: &Description<'_>) -> Value {
+    let settings = description.settings.iter();
+    let configs = settings.map(|entry| (entry.name.as_str(), entry.value.as_deref().into()));
+    let mut entry = summary(description.topic);
+    entry["replication_factor"] = description.replication_factor.into();
+    entry["configs"] = object(configs.collect());
+    entry["partitions"] = description.partitions.iter().map(partition_json).collect();
+    entry
 }
 
 /// A topic in `--list --json`.
@@ -126,8 +199,8 @@ pub fn summary(topic: &MetadataResponseTopic) -> Value {
     ])
 }
 
-fn partition_json(partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> Value {
-    let moving = moving.cloned().unwrap_or_default();
+fn partition_json(partition: &Partition) -> Value {
+    let moving = partition.moving.clone().unwrap_or_default();
     object(vec![
         ("partition", partition.index.into()),
         ("leader", (partition.leader >= 0).then_some(partition.leader).into()),
@@ -140,17 +213,19 @@ fn partition_json(partition: &Partition, moving: Option<&OngoingPartitionReassig
     ])
 }
 
-fn print_topic(
-    topic: &MetadataResponseTopic,
-    count: usize,
-    factor: usize,
-    settings: &[&DescribeConfigsResourceResult],
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let settings = settings
-        .iter()
-        .map(|entry| format!("{}={}", entry.name, configs::text(entry.value.as_ref())));
-    let settings = Vec::from_iter(settings).join(",");
+impl Description<'_> {
+    /// Returns each setting as `NAME=VALUE`.
+    pub fn setting_texts(&self) -> Vec<String> {
+        let texts = self.settings.iter();
+        texts
+            .map(|entry| format!("{}={}", entry.name, configs::text(entry.value.as_ref())))
+            .collect()
+    }
+}
+
+fn print_topic(description: &Description<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    let Description { topic, partition_count: count, replication_factor: factor, .. } = description;
+    let settings = description.setting_texts().join(",");
     write!(console.out, "Topic: {}", topic.name.as_deref().unwrap_or_default())?;
     if topic.topic_id != Uuid::nil() {
         write!(console.out, "\tTopicId: {}", uuid_text(topic.topic_id))?;
@@ -165,10 +240,9 @@ fn print_topic(
 fn print_partition(
     topic: &str,
     partition: &Partition,
-    moving: Option<&OngoingPartitionReassignment>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let Partition { index, leader, replicas, isr, elr, last_known_elr } = partition;
+    let Partition { index, leader, replicas, isr, elr, last_known_elr, moving } = partition;
     let leader = if *leader < 0 { "none".to_owned() } else { leader.to_string() };
     let (replicas, isr) = (joined(replicas), joined(isr));
     write!(
@@ -192,8 +266,8 @@ fn is_default(entry: &DescribeConfigsResourceResult) -> bool {
 }
 
 /// The number of assigned replicas, without those that are being added.
-fn factor(partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> usize {
-    match moving {
+fn factor(partition: &Partition) -> usize {
+    match &partition.moving {
         Some(moving) => {
             moving.replicas.len() - moving.adding_replicas.len().min(moving.replicas.len())
         }
@@ -209,6 +283,7 @@ fn from_metadata(topic: &MetadataResponseTopic) -> Vec<Partition> {
         isr: partition.isr_nodes.clone(),
         elr: None,
         last_known_elr: None,
+        moving: None,
     });
     partitions.collect()
 }
@@ -242,6 +317,7 @@ fn partitions(
                 isr: partition.isr_nodes,
                 elr: partition.eligible_leader_replicas,
                 last_known_elr: partition.last_known_elr,
+                moving: None,
             });
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             found.entry(name).or_default().extend(partitions);

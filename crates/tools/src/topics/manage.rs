@@ -1,39 +1,14 @@
-//! `kafka-topics`: creates, lists, describes, extends, empties and deletes topics.
+//! `kafka-topics`: the options and the checks of Kafka's tool. `operations` does the work.
 
 use clap::Parser;
-use ottla_client::{Client, ClientError, check};
-use ottla_protocol::messages::create_partitions_request::{
-    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
-use ottla_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
-use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::{ErrorCode, Str};
-use ottla_types::{SortedSet, parse_uuid};
-use uuid::Uuid;
+use ottla_client::Client;
 
-use super::describe::{self, Filter};
-use super::empty::empty_topics;
-use super::visibility::{wait_for_creation, wait_for_deletion};
-use crate::pattern::Pattern;
-use crate::spelling::EXACT_NAME;
-use crate::{Connect, Console, Failure, Given, Spelling, Tool, json_output};
+use super::describe::{self, Filter, PARTITIONS_PER_RESPONSE};
+use super::operations::{self, NewTopic, Selection, parse_assignments};
+use crate::{Connect, Console, Failure, Given, Tool, json_output};
 
-/// Timeout for changes.
-const TIMEOUT_MS: i32 = 30_000;
-
-/// Lists, creates, describes, empties and deletes topics, and adds partitions to them.
+/// Lists, creates, describes and deletes topics, and adds partitions to them.
 #[derive(Debug, Parser)]
-#[command(
-    after_help = "As words: ottla topics list | create | describe | alter | empty | delete [TOPIC]\n\
-    With these, -b, -p, -r and -c stand for --bootstrap-server, --partitions, --replication-factor \
-    and --config."
-)]
 pub struct Options {
     #[command(flatten)]
     connect: Connect,
@@ -46,7 +21,7 @@ pub struct Options {
     /// Deletes topics.
     #[arg(long)]
     delete: bool,
-    /// Stands for the word `empty`.
+    /// This is refused with advice, because Kafka's tool has no such action.
     #[arg(long, hide = true)]
     empty: bool,
     /// Changes the number of partitions.
@@ -79,21 +54,8 @@ pub struct Options {
     /// Brokers of each partition, such as 1:2,2:3 for two partitions.
     #[arg(long)]
     replica_assignment: Option<String>,
-    /// Describes only partitions with replicas that are not in sync.
-    #[arg(long)]
-    under_replicated_partitions: bool,
-    /// Describes only partitions without a leader.
-    #[arg(long)]
-    unavailable_partitions: bool,
-    /// Describes only partitions with fewer replicas in sync than min.insync.replicas.
-    #[arg(long)]
-    under_min_isr_partitions: bool,
-    /// Describes only partitions with as many replicas in sync as min.insync.replicas.
-    #[arg(long)]
-    at_min_isr_partitions: bool,
-    /// Describes only topics with settings of their own.
-    #[arg(long)]
-    topics_with_overrides: bool,
+    #[command(flatten)]
+    filter: Filter,
     /// Does nothing when the topic does not exist.
     #[arg(long)]
     if_exists: bool,
@@ -104,11 +66,11 @@ pub struct Options {
     #[arg(long)]
     exclude_internal: bool,
     /// The most partitions in one answer of the broker.
-    #[arg(long, default_value_t = 2000)]
+    #[arg(long, default_value_t = PARTITIONS_PER_RESPONSE)]
     partition_size_limit_per_response: i32,
 }
 
-const ACTIONS: [&str; 6] = ["alter", "create", "describe", "list", "delete", "empty"];
+const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
 const REPORTS: [&str; 4] = [
     "under-replicated-partitions",
     "under-min-isr-partitions",
@@ -118,7 +80,7 @@ const REPORTS: [&str; 4] = [
 
 fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
     // Kafka's spelling ignores words, so `list --empty` would delete records.
-    if given.has("empty") && console.spelling == Spelling::Kafka {
+    if given.has("empty") {
         return Err(Failure::told(
             "empty is not a recognized option. To delete a topic's records, run `ottla topics \
              empty TOPIC`.",
@@ -179,9 +141,9 @@ fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failu
     }
     given.exclude("topics-with-overrides", &REPORTS)?;
     only_with("topics-with-overrides", &["describe"])?;
-    only_with("if-exists", &["alter", "delete", "describe", "empty"])?;
+    only_with("if-exists", &["alter", "delete", "describe"])?;
     only_with("if-not-exists", &["create"])?;
-    only_with("exclude-internal", &["list", "describe", "empty"])
+    only_with("exclude-internal", &["list", "describe"])
 }
 
 impl Tool for Options {
@@ -189,27 +151,7 @@ impl Tool for Options {
         check_flags(given, console)?;
         json_output::check(given)?;
         let mut client = self.connect.client("adminclient-1")?;
-        let done = if self.create {
-            self.create_topic(&mut client, console)
-        } else if self.alter {
-            self.add_partitions(&mut client)
-        } else if self.list && self.json {
-            json_output::print(
-                self.matching(&mut client)?.iter().map(describe::summary).collect(),
-                console,
-            )
-        } else if self.list {
-            let topics = self.matching(&mut client)?;
-            let names: Vec<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
-            writeln!(console.out, "{}", names.join("\n")).map_err(Failure::from)
-        } else if self.describe {
-            self.describe_topics(&mut client, console)
-        } else if self.empty {
-            let topics = self.existing(&mut client);
-            topics.and_then(|topics| empty_topics(&mut client, &topics, console))
-        } else {
-            self.delete_topics(&mut client)
-        };
+        let done = self.work(&mut client, console);
         done.map_err(|failure| match failure {
             Failure::Output(_) => failure,
             _ if self.json => failure,
@@ -219,244 +161,43 @@ impl Tool for Options {
 }
 
 impl Options {
-    fn create_topic(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let name = self.topic.as_deref().unwrap_or_default();
-        let assignments = self.assignments()?;
-        let configs = self.config.iter().map(|text| setting(text)).collect::<Result<_, _>>()?;
-        if name.contains(['.', '_']) {
-            writeln!(
-                console.out,
-                "WARNING: Due to limitations in metric names, topics with a period ('.') or \
-                 underscore ('_') could collide. To avoid issues it is best to use either, but not \
-                 both."
-            )?;
+    fn selection(&self) -> Selection<'_> {
+        Selection {
+            name: None,
+            pattern: self.topic.as_deref(),
+            id: if self.describe { self.topic_id.as_deref() } else { None },
+            excludes_internal: self.exclude_internal,
+            may_be_missing: self.if_exists,
         }
-        let replicas = self.replication_factor.map(|count| i16::try_from(count).unwrap_or(0));
-        if replicas.is_some_and(|count| count < 1) {
-            return Err(Failure::told(
-                "The replication factor must be between 1 and 32767 inclusive",
-            ));
-        }
-        if self.partitions.is_some_and(|count| count < 1) {
-            return Err(Failure::told("The partitions must be greater than 0"));
-        }
-        let assignment = |(index, broker_ids): (usize, Vec<i32>)| CreatableReplicaAssignment {
-            partition_index: i32::try_from(index).unwrap_or(i32::MAX),
-            broker_ids,
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: self.partitions.unwrap_or(-1),
-            replication_factor: replicas.unwrap_or(-1),
-            assignments: assignments.into_iter().enumerate().map(assignment).collect(),
-            configs,
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: TIMEOUT_MS,
-            ..Default::default()
-        };
-        let created = client.retry(|client| {
-            let answer: CreateTopicsResponse = client.call_controller(&request)?;
-            let results = answer.topics.iter();
-            first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
-        });
-        match created {
-            Err(error)
-                if self.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
-            Err(error) => return Err(error.into()),
-            Ok(()) => writeln!(console.out, "Created topic {name}.")?,
-        }
-        wait_for_creation(client, &[name], 1);
-        Ok(())
     }
 
-    /// The brokers of each partition.
-    fn assignments(&self) -> Result<Vec<Vec<i32>>, Failure> {
-        let Some(text) = self.replica_assignment.as_deref().filter(|text| !text.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        let mut partitions = Vec::<Vec<i32>>::new();
-        for (index, brokers) in text.split(',').enumerate() {
-            let id = |text: &str| {
-                text.trim()
-                    .parse::<i32>()
-                    .map_err(|_| Failure::Told(format!("For input string: \"{}\"", text.trim())))
+    fn work(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        let assignment = self.replica_assignment.as_deref();
+        if self.create {
+            let topic = NewTopic {
+                name: self.topic.as_deref().unwrap_or_default(),
+                partitions: self.partitions,
+                replication_factor: self.replication_factor,
+                replica_assignment: assignment,
+                configs: &self.config,
+                may_exist: self.if_not_exists,
             };
-            let brokers = brokers.split(':').map(id).collect::<Result<Vec<_>, _>>()?;
-            let repeated: SortedSet<_> = brokers
-                .iter()
-                .filter(|id| brokers.iter().filter(|other| other == id).count() > 1)
-                .copied()
-                .collect();
-            if !repeated.is_empty() {
-                let repeated: Vec<_> = repeated.into_iter().collect();
-                return Err(Failure::Told(format!(
-                    "Partition replica lists may not contain duplicate entries: {}",
-                    crate::joined(&repeated)
-                )));
-            }
-            if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
-                return Err(Failure::Told(format!(
-                    "Partition {index} has different replication factor: {brokers:?}"
-                )));
-            }
-            partitions.push(brokers);
+            return operations::create(client, &topic, console);
         }
-        Ok(partitions)
-    }
-
-    /// The name that followed a word such as `delete`.
-    fn exact_name(&self) -> Option<&str> {
-        self.topic.as_deref()?.strip_prefix(EXACT_NAME)
-    }
-
-    /// The topics that match `--topic`, by name.
-    fn matching(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
-        let exact = self.exact_name();
-        let pattern = self.topic.as_deref().filter(|_| exact.is_none());
-        let pattern = pattern.map(Pattern::new).transpose().map_err(Failure::Told)?;
-        let mut topics = client.topics()?;
-        topics.retain(|topic| {
-            let name = topic.name.as_deref().unwrap_or_default();
-            let fits = exact.is_none_or(|exact| exact == name)
-                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
-            fits && !(self.exclude_internal && topic.is_internal)
-        });
-        Ok(topics)
-    }
-
-    fn existing(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
-        let topics = self.matching(client)?;
-        // As in Kafka, an empty pattern need not match.
-        let pattern = self.topic.as_deref().filter(|pattern| !pattern.is_empty());
-        match self.exact_name().or(pattern) {
-            Some(name) if topics.is_empty() && !self.if_exists => {
-                Err(Failure::Told(format!("Topic '{name}' does not exist as expected")))
-            }
-            _ => Ok(topics),
+        if self.list {
+            let topics = self.selection().matching(client)?;
+            return operations::list(client, &topics, self.json, console);
         }
-    }
-
-    fn add_partitions(&self, client: &mut Client) -> Result<(), Failure> {
-        let assignments = self.assignments()?;
-        let topics = self.existing(client)?.into_iter().map(|topic| {
-            let new = assignments.iter().skip(topic.partitions.len());
-            let new = new.map(|brokers| CreatePartitionsAssignment {
-                broker_ids: brokers.clone(),
-                ..Default::default()
-            });
-            CreatePartitionsTopic {
-                name: topic.name.unwrap_or_default(),
-                count: self.partitions.unwrap_or_default(),
-                assignments: (!assignments.is_empty()).then(|| new.collect()),
-                ..Default::default()
-            }
-        });
-        let topics: Vec<_> = topics.collect();
-        if topics.is_empty() {
-            return Ok(());
+        let assignments = parse_assignments(assignment)?;
+        let topics = self.selection().existing(client)?;
+        if self.alter {
+            let count = self.partitions.unwrap_or_default();
+            Ok(operations::add_partitions(client, &topics, count, &assignments)?)
+        } else if self.describe {
+            let limit = self.selection().response_limit(self.partition_size_limit_per_response);
+            describe::print(client, &topics, self.filter, limit, self.json, console)
+        } else {
+            Ok(operations::delete(client, operations::names(&topics))?)
         }
-        let request =
-            CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
-        client.retry(|client| {
-            let answer: CreatePartitionsResponse = client.call_controller(&request)?;
-            let results = answer.results.iter();
-            first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
-        })?;
-        let names: Vec<_> = request.topics.iter().map(|topic| &*topic.name).collect();
-        let count = usize::try_from(self.partitions.unwrap_or_default()).unwrap_or_default();
-        wait_for_creation(client, &names, count);
-        Ok(())
-    }
-
-    fn delete_topics(&self, client: &mut Client) -> Result<(), Failure> {
-        let names: Vec<_> =
-            self.existing(client)?.into_iter().filter_map(|topic| topic.name).collect();
-        Ok(delete(client, names)?)
-    }
-
-    fn describe_topics(
-        &self,
-        client: &mut Client,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let id = match &self.topic_id {
-            Some(text) => Some(parse_uuid(text).ok_or_else(|| {
-                Failure::Told(format!("Input string `{text}` is not a topic id"))
-            })?),
-            None => None,
-        };
-        let topics = match id.filter(|id| *id != Uuid::nil()) {
-            Some(id) => {
-                let mut topics = client.topics()?;
-                topics.retain(|topic| topic.topic_id == id);
-                if topics.is_empty() && !self.if_exists {
-                    let text = self.topic_id.as_deref().unwrap_or_default();
-                    return Err(Failure::Told(format!(
-                        "TopicId '{text}' does not exist as expected"
-                    )));
-                }
-                topics
-            }
-            None => self.existing(client)?,
-        };
-        let filter = Filter {
-            under_replicated: self.under_replicated_partitions,
-            unavailable: self.unavailable_partitions,
-            under_min_isr: self.under_min_isr_partitions,
-            at_min_isr: self.at_min_isr_partitions,
-            overrides: self.topics_with_overrides,
-        };
-        let by_id = id.is_some_and(|id| id != Uuid::nil());
-        let limit = (!by_id).then_some(self.partition_size_limit_per_response);
-        describe::print(client, topics, filter, limit, self.json, console)
-    }
-}
-
-/// Deletes topics; returns the first error.
-pub fn delete(client: &mut Client, names: Vec<Str>) -> Result<(), ClientError> {
-    if names.is_empty() {
-        return Ok(());
-    }
-    let version = client.retry(|client| client.any()?.version::<DeleteTopicsRequest>())?;
-    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
-    if version >= 6 {
-        let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
-        request.topics = names.into_iter().map(named).collect();
-    } else {
-        request.topic_names = names;
-    }
-    let deleted = client.retry(|client| {
-        let answer: DeleteTopicsResponse = client.call_controller(&request)?;
-        let results = answer.responses.iter();
-        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))?;
-        Ok(answer.responses)
-    })?;
-    wait_for_deletion(client, &deleted);
-    Ok(())
-}
-
-/// The first error among the results of a request.
-fn first_error<'r>(
-    mut results: impl Iterator<Item = (i16, Option<&'r Str>)>,
-) -> Result<(), ClientError> {
-    results.try_for_each(|(code, message)| check(code, message))
-}
-
-/// Parses `NAME=VALUE`. Neither can be empty or contain another `=`.
-fn setting(text: &str) -> Result<CreatableTopicConfig, Failure> {
-    match text.split('=').map(str::trim).collect::<Vec<_>>()[..] {
-        [name, value] if !value.is_empty() => Ok(CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-            ..Default::default()
-        }),
-        _ => Err(Failure::told(
-            "requirement failed: Invalid topic config: all configs to be added must be in the \
-             format \"key=val\".",
-        )),
     }
 }

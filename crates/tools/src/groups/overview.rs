@@ -1,0 +1,95 @@
+//! The table that `ottla groups list` prints on a terminal, with the state and lag of each group.
+
+use ottla_client::groups::{GroupType, committed_by_each};
+use ottla_client::leaders::with_leader;
+use ottla_client::offsets::{LATEST, list_offsets};
+use ottla_client::share_groups::start_offsets;
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_types::SortedMap;
+
+use super::group_options::{MISSING, cell};
+use crate::table::{self, titles};
+use crate::{Console, Failure, OPTIONAL_LOOKUP_TIMEOUT};
+
+/// Prints a line for each group. If the lag cannot be looked up, the groups are still listed.
+pub fn print(
+    client: &Client,
+    groups: &[ListedGroup],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if groups.is_empty() {
+        return Ok(writeln!(console.err, "No groups found.")?);
+    }
+    let lags = match lags(&mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT), groups) {
+        Ok(lags) => lags,
+        Err(error) => {
+            writeln!(console.err, "Warning: the lag is unknown. {error}")?;
+            SortedMap::new()
+        }
+    };
+    let mut rows = vec![titles(&["GROUP", "TYPE", "STATE", "LAG", "PROTOCOL"])];
+    for group in groups {
+        // The type implies the usual protocols. Others, such as `connect`, say who owns the group.
+        let is_usual = matches!(&*group.protocol_type, "consumer" | "share" | "streams");
+        rows.push(vec![
+            console.name(&group.group_id),
+            cell(GroupType::parse(&group.group_type).map(GroupType::name)),
+            if group.group_state.is_empty() {
+                MISSING.into()
+            } else {
+                group.group_state.to_string()
+            },
+            cell(lags.get(&*group.group_id)),
+            if is_usual { String::new() } else { console.name(&group.protocol_type) },
+        ]);
+    }
+    Ok(table::print_aligned(&rows, console.out)?)
+}
+
+/// Returns the lag of each group, summed over the partitions in which it has an offset. A group is
+/// left out if it has no offsets, or if the lag of one partition is unknown.
+fn lags<'g>(
+    client: &mut Client,
+    groups: &'g [ListedGroup],
+) -> Result<SortedMap<&'g str, i64>, ClientError> {
+    let mut lags = SortedMap::new();
+    let mut committing = Vec::new();
+    for group in groups {
+        let name = &*group.group_id;
+        if GroupType::parse(&group.group_type) != Some(GroupType::Share) {
+            committing.push(name);
+            continue;
+        }
+        let starts = match start_offsets(client, name) {
+            Ok(starts) => starts,
+            Err(ClientError::Refused(_)) => continue,
+            // Each further group would wait for the timeout too.
+            Err(error) => return Err(error),
+        };
+        let fetched = starts.into_values().filter_map(Result::transpose);
+        if let Some(lag) = total(fetched.map(|start| start.ok()?.lag).collect()) {
+            lags.insert(name, lag);
+        }
+    }
+    let committed = committed_by_each(client, &committing);
+    let partitions = committed.iter().flatten().flat_map(SortedMap::keys).cloned().collect();
+    let online = with_leader(client, &partitions)?;
+    let ends = list_offsets(client, &online.into_iter().map(|name| (name, LATEST)).collect())?;
+    for (name, offsets) in committing.into_iter().zip(committed) {
+        let Ok(offsets) = offsets else { continue };
+        let each = offsets.iter().map(|(partition, committed)| {
+            let end = ends.get(partition)?.as_ref().ok()?;
+            Some(end.saturating_sub(committed.offset))
+        });
+        if let Some(lag) = total(each.collect()) {
+            lags.insert(name, lag);
+        }
+    }
+    Ok(lags)
+}
+
+/// Adds the lags of partitions. An offset beyond the end must not hide the lag of another partition.
+fn total(lags: Option<Vec<i64>>) -> Option<i64> {
+    lags?.into_iter().map(|lag| lag.max(0)).reduce(i64::saturating_add)
+}

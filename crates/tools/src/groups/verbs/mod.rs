@@ -1,0 +1,141 @@
+//! The verbs of `ottla groups`, `consumer-groups`, `share-groups` and `streams-groups`.
+//!
+//! This file has the options that they share. The files beside it have the verbs for each type of
+//! group, which call the same functions as Kafka's tool for that type.
+
+pub mod consumer;
+pub mod share;
+pub mod streams;
+
+use clap::Args;
+use ottla_client::Client;
+
+use super::group_options::{Selection, usage};
+use super::groups_reset::Reset;
+use crate::records::topic_options::ClusterOptions;
+use crate::{Console, Failure};
+
+#[derive(Debug, Args)]
+struct Connection {
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    /// How long a request may take, with its retries.
+    #[arg(long, value_name = "MILLISECONDS", help_heading = "Connection")]
+    timeout: Option<i64>,
+}
+
+impl Connection {
+    fn client(&self) -> Result<Client, Failure> {
+        self.cluster.admin_client(self.timeout)
+    }
+}
+
+/// The groups of a verb that can act on several.
+#[derive(Debug, Args)]
+struct GroupNames {
+    /// The names of the groups.
+    #[arg(value_name = "GROUP", required_unless_present_any = ["group", "all_groups"])]
+    names: Vec<String>,
+    /// This is Kafka's way to give a name.
+    #[arg(long, hide = true)]
+    group: Vec<String>,
+    /// Use all groups instead of naming them.
+    #[arg(long, conflicts_with_all = ["names", "group"])]
+    all_groups: bool,
+}
+
+impl GroupNames {
+    fn selection(&self) -> Selection {
+        match self.all_groups {
+            true => Selection::All,
+            false => Selection::Named([&self.names[..], &self.group].concat()),
+        }
+    }
+}
+
+/// The group of a verb that acts on only one.
+#[derive(Debug, Args)]
+struct GroupName {
+    /// The name of the group.
+    #[arg(value_name = "GROUP", required_unless_present = "group")]
+    name: Option<String>,
+    /// `kafka-consumer-groups --delete-offsets` ignores further groups, so scripts may pass some.
+    #[arg(hide = true)]
+    more: Vec<String>,
+    /// This is Kafka's way to give the name.
+    #[arg(long, hide = true)]
+    group: Vec<String>,
+}
+
+impl GroupName {
+    fn all(&self) -> Vec<String> {
+        self.name.iter().chain(&self.more).chain(&self.group).cloned().collect()
+    }
+
+    fn only(&self) -> Result<String, Failure> {
+        match <[String; 1]>::try_from(self.all()) {
+            Ok([name]) => Ok(name),
+            Err(_) => usage("this command takes the name of one group"),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+struct DeleteOptions {
+    #[command(flatten)]
+    groups: GroupNames,
+    /// Succeed even if a group does not exist.
+    #[arg(long)]
+    if_exists: bool,
+}
+
+#[derive(Debug, Args)]
+struct ResetTopics {
+    /// The topic, or TOPIC:0,1 for some partitions; may be repeated.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// Use all topics in which the group has offsets.
+    #[arg(long)]
+    all_topics: bool,
+}
+
+/// Returns an error unless a reset says what to move and where to. `topic_options` names the options
+/// that select topics, which differ for streams groups.
+fn check_reset(reset: &Reset<'_>, topic_options: &str) -> Result<(), Failure> {
+    if reset.options.dry_run && reset.options.execute {
+        return usage("--dry-run cannot be used with --execute");
+    }
+    if reset.position_count() != 1 {
+        return usage(
+            "say where to move the offsets with exactly one option, such as --to-earliest, \
+             --to-latest or --to-offset OFFSET",
+        );
+    }
+    if reset.topics.is_empty() && !reset.all_topics && reset.options.from_file.is_none() {
+        return usage(format!("say which offsets to move, with {topic_options}"));
+    }
+    Ok(())
+}
+
+/// Kafka's tools for share and streams groups fail without one of the two, and scripts may rely on it.
+fn require_mode(reset: &Reset<'_>) -> Result<(), Failure> {
+    match reset.options.dry_run || reset.options.execute {
+        true => Ok(()),
+        false => usage("add --dry-run to preview the new offsets, or --execute to apply them"),
+    }
+}
+
+/// Says that the offsets that were just printed have not been applied. A script that asks for
+/// `--dry-run` knows that already.
+fn note_preview(reset: &Reset<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    let is_expected = reset.options.dry_run && !console.is_interactive();
+    if reset.options.execute || is_expected || console.has_failed {
+        return Ok(());
+    }
+    let advice = if reset.options.dry_run { "replace --dry-run with" } else { "add" };
+    writeln!(
+        console.err,
+        "\nThis is a preview, and no offset was changed. To apply it, {advice} --execute."
+    )?;
+    Ok(())
+}

@@ -1,0 +1,304 @@
+//! The operations on topics, which `ottla topics` and `kafka-topics` both call.
+
+use ottla_client::{Client, ClientError, check};
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::{ErrorCode, Str};
+use ottla_types::{SortedSet, parse_uuid};
+
+use super::visibility::{wait_for_creation, wait_for_deletion};
+use super::{describe, tables};
+use crate::pattern::Pattern;
+use crate::{Console, Failure, json_output};
+
+/// How long the broker may take for a change.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// The topics that a command acts on. The default selects all topics.
+#[derive(Debug, Default)]
+pub struct Selection<'s> {
+    /// The exact name of a topic. As a pattern, `a.b` would also select `a-b`.
+    pub name: Option<&'s str>,
+    /// A regular expression that the whole name must match.
+    pub pattern: Option<&'s str>,
+    /// The id of a topic. Unless it is the nil id, the name and the pattern are not used.
+    pub id: Option<&'s str>,
+    /// True if Kafka's internal topics are left out.
+    pub excludes_internal: bool,
+    /// True if it is no error that no topic is selected.
+    pub may_be_missing: bool,
+}
+
+impl Selection<'_> {
+    /// Returns the topics that match the name or the pattern, sorted by name.
+    pub fn matching(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        let pattern = self.pattern.map(Pattern::new).transpose().map_err(Failure::Told)?;
+        let mut topics = client.topics()?;
+        topics.retain(|topic| {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let fits = self.name.is_none_or(|exact| exact == name)
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
+            fits && !(self.excludes_internal && topic.is_internal)
+        });
+        Ok(topics)
+    }
+
+    /// Returns the selected topics, or an error if a topic was named and does not exist.
+    pub fn existing(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        if let Some(text) = self.id {
+            let id = parse_uuid(text)
+                .ok_or_else(|| Failure::Told(format!("Input string `{text}` is not a topic id")))?;
+            if !id.is_nil() {
+                let mut topics = client.topics()?;
+                topics.retain(|topic| topic.topic_id == id);
+                if topics.is_empty() && !self.may_be_missing {
+                    return Err(Failure::Told(format!(
+                        "TopicId '{text}' does not exist as expected"
+                    )));
+                }
+                return Ok(topics);
+            }
+        }
+        let topics = self.matching(client)?;
+        if !topics.is_empty() || self.may_be_missing {
+            return Ok(topics);
+        }
+        match (self.name, self.pattern) {
+            (Some(name), _) => Err(Failure::Told(format!(
+                "Topic '{name}' does not exist. `ottla topics list` shows all topics."
+            ))),
+            // As in Kafka, an empty pattern need not match.
+            (None, None | Some("")) => Ok(topics),
+            (None, Some(pattern)) => {
+                Err(Failure::Told(format!("Topic '{pattern}' does not exist as expected")))
+            }
+        }
+    }
+
+    /// Returns the limit for [`describe::print`]. Like Kafka's tool, it describes a topic that is
+    /// selected by its id with the older API, which has no limit.
+    pub fn response_limit(&self, partitions: i32) -> Option<i32> {
+        match self.id.and_then(parse_uuid) {
+            Some(id) if !id.is_nil() => None,
+            _ => Some(partitions),
+        }
+    }
+}
+
+/// Returns the names of these topics.
+pub fn names(topics: &[MetadataResponseTopic]) -> Vec<Str> {
+    topics.iter().filter_map(|topic| topic.name.clone()).collect()
+}
+
+/// Prints the topics as JSON, as a table for a person, or else as one name per line.
+pub fn list(
+    client: &Client,
+    topics: &[MetadataResponseTopic],
+    as_json: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if as_json {
+        json_output::print(topics.iter().map(describe::summary).collect(), console)
+    } else if console.is_interactive() {
+        tables::print_list(client, topics, console)
+    } else {
+        let names: Vec<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
+        Ok(writeln!(console.out, "{}", names.join("\n"))?)
+    }
+}
+
+/// A topic to create. The cluster's defaults apply to the numbers that are missing.
+#[derive(Debug)]
+pub struct NewTopic<'t> {
+    pub name: &'t str,
+    pub partitions: Option<i32>,
+    pub replication_factor: Option<i32>,
+    /// The text for [`parse_assignments`].
+    pub replica_assignment: Option<&'t str>,
+    /// The topic's settings, each written as `NAME=VALUE`.
+    pub configs: &'t [String],
+    /// True if it is no error that the topic exists already.
+    pub may_exist: bool,
+}
+
+/// Creates a topic, and waits until the brokers know it.
+pub fn create(
+    client: &mut Client,
+    new: &NewTopic<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let name = new.name;
+    let assignments = parse_assignments(new.replica_assignment)?;
+    let configs = new.configs.iter().map(|text| setting(text)).collect::<Result<_, _>>()?;
+    // The broker refuses a name that does collide, so a person does not need this warning.
+    if name.contains(['.', '_']) && !console.is_interactive() {
+        writeln!(
+            console.out,
+            "WARNING: Due to limitations in metric names, topics with a period ('.') or \
+                 underscore ('_') could collide. To avoid issues it is best to use either, but not \
+                 both."
+        )?;
+    }
+    let replicas = new.replication_factor.map(|count| i16::try_from(count).unwrap_or(0));
+    if replicas.is_some_and(|count| count < 1) {
+        return Err(Failure::told("The replication factor must be between 1 and 32767 inclusive"));
+    }
+    if new.partitions.is_some_and(|count| count < 1) {
+        return Err(Failure::told("The partitions must be greater than 0"));
+    }
+    let assignment = |(index, broker_ids): (usize, Vec<i32>)| CreatableReplicaAssignment {
+        partition_index: i32::try_from(index).unwrap_or(i32::MAX),
+        broker_ids,
+        ..Default::default()
+    };
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: new.partitions.unwrap_or(-1),
+        replication_factor: replicas.unwrap_or(-1),
+        assignments: assignments.into_iter().enumerate().map(assignment).collect(),
+        configs,
+        ..Default::default()
+    };
+    let request =
+        CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let created = client.retry(|client| {
+        let answer: CreateTopicsResponse = client.call_controller(&request)?;
+        let results = answer.topics.iter();
+        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
+    });
+    match created {
+        Err(error) if new.may_exist && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+        Err(error) => return Err(error.into()),
+        Ok(()) => writeln!(console.out, "Created topic {name}.")?,
+    }
+    wait_for_creation(client, &[name], 1);
+    Ok(())
+}
+
+/// Parses `--replica-assignment`, such as `1:2,2:3`, into the brokers of each partition.
+pub fn parse_assignments(text: Option<&str>) -> Result<Vec<Vec<i32>>, Failure> {
+    let Some(text) = text.filter(|text| !text.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let mut partitions = Vec::<Vec<i32>>::new();
+    for (index, brokers) in text.split(',').enumerate() {
+        let id = |text: &str| {
+            text.trim()
+                .parse::<i32>()
+                .map_err(|_| Failure::Told(format!("For input string: \"{}\"", text.trim())))
+        };
+        let brokers = brokers.split(':').map(id).collect::<Result<Vec<_>, _>>()?;
+        let repeated: SortedSet<_> = brokers
+            .iter()
+            .filter(|id| brokers.iter().filter(|other| other == id).count() > 1)
+            .copied()
+            .collect();
+        if !repeated.is_empty() {
+            let repeated: Vec<_> = repeated.into_iter().collect();
+            return Err(Failure::Told(format!(
+                "Partition replica lists may not contain duplicate entries: {}",
+                crate::joined(&repeated)
+            )));
+        }
+        if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
+            return Err(Failure::Told(format!(
+                "Partition {index} has different replication factor: {brokers:?}"
+            )));
+        }
+        partitions.push(brokers);
+    }
+    Ok(partitions)
+}
+
+/// Raises the number of partitions of each topic to `count`. `assignments` is empty, or has the
+/// brokers of all partitions, including those that exist.
+pub fn add_partitions(
+    client: &mut Client,
+    topics: &[MetadataResponseTopic],
+    count: i32,
+    assignments: &[Vec<i32>],
+) -> Result<(), ClientError> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let topics = topics.iter().map(|topic| {
+        let new = assignments.iter().skip(topic.partitions.len());
+        let new = new.map(|brokers| CreatePartitionsAssignment {
+            broker_ids: brokers.clone(),
+            ..Default::default()
+        });
+        CreatePartitionsTopic {
+            name: topic.name.clone().unwrap_or_default(),
+            count,
+            assignments: (!assignments.is_empty()).then(|| new.collect()),
+            ..Default::default()
+        }
+    });
+    let request = CreatePartitionsRequest {
+        topics: topics.collect(),
+        timeout_ms: TIMEOUT_MS,
+        ..Default::default()
+    };
+    client.retry(|client| {
+        let answer: CreatePartitionsResponse = client.call_controller(&request)?;
+        let results = answer.results.iter();
+        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
+    })?;
+    let names: Vec<_> = request.topics.iter().map(|topic| &*topic.name).collect();
+    wait_for_creation(client, &names, usize::try_from(count).unwrap_or_default());
+    Ok(())
+}
+
+/// Deletes topics; returns the first error.
+pub fn delete(client: &mut Client, names: Vec<Str>) -> Result<(), ClientError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let version = client.retry(|client| client.any()?.version::<DeleteTopicsRequest>())?;
+    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
+    if version >= 6 {
+        let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
+        request.topics = names.into_iter().map(named).collect();
+    } else {
+        request.topic_names = names;
+    }
+    let deleted = client.retry(|client| {
+        let answer: DeleteTopicsResponse = client.call_controller(&request)?;
+        let results = answer.responses.iter();
+        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))?;
+        Ok(answer.responses)
+    })?;
+    wait_for_deletion(client, &deleted);
+    Ok(())
+}
+
+/// The first error among the results of a request.
+fn first_error<'r>(
+    mut results: impl Iterator<Item = (i16, Option<&'r Str>)>,
+) -> Result<(), ClientError> {
+    results.try_for_each(|(code, message)| check(code, message))
+}
+
+/// Parses `NAME=VALUE`. Neither can be empty or contain another `=`.
+fn setting(text: &str) -> Result<CreatableTopicConfig, Failure> {
+    match text.split('=').map(str::trim).collect::<Vec<_>>()[..] {
+        [name, value] if !value.is_empty() => Ok(CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..Default::default()
+        }),
+        _ => Err(Failure::told(
+            "requirement failed: Invalid topic config: all configs to be added must be in the \
+             format \"key=val\".",
+        )),
+    }
+}
