@@ -4,14 +4,37 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::Path;
 
+use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use ottla_config::nearest::nearest;
 
 use super::{Arguments, overview};
 
-/// What other servers are started with.
-const START_WORDS: [&str; 6] = ["start", "serve", "server", "up", "broker", "server-start"];
+/// Words that people try because other programs have such commands, and what to do instead.
+const ADVICE: &[(&[&str], &str)] = &[
+    (
+        &["start", "serve", "server", "up", "broker", "server-start"],
+        "To start a broker, run `ottla` alone, or `ottla server.properties`.",
+    ),
+    (
+        &["stop", "down", "shutdown", "kill", "restart", "server-stop"],
+        "To stop a broker, press Ctrl-C in its terminal, or run `kill` with its process id.",
+    ),
+    (
+        &["ui", "web", "dashboard", "open"],
+        "The broker serves the web UI. Start it with `ottla --dev`, and open http://localhost:9404.",
+    ),
+    (
+        &["brokers", "nodes", "info", "ps"],
+        "To see the brokers, run `ottla cluster list-endpoints`.",
+    ),
+    (
+        &["list", "ls", "create", "describe", "delete"],
+        "The verb comes second, as in `ottla topics list` or `ottla groups describe NAME`.",
+    ),
+    (&["lag"], "To see a group's lag, run `ottla groups describe NAME`."),
+];
 
 /// All commands, with the tools among them. It describes them, and parses none.
 fn all_commands() -> Command {
@@ -41,11 +64,17 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
     if names.is_empty() {
         return Some(format!("{}{}", all.render_help(), overview::other_tools()));
     }
-    let mut command = &mut all;
+    let mut command = &all;
     for name in names {
-        command = command.find_subcommand_mut(name)?;
+        command = command.find_subcommand(name)?;
     }
-    Some(command.render_long_help().to_string())
+    // Asking the parser gives the same layout as `ottla COMMAND --help`. Only `help` has no such flag.
+    let mut command = command.clone();
+    let help = command.try_get_matches_from_mut(["ottla", "--help"]).err();
+    Some(match help {
+        Some(help) if help.kind() == ErrorKind::DisplayHelp => help.render().to_string(),
+        _ => command.render_help().to_string(),
+    })
 }
 
 /// What the user may have meant, if the first argument is neither a command nor a file.
@@ -56,15 +85,19 @@ pub fn hint(arguments: &[OsString]) -> Option<String> {
         return None;
     }
     let word = given.trim_start_matches("kafka-").trim_end_matches(".sh").trim_end_matches(".bat");
-    let advice = if START_WORDS.contains(&word) {
-        "To start a broker, run `ottla` alone, or `ottla server.properties`.".to_owned()
-    } else if word.contains(['/', '.']) {
+    let advice = if let Some((_, advice)) = ADVICE.iter().find(|(words, _)| words.contains(&word)) {
+        (*advice).to_owned()
+    } else if word.is_empty() || word.contains(['/', '\\', '.']) {
         return None;
     } else {
         let all = all_commands();
         let names = || all.get_subcommands().map(Command::get_name);
-        let similar = nearest(word, names()).or_else(|| names().find(|it| it.contains(word)))?;
-        format!("Did you mean `ottla {similar}`? `ottla help` lists all commands.")
+        match nearest(word, names()).or_else(|| names().find(|name| name.contains(word))) {
+            Some(similar) => {
+                format!("Did you mean `ottla {similar}`? `ottla help` lists all commands.")
+            }
+            None => "`ottla help` lists all commands.".to_owned(),
+        }
     };
-    Some(format!("error: '{given}' is neither a command nor a file. {advice}"))
+    Some(format!("error: '{given}' is neither a command nor a file.\n{advice}"))
 }

@@ -17,6 +17,7 @@ mod overview;
 mod registry;
 mod run;
 mod serve;
+mod tool_list;
 mod wait;
 
 use std::ffi::OsString;
@@ -216,10 +217,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Some(Command::Run(arguments)) => Ok(run::run(&arguments, err)),
         Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
-        Some(Command::Tools) => {
-            let listed = ottla_tools::names().try_for_each(|name| writeln!(out, "{name}"));
-            listed.map(|()| 0).map_err(CommandError::from)
-        }
+        Some(Command::Tools) => tool_list::print(out).map(|()| 0).map_err(CommandError::from),
         Some(Command::Version) => {
             writeln!(out, "ottla {VERSION}").map(|()| 0).map_err(CommandError::from)
         }
@@ -355,8 +353,8 @@ mod tests {
     #[test]
     fn tools_have_help_in_the_usual_ways() {
         for (arguments, text) in [
-            (&["help", "topics"][..], "--replication-factor"),
-            (&["topics", "-h"], "--replication-factor"),
+            (&["help", "topics", "create"][..], "--replication-factor"),
+            (&["topics", "--list", "-h"], "--replication-factor"),
             (&["help", "storage", "format"], "--ignore-formatted"),
             (&["help", "cluster"], "list-endpoints"),
             (&["help"], "console-consumer"),
