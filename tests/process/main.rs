@@ -14,6 +14,7 @@ mod client_settings;
 #[cfg(unix)]
 mod cluster;
 mod console_schemas;
+mod every_command;
 mod input;
 mod records;
 mod registry;

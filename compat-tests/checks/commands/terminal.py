@@ -5,6 +5,7 @@ Pipes, properties files and Kafka's spelling of a command must keep what scripts
 import argparse
 import json
 import re
+import socket
 import subprocess
 import tempfile
 import urllib.request
@@ -32,13 +33,15 @@ def the_help_begins_with_daily_commands_and_lacks_none(binary: Path) -> None:
     same(sorted(listed), sorted(commands))
 
 
-def the_help_of_topics_and_groups_begins_with_their_words(binary: Path) -> None:
+def each_verb_has_a_short_help_of_its_own(binary: Path) -> None:
+    text = software.sh([binary, "topics", "create", "--help"])
+    expect(r"(?s)-p, --partitions.*-r, --replication-factor.*Examples:\n  ottla topics create ", text)
+    refute("--delete|--describe", text)
     for tool in "topics", "groups", "consumer-groups", "share-groups", "streams-groups":
-        for command, first in [(f"{tool} --help", "list"), (f"{tool} -h", "list"), (f"help {tool}", "list"), (f"{tool} delete --help", "delete"),
-                               (f"help {tool} describe", "describe")]:
-            text = software.sh([binary, *command.split()])
-            expect(rf"(?s)\AEveryday use:\n  \S+ {tool} {first} .*--bootstrap-server", text)
-            refute(r".{101}", text.partition("Usage")[0])
+        text = software.sh([binary, tool, "-h"])
+        expect(r"Commands:\n  list ", text)
+        for verb in re.findall(r"(?m)^  (\w\S*)", text.partition("Commands:")[2].partition("  help")[0]):
+            refute(r".{111}", software.sh([binary, tool, verb, "--help"]))
         done = subprocess.run([f"kafka-{tool}.sh", "--help"], executable=binary, capture_output=True, text=True, check=False)
         same([done.returncode, done.stdout], [1, ""])
         expect(r"\A.+\nUsage: kafka-", done.stderr)
@@ -146,12 +149,51 @@ def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
         for name, flags in [("a", "-p 3 -r 1 -c retention.ms=5"), ("b", "-p3 -r=1 -config retention.ms=5")]:
             broker.run(f"topics create {name} {flags}")
             expect("PartitionCount: 3.*retention.ms=5", broker.run(f"topics describe {name}").stdout)
-        for more, error in [("-x 3", "x is not a recognized"), ("--replicas 3", "replicas is not a recognized"), ("3", "one topic"), ("-p x", "partitions")]:
+        for more, error in [("-x 3", "argument '-x'"), ("--replicas 3", "argument '--replicas'"), ("3", "argument '3'"), ("-p x", "partitions")]:
             expect(error, broker.run(f"topics create t {more}", code=1).stderr)
-        advice = re.search(r"`\S+ (.*)` lists the options", broker.run("groups describe", code=1).stderr)[1]
-        expect("--members", broker.run(advice).stdout)
-        expect("-p, -r", broker.run("topics create --help").stdout)
+        expect("(?s)<GROUP>.*--help", broker.run("groups describe", code=1).stderr)
         same(broker.run("topics list").stdout, "a\nb\n")
+
+
+def lists_are_tables_on_a_terminal(binary: Path) -> None:
+    with local_broker(binary, "share.coordinator.state.topic.num.partitions=1") as broker:
+        expect("No topics", broker.show("topics list"))
+        expect("No groups", broker.show("groups list"))
+        broker.run("topics create orders -p 2 -c retention.ms=9000000")
+        broker.run("produce orders -p 0", "a\nb\nc\n")
+        broker.run("produce orders -p 1", "d\ne\n")
+        broker.run("delete-records --offset-json-file /dev/stdin", '{"partitions": [{"topic": "orders", "partition": 0, "offset": 1}]}')
+        broker.run("groups reset-offsets billing --topic orders --to-offset 1 --execute")
+        broker.run("share-groups reset-offsets workers --topic orders --to-earliest --execute")
+        directories = json.loads(broker.run("log-dirs --describe --topic-list orders").stdout.splitlines()[-1])
+        size = sum(replica["size"] for replica in directories["brokers"][0]["logDirs"][0]["partitions"])
+        same(broker.show("topics list"), f"TOPIC   PARTITIONS  REPLICAS  RECORDS  SIZE\norders  2           1         4        {size} B\n")
+        for command in "topics list --include-internal", "topics list --topic __.*", "topics describe __consumer_offsets", "topics --list":
+            expect("__consumer_offsets", broker.show(command))
+        expect("__consumer_offsets", broker.show("topics describe --at-min-isr-partitions"))
+        expect(r"\A__consumer_offsets\n(.*\n)?orders\n\Z", broker.run("topics list").stdout)
+        expect(r"(?s)\ATopic +orders\n.*\nRecords +4\n.* retention.ms=9000000\n.*\nPARTITION +LEADER +REPLICAS +ISR +START-OFFSET +END-OFFSET +RECORDS +SIZE\n"
+               r"0 +1 +1 +1 +1 +3 +2 +\d+ B\n1 +1 +1 +1 +0 +2 +2 +\d+ B\n\Z", broker.show("topics describe"))
+        same(broker.show("groups list"), "GROUP    TYPE     STATE  LAG\nbilling  Classic  Empty  3\nworkers  Share    Empty  4\n")
+        same(broker.show("groups list --state stable"), "No groups found.\n")
+        same(broker.show("topics --describe --topic orders"), broker.run("topics describe orders").stdout)
+        same(broker.show("topics delete orders"), "Deleted topic orders.\n")
+
+
+def lists_do_without_leaders_that_cannot_be_reached(binary: Path) -> None:
+    with local_broker(binary) as broker, socket.socket() as closed:
+        broker.run("produce orders", "record")
+        closed.bind(("127.0.0.1", 0))
+        port = broker.address.rpartition(":")[2]
+        # Only the bootstrap address works, as through a tunnel.
+        tunnel = f"-b tunnel:1 --map-address tunnel:1=127.0.0.1:{port} --map-address {broker.address}=127.0.0.1:{closed.getsockname()[1]}"
+        expect(r"(?s)Warning: record counts and sizes are unknown.*\norders +1 +1 +- +-\n\Z", broker.show(f"topics list {tunnel}"))
+
+
+def each_tool_has_a_description_on_a_terminal(binary: Path) -> None:
+    text = Terminal(binary, "tools").wait()
+    same(re.findall(r"(?m)^(\S+)  +\w+,? .+$", text), software.sh([binary, "tools"]).split())
+    refute(r".{81}", text)
 
 
 def emptying_keeps_the_topic_and_names_what_refuses(binary: Path) -> None:
@@ -226,8 +268,9 @@ def names_cannot_control_the_terminal(binary: Path) -> None:
 STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_only_news, warnings_and_errors_are_shown, scripts_get_the_whole_log,
          commands_that_succeed_are_not_accused, errors_fail_except_in_kafkas_spelling, short_options_work_and_errors_name_the_mistake,
          names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
-         the_help_of_topics_and_groups_begins_with_their_words, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses,
-         a_word_acts_only_on_the_topic_that_it_names]
+         each_verb_has_a_short_help_of_its_own, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses,
+         a_word_acts_only_on_the_topic_that_it_names, lists_are_tables_on_a_terminal, lists_do_without_leaders_that_cannot_be_reached,
+         each_tool_has_a_description_on_a_terminal]
 
 
 def options(parser: argparse.ArgumentParser) -> None:
