@@ -276,8 +276,8 @@ fn new_offsets(
     let Plan { options, relative, group, current, lookups } = *plan;
     let all = |time: i64| names.iter().map(|name| (name.clone(), time)).collect::<Offsets>();
     match () {
-        () if options.to_earliest => Ok(lookups.at(client, &all(EARLIEST))?),
-        () if options.to_latest => Ok(lookups.at(client, &all(LATEST))?),
+        () if options.to_earliest => Ok(lookups.offsets_at(client, &all(EARLIEST))?),
+        () if options.to_latest => Ok(lookups.offsets_at(client, &all(LATEST))?),
         () if options.to_offset.is_some() => {
             within_log(lookups, client, all(options.to_offset.unwrap_or_default()), console)
         }
@@ -297,8 +297,8 @@ fn new_offsets(
             let now = current(client, group)?;
             let (known, new): (Vec<_>, Vec<_>) =
                 names.iter().cloned().partition(|name| now.contains_key(name));
-            let mut offsets =
-                lookups.at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
+            let mut offsets = lookups
+                .offsets_at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
             let known = known.into_iter().filter_map(|name| Some((*now.get(&name)?, name)));
             offsets.extend(known.map(|(offset, name)| (name, offset)));
             Ok(offsets)
@@ -318,7 +318,7 @@ fn new_offsets(
             let length = duration_millis(text).ok_or_else(|| {
                 Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
             })?;
-            let time = lookups.now(client).0.saturating_sub(length);
+            let time = lookups.reset_time(client).0.saturating_sub(length);
             from_time(lookups, client, &all(time.max(0)), console)
         }
         () => Err(Failure::Usage(
@@ -382,7 +382,7 @@ fn from_time(
     times: &Offsets,
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
-    let mut offsets = lookups.at(client, times)?;
+    let mut offsets = lookups.offsets_at(client, times)?;
     let late: Offsets = offsets
         .iter()
         .filter(|(_, offset)| **offset < 0)
@@ -395,7 +395,7 @@ fn from_time(
             name.partition, name.topic
         )?;
     }
-    offsets.extend(lookups.at(client, &late)?);
+    offsets.extend(lookups.offsets_at(client, &late)?);
     Ok(offsets)
 }
 
@@ -408,7 +408,7 @@ fn within_log(
 ) -> Result<Offsets, Failure> {
     let all = |time| offsets.keys().map(|name| (name.clone(), time)).collect::<Offsets>();
     let (first, last) = (all(EARLIEST), all(LATEST));
-    let (first, last) = (lookups.at(client, &first)?, lookups.at(client, &last)?);
+    let (first, last) = (lookups.offsets_at(client, &first)?, lookups.offsets_at(client, &last)?);
     for (name, offset) in &mut offsets {
         let (relation, limit) = match (first.get(name), last.get(name)) {
             (_, Some(last)) if *offset > *last => ("higher than latest", *last),

@@ -1,4 +1,4 @@
-//! Looks up offsets once for all groups of a reset.
+//! Looks up offsets once for all groups of a reset, so that more groups need no more round trips.
 
 use std::cell::{OnceCell, RefCell};
 
@@ -9,48 +9,57 @@ use ottla_types::{SortedMap, SortedSet, Timestamp, TopicPartition};
 
 use super::groups_reset::Offsets;
 
-/// The default shares nothing.
+/// A cache of the offsets that one reset has looked up. The default value covers no partition, so
+/// each of its lookups asks the brokers.
 #[derive(Default)]
 pub struct SharedLookups {
-    /// They exist, and have leaders.
+    /// The cache covers these partitions. They all exist and have a leader.
     partitions: SortedSet<TopicPartition>,
-    by_time: RefCell<SortedMap<i64, Results<i64>>>,
-    now: OnceCell<Timestamp>,
+    /// For each timestamp that was asked for, this has the offsets of all covered partitions.
+    offsets_by_timestamp: RefCell<SortedMap<i64, Results<i64>>>,
+    /// This is the time of the first call of [`Self::reset_time`].
+    reset_time: OnceCell<Timestamp>,
 }
 
 impl SharedLookups {
-    /// For the partitions that the groups are expected to need.
+    /// Creates a cache for the partitions that the groups are expected to need. It leaves out those
+    /// that do not exist or have no leader.
     pub fn new(
         client: &mut Client,
-        names: &SortedSet<TopicPartition>,
+        expected: &SortedSet<TopicPartition>,
     ) -> Result<Self, ClientError> {
-        Ok(Self { partitions: with_leader(client, names)?, ..Self::default() })
+        Ok(Self { partitions: with_leader(client, expected)?, ..Self::default() })
     }
 
-    /// True if all are known to exist, and to have leaders.
+    /// Returns true if all these partitions are known to exist and to have a leader.
     pub fn covers<'n>(&self, names: impl IntoIterator<Item = &'n TopicPartition>) -> bool {
         names.into_iter().all(|name| self.partitions.contains(name))
     }
 
-    /// The same for all groups.
-    pub fn now(&self, client: &Client) -> Timestamp {
-        *self.now.get_or_init(|| client.clock().wall())
+    /// Returns the time from which `--by-duration` counts back. It is the same for all groups.
+    pub fn reset_time(&self, client: &Client) -> Timestamp {
+        *self.reset_time.get_or_init(|| client.clock().wall())
     }
 
-    /// The offsets at these timestamps. Negative ones stand for the start or the end.
-    pub fn at(&self, client: &mut Client, times: &Offsets) -> Result<Offsets, ClientError> {
-        if !self.covers(times.keys()) {
-            let found = list_offsets(client, times)?.into_iter();
+    /// Returns the offset of each partition at its timestamp. The timestamps `EARLIEST` and `LATEST`
+    /// stand for the start and the end of the partition.
+    pub fn offsets_at(
+        &self,
+        client: &mut Client,
+        timestamps: &Offsets,
+    ) -> Result<Offsets, ClientError> {
+        if !self.covers(timestamps.keys()) {
+            let found = list_offsets(client, timestamps)?.into_iter();
             return found.map(|(name, offset)| Ok((name, offset?))).collect();
         }
-        let mut by_time = self.by_time.borrow_mut();
+        let mut cached = self.offsets_by_timestamp.borrow_mut();
         let mut offsets = Offsets::new();
-        for (name, time) in times {
-            if !by_time.contains_key(time) {
-                let all = self.partitions.iter().map(|name| (name.clone(), *time)).collect();
-                by_time.insert(*time, list_offsets(client, &all)?);
+        for (name, timestamp) in timestamps {
+            if !cached.contains_key(timestamp) {
+                let all = self.partitions.iter().map(|name| (name.clone(), *timestamp)).collect();
+                cached.insert(*timestamp, list_offsets(client, &all)?);
             }
-            if let Some(offset) = by_time[time].get(name) {
+            if let Some(offset) = cached[timestamp].get(name) {
                 offsets.insert(name.clone(), offset.clone()?);
             }
         }
