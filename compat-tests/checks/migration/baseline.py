@@ -123,14 +123,17 @@ POST /faults/actions/reset?{"keep_topics":true}
 """
 
 
-def command_facts(program, *words):
+def command_facts(program, *words, asking=("--help",)):
     """What the help says about the syntax of a command and its subcommands."""
     name = " ".join([program.name, *words])
     # Like Kafka's, some tools exit with 1 after their help.
-    text = subprocess.run([program, *words, "--help"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+    text = subprocess.run([program, *words, *asking], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           timeout=30, check=False).stdout
     if not (usage := re.search(r"(?m)^Usage: .*", text)):
         return
+    if words in (("topics",), ("groups",)) and asking == ("--help",):
+        # The help of these commands lists their verbs. Kafka's options, which they take too, have a help of their own.
+        yield from command_facts(program, *words, asking=("--list", "-h"))
     required = re.findall(r"--[\w.-]+|<", re.sub(r"(--[\w.-]+) <[^>]+>", r"\1", usage[0]))
     yield f"{name} requires {' '.join(sorted(required)).replace('<', 'ARGUMENT') or 'nothing'}"
     position = 0
