@@ -1,4 +1,4 @@
-//! What a whole node does with members whose connections stay open, or close.
+//! Tests how a whole node treats silent members, whose connections either stay open or close.
 
 use ottla_diagnostics::Diagnostics;
 use ottla_network::test_client::Client;
@@ -12,10 +12,11 @@ use ottla_types::Timestamp;
 use super::actions::{Rig, UNKNOWN_MEMBER, add, consumer_heartbeat, reset_keeping_topics};
 
 const BREAKPOINTS: &str = "ottla.breakpoints.enable";
-const SHORT_MS: i32 = 100;
-const LONG_MS: i32 = 600_000;
+const SHORT_SESSION_MS: i32 = 100;
+const LONG_SESSION_MS: i32 = 600_000;
 
-fn start(switch: &str) -> Rig {
+/// Starts a node with short sessions and the topic `t`, on which `setting` is true.
+fn start(setting: &str) -> Rig {
     let settings = [
         ("ottla.create.topics", "t"),
         ("ottla.hints.enable", "false"),
@@ -25,26 +26,27 @@ fn start(switch: &str) -> Rig {
         ("group.consumer.min.heartbeat.interval.ms", "10"),
         ("group.consumer.heartbeat.interval.ms", "10"),
         ("group.consumer.assignment.interval.ms", "0"),
-        (switch, "true"),
+        (setting, "true"),
     ];
     let rig = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
     rig.await_coordinators();
     rig
 }
 
+/// Returns true once the session of a member of group `g` has ended while it was connected.
 fn is_stopped(rig: &Rig, member: &str) -> bool {
-    rig.parts().members.contact("g", member).unwrap().membership.is_stopped
+    rig.parts().members.status("g", member).unwrap().membership.is_stopped
 }
 
 fn member_count(rig: &Rig) -> usize {
-    rig.run(rig.parts().groups.list()).unwrap().iter().map(|it| it.members).sum()
+    rig.run(rig.parts().groups.list()).unwrap().iter().map(|group| group.members).sum()
 }
 
 #[test]
-fn a_stopped_classic_member_commits_and_does_not_delay_its_new_self() {
+fn a_stopped_classic_member_commits_and_does_not_delay_its_own_rejoin() {
     let rig = start(BREAKPOINTS);
     let mut client = rig.connect();
-    let old = Rig::join_classic_on(&mut client, None, SHORT_MS);
+    let old = Rig::join_classic_on(&mut client, None, SHORT_SESSION_MS);
     assert!(attempts().any(|()| is_stopped(&rig, &old.member_id)));
     let mut commit = requests::OffsetCommit {
         group_id: "g".into(),
@@ -57,7 +59,7 @@ fn a_stopped_classic_member_commits_and_does_not_delay_its_new_self() {
     add(&mut topic.partitions);
     assert_eq!(rig.call(8, &commit).topics[0].partitions[0].error_code, 0);
 
-    let new = Rig::join_classic_on(&mut client, None, SHORT_MS);
+    let new = Rig::join_classic_on(&mut client, None, SHORT_SESSION_MS);
     assert_eq!(new.generation_id, old.generation_id + 2, "the group was empty before the join");
     assert!(attempts().any(|()| is_stopped(&rig, &new.member_id)));
     drop(client);
@@ -68,7 +70,7 @@ fn a_stopped_classic_member_commits_and_does_not_delay_its_new_self() {
 fn a_static_member_that_was_kept_does_not_fence_its_own_client() {
     let rig = start(BREAKPOINTS);
     let mut client = rig.connect();
-    let old = Rig::join_classic_on(&mut client, Some("instance"), SHORT_MS);
+    let old = Rig::join_classic_on(&mut client, Some("instance"), SHORT_SESSION_MS);
     assert!(attempts().any(|()| is_stopped(&rig, &old.member_id)));
     for (id, error) in [("", ErrorCode::UnknownMemberId), ("other", ErrorCode::FencedInstanceId)] {
         let group_instance_id = Some("instance".into());
@@ -102,7 +104,7 @@ fn without_the_setting_a_stopped_member_goes_and_a_hint_names_it() {
     let rig = start("ottla.hints.enable");
     let _open = join_and_fall_silent(&rig);
     let hints = || Diagnostics::of(rig.parts()).recorder.hints(Timestamp(0));
-    assert!(attempts().any(|()| hints().iter().any(|it| it.text.contains("--breakpoints"))));
+    assert!(attempts().any(|()| hints().iter().any(|hint| hint.text.contains("--breakpoints"))));
     assert_eq!(member_count(&rig), 0);
 }
 
@@ -111,20 +113,21 @@ fn a_reset_knows_who_is_connected_without_hints_and_after_many_unknown_ids() {
     let rig = start("ottla.faults.enable");
     let members = &rig.parts().members;
     let mut client = rig.connect();
-    let heartbeat = Rig::join_classic_on(&mut client, None, LONG_MS);
+    let heartbeat = Rig::join_classic_on(&mut client, None, LONG_SESSION_MS);
+    // Heartbeats with made-up ids fill the table, until a sweep removes the first of these ids.
     let mut stranger = rig.connect();
     assert!(attempts().enumerate().any(|(id, ())| {
         let unknown = requests::Heartbeat { member_id: id.to_string().into(), ..heartbeat.clone() };
         let response: HeartbeatResponse = stranger.call(2, &unknown);
         assert_eq!(response.error_code, UNKNOWN_MEMBER);
-        members.contact("g", "0").is_none()
+        members.status("g", "0").is_none()
     }));
     rig.run(reset_keeping_topics(rig.parts())).unwrap();
     assert_eq!(member_count(&rig), 1);
 
     drop(client);
     assert!(
-        attempts().any(|()| members.contact("g", &heartbeat.member_id).unwrap().closed.is_some())
+        attempts().any(|()| members.status("g", &heartbeat.member_id).unwrap().closed.is_some())
     );
     rig.run(reset_keeping_topics(rig.parts())).unwrap();
     assert_eq!(member_count(&rig), 0);

@@ -59,7 +59,7 @@ impl Observer for Diagnostics {
     fn group(&self, group: &Arc<str>, event: GroupEvent) {
         match (event, &self.hints) {
             (GroupEvent::Member(change), Some(hints)) => {
-                let contact = self.members.contact(group, &change.member);
+                let contact = self.members.status(group, &change.member);
                 self.recorder.member_changed(group, &change, contact);
                 if let Some(contact) = contact.filter(|_| !self.members.allows_breakpoints) {
                     hints.suggest_breakpoints(group, &change, &contact);

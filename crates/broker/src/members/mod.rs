@@ -1,17 +1,17 @@
-//! The connection of each member of a group, kept as long as the member exists.
+//! Tracks the requests and the connection of each group member, for as long as the member exists.
 //!
 //! ```text
 //! handlers ─▶ Members ─▶ verdict.rs ─▶ removal.rs: `--dev` ends a session early
-//!               │                   └▶ the coordinator: `--breakpoints` lets it last
+//!               │                   └▶ the coordinator: `--breakpoints` extends a session
 //!               └─▶ the reset, hints, reports and waits
 //! ```
 //!
-//! A wrong verdict costs a client its membership or another one time, and no data. A broker that has
-//! none of these readers notes nothing.
+//! A wrong decision here loses no data. At worst a client has to join its group again, or waits longer
+//! for its partitions. If none of the features above is enabled, the broker tracks nothing.
 
-mod contact;
-mod link;
+mod connection;
 mod removal;
+mod status;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -31,97 +31,110 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
 
-pub use self::contact::{Contact, MemberRequest, Membership};
-use self::link::{Fetchers, Link, OpenLink};
+use self::connection::{ConnectionGuard, ConnectionState, FetchConnections};
 pub use self::removal::{prepare_join, remove_dead_members};
+pub use self::status::{MemberRequest, MemberStatus, Membership};
 pub use self::verdict::OVERLAP_MS;
 use crate::BrokerParts;
 use crate::faults::recent::cut;
 
-/// A sweep begins at twice the entries that the last one found in use, and so many more.
+/// A sweep begins when the table has twice the entries that the last sweep found in use, plus this
+/// many.
 const SPARE_ENTRIES: usize = 512;
-/// A request is noted before its coordinator knows the member, so a sweep spares the newest entries.
+/// A sweep waits this long before it lists the members, because a request is recorded here before
+/// its coordinator knows the member.
 const SWEEP_DELAY: Duration = Duration::from_millis(100);
-/// So many groups are watched after a join. In those with older joins, sessions end as in Kafka.
-const MAX_JOINS: usize = 1024;
+/// The maximum number of groups that are watched for dead members. Beyond it, the group with the
+/// oldest join is no longer watched, and its sessions end as in Kafka.
+const MAX_WATCHED_GROUPS: usize = 1024;
 
+/// The table of all group members that have sent requests to this broker.
 #[derive(Debug)]
 pub struct Members {
-    is_on: bool,
-    /// `ottla.group.disconnect.timeout.ms`, unless it is off.
+    /// False if no enabled feature reads the table.
+    is_tracking: bool,
+    /// The value of `ottla.group.disconnect.timeout.ms`, or `None` if dead members are not removed.
     disconnect_timeout_ms: Option<i64>,
-    /// `ottla.breakpoints.enable`.
+    /// True if `ottla.breakpoints.enable` is set.
     pub allows_breakpoints: bool,
     clock: Arc<dyn Clock>,
     hasher: RandomState,
     table: Mutex<Table>,
-    has_joins: Notify,
+    /// Wakes [`remove_dead_members`].
+    has_watched_groups: Notify,
+    /// Wakes [`forget_former_members`].
     needs_sweep: Notify,
 }
 
-/// Keyed hashes, so that an entry is small whatever ids a client sends.
+/// Identifies a member by keyed hashes of its ids, so that an entry is small whatever a client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct MemberKey {
     group: u64,
     member: u64,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    members: SortedMap<Key, Entry>,
-    /// By the hash of the client id.
-    fetchers: SortedMap<u64, Weak<Mutex<Fetchers>>>,
-    /// When a member has last joined each group, until all others are known to be alive.
-    joins: SortedMap<Arc<str>, Timestamp>,
-    /// The entries of `members` and `fetchers` that the last sweep found in use.
+    members: SortedMap<MemberKey, Entry>,
+    /// The connections that have fetched, by the hash of their client id.
+    fetches: SortedMap<u64, Weak<Mutex<FetchConnections>>>,
+    /// The time of the latest join in each watched group. A group is watched until all its members
+    /// are known to be alive.
+    watched_groups: SortedMap<Arc<str>, Timestamp>,
+    /// The number of entries in `members` and `fetches` that the last sweep found in use.
     in_use: usize,
 }
 
 #[derive(Debug)]
 struct Entry {
     membership: Membership,
-    /// The connection of its last request.
-    link: Arc<Link>,
+    /// The connection of the member's latest request.
+    connection: Arc<ConnectionState>,
 }
 
 impl Entry {
-    fn contact(&self) -> Contact {
-        self.link.contact(self.membership)
+    fn status(&self) -> MemberStatus {
+        self.connection.status_of(self.membership)
     }
 }
 
 impl Table {
-    fn others(&self, key: Key) -> impl Iterator<Item = &Entry> {
-        let group = self.members.range(Key { member: 0, ..key }..=Key { member: u64::MAX, ..key });
+    /// Returns the entries of the other members in the same group.
+    fn others(&self, key: MemberKey) -> impl Iterator<Item = &Entry> {
+        let first = MemberKey { member: 0, ..key };
+        let last = MemberKey { member: u64::MAX, ..key };
+        let group = self.members.range(first..=last);
         group.filter(move |(other, _)| **other != key).map(|(_, entry)| entry)
     }
 
     fn needs_sweep(&self) -> bool {
-        self.members.len() + self.fetchers.len() > 2 * self.in_use + SPARE_ENTRIES
+        self.members.len() + self.fetches.len() > 2 * self.in_use + SPARE_ENTRIES
     }
 }
 
-/// What handlers tell.
+/// The request handlers call these methods to fill the table.
 impl Members {
+    /// Creates an empty table for a broker with this configuration.
     pub fn new(config: &Config, clock: Arc<dyn Clock>) -> Arc<Self> {
         let timeout = config.get(keys::OTTLA_GROUP_DISCONNECT_TIMEOUT_MS);
+        let disconnect_timeout_ms = if timeout >= 0 { Some(timeout.into()) } else { None };
         let allows_breakpoints = config.get(keys::OTTLA_BREAKPOINTS_ENABLE);
         Arc::new(Self {
-            is_on: timeout >= 0
+            is_tracking: disconnect_timeout_ms.is_some()
                 || allows_breakpoints
                 || config.get(keys::OTTLA_FAULTS_ENABLE)
                 || config.get(keys::OTTLA_HINTS_ENABLE),
-            disconnect_timeout_ms: (timeout >= 0).then_some(timeout.into()),
+            disconnect_timeout_ms,
             allows_breakpoints,
             clock,
             hasher: RandomState::new(),
             table: Mutex::default(),
-            has_joins: Notify::new(),
+            has_watched_groups: Notify::new(),
             needs_sweep: Notify::new(),
         })
     }
 
-    /// Notes a request of a member. True if it is the first.
+    /// Records a request of a member, and returns true if it is the member's first.
     pub fn note(
         &self,
         connection: &ConnectionInfo,
@@ -130,52 +143,57 @@ impl Members {
         member: &str,
         request: MemberRequest,
     ) -> bool {
-        if !self.is_on || member.is_empty() {
+        if !self.is_tracking || member.is_empty() {
             return false;
         }
         let key = self.key(group, member);
         if matches!(request, MemberRequest::Leave) {
-            // A tool can send this, so the member keeps its own connection.
+            // A tool can send this request, so the connection may not be the member's.
             if let Some(entry) = self.table.lock().members.get_mut(&key) {
                 entry.membership.has_left = true;
             }
             return false;
         }
-        let link = &self.open_link(connection, client_id).link;
-        link.set_cut_off(false);
+        let state = &self.guard_of(connection, client_id).state;
+        state.set_cut_off(false);
         let now = self.clock.wall();
         let mut table = self.table.lock();
         let is_new = !table.members.contains_key(&key);
-        let new = || Entry { membership: Membership::new(now, request), link: Arc::clone(link) };
-        let entry = table.members.entry(key).or_insert_with(new);
-        // Another connection alone is no loss: franz-go has one for joins and one for heartbeats.
-        if entry.link.closed().is_some() {
-            entry.membership.connected = now;
+        let entry = table.members.entry(key).or_insert_with(|| Entry {
+            membership: Membership::new(now, request),
+            connection: Arc::clone(state),
+        });
+        // A different connection does not mean that the previous one was lost: franz-go has one
+        // for joins and one for heartbeats.
+        if entry.connection.closed().is_some() {
+            entry.membership.connected_since = now;
         }
-        entry.link = Arc::clone(link);
+        entry.connection = Arc::clone(state);
         entry.membership.update(now, request);
         self.request_sweep(&table);
         is_new
     }
 
-    /// Notes that a consumer's fetch has ended.
+    /// Records that a consumer's fetch has ended. Call it only if [`Self::needs_fetches`] is true.
     pub fn note_fetch(&self, connection: &ConnectionInfo, client_id: &str) {
-        debug_assert!(self.needs_fetches(), "others must not pay for this on a hot path");
-        // After a lost connection, Sarama sends nothing for 2 s. So the end of its fetches says nothing.
+        debug_assert!(self.needs_fetches(), "other brokers must not pay for this on a hot path");
+        // Sarama sends nothing for 2 s after it has lost a connection. So the end of its fetches
+        // does not show that its process has ended.
         let is_sarama = client_id == "sarama"
-            || connection.software.get().is_some_and(|it| it.name == "sarama");
-        self.open_link(connection, client_id).note_fetch(!is_sarama);
+            || connection.software.get().is_some_and(|software| software.name == "sarama");
+        self.guard_of(connection, client_id).note_fetch(!is_sarama);
     }
 
-    /// Call it when a rule closes the connection. That says nothing about the client's process.
+    /// Records that the broker is about to close this connection, as fault injection does. The close
+    /// then does not count as the end of the client's process.
     pub fn note_cut_off(&self, connection: &ConnectionInfo) {
-        if let Some(open) = OpenLink::of(connection) {
-            open.link.set_cut_off(true);
+        if let Some(guard) = ConnectionGuard::of(connection) {
+            guard.state.set_cut_off(true);
         }
     }
 
-    /// After some errors a living member closes its connection. Only the removal of dead members is
-    /// misled by that.
+    /// Records an error that is sent to a member. After some errors a running client closes its
+    /// connection, and `--dev` must not take it for dead.
     pub fn note_error(&self, connection: &ConnectionInfo, error: ErrorCode) {
         if self.removes_dead()
             && matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable)
@@ -184,30 +202,32 @@ impl Members {
         }
     }
 
-    fn note_join(&self, group: &Arc<str>) {
-        let joins = &mut self.table.lock().joins;
-        joins.insert(Arc::clone(group), self.clock.wall());
-        if joins.len() > MAX_JOINS {
-            let oldest = joins.values().min().copied();
-            joins.retain(|_, time| Some(*time) != oldest);
+    /// Starts to watch a group for dead members, because a new member is joining it.
+    fn watch_group(&self, group: &Arc<str>) {
+        let watched = &mut self.table.lock().watched_groups;
+        watched.insert(Arc::clone(group), self.clock.wall());
+        if watched.len() > MAX_WATCHED_GROUPS {
+            let oldest = watched.values().min().copied();
+            watched.retain(|_, joined| Some(*joined) != oldest);
         }
-        self.has_joins.notify_one();
+        self.has_watched_groups.notify_one();
     }
 
-    fn open_link<'a>(&self, connection: &'a ConnectionInfo, client_id: &str) -> &'a OpenLink {
+    /// Returns the guard of a connection, and attaches one first if the connection has none.
+    fn guard_of<'a>(&self, connection: &'a ConnectionInfo, client_id: &str) -> &'a ConnectionGuard {
         connection.members.get_or_init(|| {
             let mut table = self.table.lock();
-            let known = table.fetchers.entry(self.hasher.hash_one(cut(client_id))).or_default();
-            let fetchers = known.upgrade().unwrap_or_default();
-            *known = Arc::downgrade(&fetchers);
+            let known = table.fetches.entry(self.hasher.hash_one(cut(client_id))).or_default();
+            let fetches = known.upgrade().unwrap_or_default();
+            *known = Arc::downgrade(&fetches);
             self.request_sweep(&table);
-            Arc::new(OpenLink::new(fetchers, Arc::clone(&self.clock)))
+            Arc::new(ConnectionGuard::new(fetches, Arc::clone(&self.clock)))
         });
-        OpenLink::of(connection).expect("only this function sets it")
+        ConnectionGuard::of(connection).expect("only this function sets the field")
     }
 
-    fn key(&self, group: &str, member: &str) -> Key {
-        Key { group: self.hasher.hash_one(group), member: self.hasher.hash_one(member) }
+    fn key(&self, group: &str, member: &str) -> MemberKey {
+        MemberKey { group: self.hasher.hash_one(group), member: self.hasher.hash_one(member) }
     }
 
     fn request_sweep(&self, table: &Table) {
@@ -216,51 +236,53 @@ impl Members {
         }
     }
 
-    /// Keeps the entries of these members, and those with a request `since` that time.
-    fn sweep(&self, existing: &SortedSet<Key>, since: Timestamp) {
+    /// Removes all entries except those of `existing` members and those with a request after `since`.
+    fn sweep(&self, existing: &SortedSet<MemberKey>, since: Timestamp) {
         let table = &mut *self.table.lock();
         table
             .members
-            .retain(|key, it| existing.contains(key) || it.membership.last_request >= since);
-        table.fetchers.retain(|_, it| it.strong_count() > 0);
-        table.in_use = existing.len() + table.fetchers.len();
+            .retain(|key, entry| existing.contains(key) || entry.membership.last_request >= since);
+        table.fetches.retain(|_, fetches| fetches.strong_count() > 0);
+        table.in_use = existing.len() + table.fetches.len();
         self.request_sweep(table);
     }
 }
 
-/// What others ask.
+/// The rest of the broker calls these methods to read the table.
 impl Members {
+    /// Returns true if the Fetch handler must call [`Self::note_fetch`].
     #[inline]
     pub fn needs_fetches(&self) -> bool {
         self.removes_dead() || self.allows_breakpoints
     }
 
-    /// True with `--dev`.
+    /// Returns true if the broker removes dead members before their sessions end, as with `--dev`.
     #[inline]
     pub fn removes_dead(&self) -> bool {
         self.disconnect_timeout_ms.is_some()
     }
 
-    /// True while the group's dead members are about to be removed.
+    /// Returns true while the broker looks for dead members in this group, in order to remove them.
     pub fn is_watching(&self, group: &str) -> bool {
-        self.table.lock().joins.contains_key(group)
+        self.table.lock().watched_groups.contains_key(group)
     }
 
-    /// `None` if the member has sent no request to this process.
-    pub fn contact(&self, group: &str, member: &str) -> Option<Contact> {
-        self.table.lock().members.get(&self.key(group, member)).map(Entry::contact)
+    /// Returns the status of a member, or `None` if it has sent no request to this process.
+    pub fn status(&self, group: &str, member: &str) -> Option<MemberStatus> {
+        self.table.lock().members.get(&self.key(group, member)).map(Entry::status)
     }
 
-    /// True if a member stays although its session has ended. The coordinator asks again each second.
+    /// Returns true if a member stays in its group although its session has ended. The coordinator
+    /// then asks again every second.
     pub fn keeps(&self, group: &str, silent: SilentMember<'_>) -> bool {
         let key = self.key(group, silent.id);
         let mut table = self.table.lock();
         let is_stopped = table.members.get(&key).is_some_and(|entry| {
-            let others = &mut table.others(key).map(Entry::contact);
-            verdict::may_stay(&entry.contact(), silent, others, self.clock.wall())
+            let others = &mut table.others(key).map(Entry::status);
+            verdict::may_stay(&entry.status(), silent, others, self.clock.wall())
         });
         let Some(entry) = table.members.get_mut(&key) else { return false };
-        // Also without the setting, for the hint that names it.
+        // This is also recorded without `--breakpoints`, for the hint that suggests the option.
         let was_stopped = std::mem::replace(&mut entry.membership.is_stopped, is_stopped);
         drop(table);
         if self.allows_breakpoints && is_stopped && !was_stopped {
@@ -274,8 +296,11 @@ impl Members {
     }
 }
 
-/// Runs as long as the node, and sleeps until the table has grown. Members go in many ways, also with
-/// their whole shard, so it asks which are left.
+/// Removes the entries of former members whenever the table has grown. The task runs as long as the
+/// node.
+///
+/// A member can disappear in many ways, for example when its coordinator moves to another broker. So
+/// the task asks the coordinators which members still exist.
 pub async fn forget_former_members(parts: Arc<BrokerParts>) {
     let members = &parts.members;
     loop {
@@ -287,9 +312,9 @@ pub async fn forget_former_members(parts: Arc<BrokerParts>) {
         sleep(SWEEP_DELAY).await;
         let mut existing = SortedSet::new();
         for shard in parts.groups.once_loaded().await {
-            // A shard that does not respond has ended.
+            // A shard that returns an error has stopped, so it has no members on this broker.
             let listed = shard.submit(ListAllMembers).await.unwrap_or_default();
-            existing.extend(listed.iter().map(|it| members.key(&it.group, &it.member)));
+            existing.extend(listed.iter().map(|entry| members.key(&entry.group, &entry.member)));
         }
         members.sweep(&existing, began);
     }

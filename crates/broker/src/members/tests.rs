@@ -1,4 +1,4 @@
-//! The table, with connections that open and close.
+//! Tests the table of members with connections that open and close.
 
 use ottla_network::ListenerInfo;
 use ottla_protocol::apis::ListenerKind;
@@ -9,9 +9,10 @@ use super::*;
 
 const SESSION: Duration = Duration::from_secs(40);
 
-fn members(switch: &str) -> (Arc<Members>, Arc<ManualClock>) {
+/// Returns an empty table for a broker on which `setting` is true, and its clock.
+fn members(setting: &str) -> (Arc<Members>, Arc<ManualClock>) {
     let clock = ManualClock::starting_at(Timestamp(1000));
-    (Members::new(&Config::from_overrides(&[(switch, "true")]).unwrap(), clock.clone()), clock)
+    (Members::new(&Config::from_overrides(&[(setting, "true")]).unwrap(), clock.clone()), clock)
 }
 
 fn connect() -> ConnectionInfo {
@@ -19,7 +20,7 @@ fn connect() -> ConnectionInfo {
     ConnectionInfo::new(listener, Principal::ANONYMOUS, ([127, 0, 0, 1], 1).into())
 }
 
-fn beat(members: &Members, connection: &ConnectionInfo, id: &str) {
+fn heartbeat(members: &Members, connection: &ConnectionInfo, id: &str) {
     members.note(connection, "app", "g", id, MemberRequest::Other);
 }
 
@@ -29,10 +30,10 @@ fn keeps(members: &Members, id: &str, is_rebalancing: bool) -> bool {
 
 #[test]
 fn a_silent_member_stays_for_an_hour_and_only_with_the_setting() {
-    for (switch, stays) in [("ottla.breakpoints.enable", true), ("ottla.dev.enable", false)] {
-        let (members, clock) = members(switch);
+    for (setting, stays) in [("ottla.breakpoints.enable", true), ("ottla.dev.enable", false)] {
+        let (members, clock) = members(setting);
         let connection = connect();
-        beat(&members, &connection, "a");
+        heartbeat(&members, &connection, "a");
         clock.advance(Duration::from_secs(3599));
         assert_eq!(keeps(&members, "a", false), stays);
         assert!(!keeps(&members, "never heard", false));
@@ -45,10 +46,10 @@ fn a_silent_member_stays_for_an_hour_and_only_with_the_setting() {
 fn a_member_can_reconnect_after_a_breakpoint_and_one_that_was_killed_or_has_left_gains_no_time() {
     let (members, clock) = members("ottla.breakpoints.enable");
     let [stopped, killed] = [connect(), connect()];
-    beat(&members, &stopped, "stopped");
-    beat(&members, &stopped, "left");
+    heartbeat(&members, &stopped, "stopped");
+    heartbeat(&members, &stopped, "left");
     members.note(&stopped, "app", "g", "left", MemberRequest::Leave);
-    beat(&members, &killed, "killed");
+    heartbeat(&members, &killed, "killed");
     clock.advance(SESSION / 3);
     drop(killed);
     clock.advance(SESSION - SESSION / 3);
@@ -63,10 +64,10 @@ fn a_member_can_reconnect_after_a_breakpoint_and_one_that_was_killed_or_has_left
 #[test]
 fn a_member_that_closes_one_connection_in_a_single_step_stays_until_its_process_ends() {
     let (members, clock) = members("ottla.breakpoints.enable");
-    let [coordinator, fetches, of_namesake] = [connect(), connect(), connect()];
-    beat(&members, &coordinator, "a");
+    let [coordinator, fetches, same_client_id] = [connect(), connect(), connect()];
+    heartbeat(&members, &coordinator, "a");
     members.note_fetch(&fetches, "app");
-    members.note_fetch(&of_namesake, "app");
+    members.note_fetch(&same_client_id, "app");
     clock.advance(SESSION);
     assert!(keeps(&members, "a", false));
     drop(coordinator);
@@ -81,14 +82,14 @@ fn only_a_member_that_runs_and_waits_ends_the_stay_of_another() {
     let (members, clock) = members("ottla.breakpoints.enable");
     let connection = connect();
     for id in ["older", "stopped", "newer"] {
-        beat(&members, &connection, id);
+        heartbeat(&members, &connection, id);
         clock.advance(Duration::from_secs(1));
     }
     clock.advance(SESSION);
     assert!(keeps(&members, "stopped", true), "all are in one process");
-    beat(&members, &connection, "older");
+    heartbeat(&members, &connection, "older");
     assert!(keeps(&members, "stopped", false) && !keeps(&members, "stopped", true));
-    beat(&members, &connection, "newer");
+    heartbeat(&members, &connection, "newer");
     assert!(!keeps(&members, "stopped", false));
 }
 
@@ -98,34 +99,34 @@ fn fetches_count_as_stopped_when_all_of_a_client_id_end_with_the_member() {
         let (members, _) = members("ottla.dev.enable");
         let running = connect();
         members.note_fetch(&running, other);
-        beat(&members, &connect(), "a");
-        assert!(!members.contact("g", "a").unwrap().has_stopped_fetching);
+        heartbeat(&members, &connect(), "a");
+        assert!(!members.status("g", "a").unwrap().has_stopped_fetching);
         members.note_fetch(&connect(), "app");
-        assert_eq!(members.contact("g", "a").unwrap().has_stopped_fetching, has_stopped);
+        assert_eq!(members.status("g", "a").unwrap().has_stopped_fetching, has_stopped);
     }
 }
 
 #[test]
 fn a_sweep_keeps_members_however_idle_and_forgets_other_ids() {
     let (members, clock) = members("ottla.faults.enable");
-    beat(&members, &connect(), "member");
-    for id in (0..SPARE_ENTRIES).map(|it| it.to_string()) {
+    heartbeat(&members, &connect(), "member");
+    for id in (0..SPARE_ENTRIES).map(|number| number.to_string()) {
         members.note(&connect(), &id, &id, &id, MemberRequest::Other);
     }
     assert!(members.table.lock().needs_sweep());
     clock.advance(SESSION);
-    beat(&members, &connect(), "joining");
+    heartbeat(&members, &connect(), "joining");
     members.sweep(&SortedSet::from_iter([members.key("g", "member")]), clock.wall());
-    assert!(members.contact("g", "member").is_some() && members.contact("g", "joining").is_some());
+    assert!(members.status("g", "member").is_some() && members.status("g", "joining").is_some());
     let table = members.table.lock();
-    assert_eq!((table.members.len(), table.fetchers.len()), (2, 1));
+    assert_eq!((table.members.len(), table.fetches.len()), (2, 1));
 }
 
 #[test]
 fn a_member_that_begins_with_a_heartbeat_was_assigned_before() {
     let (members, _) = members("ottla.hints.enable");
-    beat(&members, &connect(), "restored");
+    heartbeat(&members, &connect(), "restored");
     members.note(&connect(), "app", "g", "restored", MemberRequest::Assignment);
-    let restored = members.contact("g", "restored").unwrap().membership;
+    let restored = members.status("g", "restored").unwrap().membership;
     assert_eq!(restored.first_assigned, Some(Timestamp::NONE));
 }

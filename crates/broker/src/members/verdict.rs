@@ -1,27 +1,29 @@
-//! When a member goes before its session ends, and when it stays longer. `[P]`
+//! Decides when a member is removed before its session ends, and when it stays longer. `[P]`
 //!
-//! With `--dev`, [`judge`] says whether a dynamic member is still there after another has joined. A client
-//! that has lost its connection tells the coordinator only with its next heartbeat, but it fetches again at
-//! once. So a closed connection counts from the time at which a living client would have returned.
+//! With `--dev`, [`liveness`] decides whether a dynamic member is still alive after a new member has
+//! joined. A client that has lost its connection returns to the coordinator only with its next
+//! heartbeat, but it fetches again at once. So the timeout for a closed connection starts when a
+//! running client would have returned. The first row that matches applies.
 //!
-//! | # | the member | verdict |
+//! | # | the member | result |
 //! |---|---|---|
-//! | 1 | is the new one | alive |
-//! | 2 | has not reached this coordinator, as after a restart of the broker | dead, a timeout after clients have had time to reconnect |
-//! | 3 | has been heard since the join, and has not closed within 10 s of it while the new one stayed connected | alive, after these 10 s |
-//! | 4 | is connected, as in a debugger, or the broker has cut it off | unknown, until its session ends |
-//! | 5 | was fetching from this node, and all that fetched under its client id have closed with it | dead, a timeout after it has closed |
-//! | 6 | has closed its connection | dead, a timeout after its next heartbeat was due |
+//! | 1 | is the new member | alive |
+//! | 2 | has not reached this coordinator, as after a restart of the broker | dead, one timeout after clients have had time to reconnect |
+//! | 3 | has sent a request since the join, and did not close its connection within 10 s of the join while the new member stayed connected | alive, after these 10 s |
+//! | 4 | is connected, as in a debugger, or the broker has closed its connection | unknown, until its session ends |
+//! | 5 | was fetching from this node, and all connections that fetched under its client id closed together with its own | dead, one timeout after the close |
+//! | 6 | has closed its connection | dead, one timeout after its next heartbeat was due |
 //!
-//! With `--breakpoints`, [`may_stay`] and [`gives_way`] say what happens when its session has ended.
+//! With `--breakpoints`, [`may_stay`] and [`is_removed_by_join`] decide what happens to a member whose
+//! session has ended.
 //!
-//! | # | the member | verdict |
+//! | # | the member | result |
 //! |---|---|---|
-//! | 7 | has left, or has been silent for an hour | goes |
-//! | 8 | closed its connection half a session ago | goes, unless it has stayed so far, its fetches are still connected, and no other member runs |
-//! | 9 | keeps another waiting that runs: a new one, or any during a rebalance | goes |
-//! | 10 | any other | stays, until another joins |
-//! | 11 | has stayed, sent one more heartbeat, and joins anew on the same connection | goes at that join |
+//! | 7 | has left, or has been silent for an hour | removed |
+//! | 8 | closed its connection half a session ago | removed, unless it has been kept so far, its fetch connections are open, and no other member is running |
+//! | 9 | delays a running member, which is either new or waits in a rebalance | removed |
+//! | 10 | is in none of these cases | kept, until another member joins |
+//! | 11 | was kept, sent one more heartbeat, and joins under a new id on the same connection | removed at that join |
 
 use std::time::Duration;
 
@@ -29,104 +31,123 @@ use ottla_config::defaults::MAX_BREAKPOINT_MS;
 use ottla_groups::SilentMember;
 use ottla_types::Timestamp;
 
-use super::{Contact, Membership};
+use super::{MemberStatus, Membership};
 
-/// A new process can join so long before the old one ends.
+/// When an application restarts, its new process can join up to this long before the old one ends.
 pub const OVERLAP_MS: i64 = 10_000;
-/// The default heartbeat interval of classic members, which do not tell theirs.
+/// The default heartbeat interval of classic members, which do not tell the broker their own.
 const USUAL_HEARTBEAT_MS: i64 = 3_000;
-/// The longest pause between two attempts to connect, which is librdkafka's.
+/// The longest default pause of any client between two attempts to connect. It is librdkafka's.
 const RECONNECT_BACKOFF_MS: i64 = 10_000;
 
+/// Tells whether the process of a member still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Liveness {
+    /// The member is running, and need not be checked again.
     Alive,
+    /// It is too early to tell.
     Unknown,
+    /// The member's process has ended, so the member can be removed.
     Dead,
 }
 
+/// Holds everything that [`liveness`] needs to know about a member and its group.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts {
-    pub contact: Option<Contact>,
-    /// When the other member has joined.
+pub struct Evidence {
+    /// The member's status, or `None` if it has sent no request to this broker.
+    pub status: Option<MemberStatus>,
+    /// The time at which the new member joined.
     pub joined: Timestamp,
-    /// Since when that one has had its connection, if it is open.
+    /// The time since which the new member has been connected, or `None` if it is not connected.
     pub successor_connected: Option<Timestamp>,
+    /// The current time.
     pub now: Timestamp,
-    /// `ottla.group.disconnect.timeout.ms`.
+    /// The value of `ottla.group.disconnect.timeout.ms`.
     pub timeout_ms: i64,
 }
 
-pub fn judge(facts: Facts) -> Verdict {
-    let dead_if_not_back = |expected: i64| match facts.now.0 >= expected + facts.timeout_ms {
-        true => Verdict::Dead,
-        false => Verdict::Unknown,
+/// Decides whether a member is still alive after a new member has joined, by rows 1 to 6.
+pub fn liveness(evidence: Evidence) -> Liveness {
+    let Evidence { status, joined, successor_connected, now, timeout_ms } = evidence;
+    let dead_if_not_back = |expected_at: i64| {
+        if now.0 >= expected_at + timeout_ms { Liveness::Dead } else { Liveness::Unknown }
     };
-    let Some(contact) = facts.contact else {
-        return dead_if_not_back(facts.joined.0 + RECONNECT_BACKOFF_MS + USUAL_HEARTBEAT_MS);
+    let Some(status) = status else {
+        return dead_if_not_back(joined.0 + RECONNECT_BACKOFF_MS + USUAL_HEARTBEAT_MS);
     };
-    let member = &contact.membership;
-    if member.first_request >= facts.joined {
-        return Verdict::Alive;
+    let member = &status.membership;
+    if member.first_request >= joined {
+        return Liveness::Alive;
     }
-    let closed = contact.disconnected();
-    // A new process can start before the old one ends. If both lose their connections, it is the network.
-    let overlap_end = Timestamp(facts.joined.0 + OVERLAP_MS);
-    let has_handed_over = (closed.zip(facts.successor_connected))
-        .is_some_and(|(closed, connected)| (connected..overlap_end).contains(&closed));
-    let is_heard = member.last_request > facts.joined || (member.is_joining && closed.is_none());
-    if is_heard && !has_handed_over {
-        return if facts.now < overlap_end { Verdict::Unknown } else { Verdict::Alive };
+    let closed = status.disconnected();
+    // A new process can start before the old one ends. But if the new member has lost its connection
+    // too, the network has failed, and the old process may still be running.
+    let overlap_end = Timestamp(joined.0 + OVERLAP_MS);
+    let was_replaced = match (closed, successor_connected) {
+        (Some(closed), Some(connected)) => connected <= closed && closed < overlap_end,
+        _ => false,
+    };
+    let is_active = member.last_request > joined || (member.is_joining && closed.is_none());
+    if is_active && !was_replaced {
+        return if now < overlap_end { Liveness::Unknown } else { Liveness::Alive };
     }
     match closed {
-        None => Verdict::Unknown,
-        Some(closed) if contact.has_stopped_fetching => dead_if_not_back(closed.0),
+        None => Liveness::Unknown,
+        Some(closed) if status.has_stopped_fetching => dead_if_not_back(closed.0),
         Some(closed) => dead_if_not_back(closed.0.max(next_heartbeat(member))),
     }
 }
 
+/// Estimates the time at which a running member would send its next heartbeat.
 fn next_heartbeat(member: &Membership) -> i64 {
-    // One long pause is a breakpoint, and not its interval.
-    let interval = member.pauses_ms[0].min(member.pauses_ms[1]);
-    // The first heartbeat of a classic member can come at once, and so says nothing about the next.
+    // The shorter gap counts, because a single long gap comes from a breakpoint.
+    let interval = member.heartbeat_gaps_ms[0].min(member.heartbeat_gaps_ms[1]);
+    // A classic member can send its first heartbeat at once, so a short gap may not be its interval.
     let may_be_classic = member.session_timeout.is_some() || interval == 0;
     let at_least = if may_be_classic { USUAL_HEARTBEAT_MS } else { 0 };
     member.last_request.0 + interval.max(at_least)
 }
 
-/// Rows 7 to 10. `others` are the other members of its group.
+/// Returns true if a member whose session has ended may stay in its group, by rows 7 to 10. `others`
+/// are the other members of the group.
 pub fn may_stay(
-    contact: &Contact,
+    status: &MemberStatus,
     silent: SilentMember<'_>,
-    mut others: &mut dyn Iterator<Item = Contact>,
+    others: &mut dyn Iterator<Item = MemberStatus>,
     now: Timestamp,
 ) -> bool {
-    let member = &contact.membership;
+    let member = &status.membership;
     if member.has_left || now.0 - member.last_request.0 >= MAX_BREAKPOINT_MS {
         return false;
     }
     let is_recent = |time: Timestamp| now.0 - time.0 < millis(silent.session_timeout) / 2;
-    // When Java goes on, it takes its coordinator for dead and connects again. A process that ends
-    // between two heartbeats gains nothing by this time, since its session lasts longer.
-    let is_disconnected = contact.closed.is_some_and(|closed| !is_recent(closed));
-    // A single step in a debugger is long enough to close that connection, and too short to open one.
-    if is_disconnected && !(member.is_stopped && contact.has_open_fetches) {
+    // When Java continues after a breakpoint, it takes its coordinator for dead and reconnects, so a
+    // recent close does not count. This does not delay the removal of a process that is killed
+    // between two heartbeats, because its session lasts longer anyway.
+    let is_disconnected = status.closed.is_some_and(|closed| !is_recent(closed));
+    // A single step in a debugger is long enough to close that connection, but too short to open one.
+    if is_disconnected && !(member.is_stopped && status.has_open_fetches) {
         return false;
     }
-    !Iterator::any(&mut others, |Contact { membership: other, closed, .. }| {
-        // A debugger usually stops all consumers of a process.
-        let runs = closed.is_none() && !other.has_left && is_recent(other.last_request);
-        runs && (is_disconnected
-            || silent.is_rebalancing
-            || other.first_request >= member.last_request)
-    })
+    for MemberStatus { membership: other, closed, .. } in others {
+        // A debugger usually stops all consumers of a process, and these do not wait for each other.
+        let is_running = closed.is_none() && !other.has_left && is_recent(other.last_request);
+        let is_new = other.first_request >= member.last_request;
+        if is_running && (is_disconnected || silent.is_rebalancing || is_new) {
+            return false;
+        }
+    }
+    true
 }
 
-/// Rows 10 and 11: true if the member goes when another joins. librdkafka ends its own session and
-/// joins under a new id, and a heartbeat from before the breakpoint can still be on its way.
-pub fn gives_way(member: &Membership, has_same_connection: bool) -> bool {
-    let has_stayed = member.session_timeout.is_some_and(|it| member.pauses_ms[1] >= millis(it));
-    member.is_stopped || (has_same_connection && has_stayed)
+/// Returns true if a member is removed when another member joins, by rows 10 and 11.
+///
+/// After a breakpoint, librdkafka ends its own session and joins under a new id. A heartbeat of its
+/// old id can still arrive just before that join, and must not save the old member.
+pub fn is_removed_by_join(member: &Membership, has_same_connection: bool) -> bool {
+    let last_gap_ms = member.heartbeat_gaps_ms[1];
+    let was_kept = member.session_timeout.is_some_and(|timeout| last_gap_ms >= millis(timeout));
+    member.is_stopped || (has_same_connection && was_kept)
 }
 
 fn millis(time: Duration) -> i64 {
@@ -138,18 +159,18 @@ mod tests {
     use super::*;
     use crate::members::MemberRequest;
 
-    /// A classic member with a heartbeat at 0.
+    /// Returns a classic member whose latest heartbeat came at time 0.
     fn classic() -> Membership {
         Membership {
-            pauses_ms: [500; 2],
+            heartbeat_gaps_ms: [500; 2],
             session_timeout: Some(Duration::from_secs(45)),
             ..Membership::new(Timestamp(0), MemberRequest::Other)
         }
     }
 
-    /// Its connection has closed at 200.
-    fn closed(membership: Membership, has_stopped_fetching: bool) -> Contact {
-        Contact {
+    /// Returns the status of a member whose connection closed at time 200.
+    fn closed(membership: Membership, has_stopped_fetching: bool) -> MemberStatus {
+        MemberStatus {
             membership,
             closed: Some(Timestamp(200)),
             was_cut_off: false,
@@ -158,28 +179,29 @@ mod tests {
         }
     }
 
-    /// Another member joins at 300, and has its connection since 600.
-    fn first_verdict(contact: Option<Contact>) -> Option<(Verdict, i64)> {
+    /// Returns the first verdict other than `Unknown`, and its time. Another member joins at time 300,
+    /// and has been connected since time 600.
+    fn first_verdict(status: Option<MemberStatus>) -> Option<(Liveness, i64)> {
         (300..45_000).find_map(|now| {
-            let verdict = judge(Facts {
-                contact,
+            let verdict = liveness(Evidence {
+                status,
                 joined: Timestamp(300),
                 successor_connected: Some(Timestamp(600)),
                 now: Timestamp(now),
                 timeout_ms: 1000,
             });
-            (verdict != Verdict::Unknown).then_some((verdict, now))
+            (verdict != Liveness::Unknown).then_some((verdict, now))
         })
     }
 
     #[test]
     fn a_member_is_dead_only_when_a_living_client_would_have_returned() {
-        let dead_at = |time| Some((Verdict::Dead, time));
+        let dead_at = |time| Some((Liveness::Dead, time));
         assert_eq!(first_verdict(Some(closed(classic(), true))), dead_at(1_200));
         assert_eq!(first_verdict(Some(closed(classic(), false))), dead_at(4_000));
-        let slow = Membership { pauses_ms: [10_000; 2], ..classic() };
+        let slow = Membership { heartbeat_gaps_ms: [10_000; 2], ..classic() };
         assert_eq!(first_verdict(Some(closed(slow, false))), dead_at(11_000));
-        let after_breakpoint = Membership { pauses_ms: [22_000, 3_000], ..classic() };
+        let after_breakpoint = Membership { heartbeat_gaps_ms: [22_000, 3_000], ..classic() };
         assert_eq!(first_verdict(Some(closed(after_breakpoint, false))), dead_at(4_000));
         let modern = Membership { session_timeout: None, ..classic() };
         assert_eq!(first_verdict(Some(closed(modern, false))), dead_at(1_500));
@@ -190,36 +212,39 @@ mod tests {
 
     #[test]
     fn a_member_that_is_connected_cut_off_or_back_stays() {
-        let connected = |member| Some(Contact { closed: None, ..closed(member, true) });
+        let connected = |member| Some(MemberStatus { closed: None, ..closed(member, true) });
         assert_eq!(first_verdict(connected(classic())), None);
         assert_eq!(
-            first_verdict(Some(Contact { was_cut_off: true, ..closed(classic(), true) })),
+            first_verdict(Some(MemberStatus { was_cut_off: true, ..closed(classic(), true) })),
             None
         );
         let waiting = Membership { is_joining: true, ..classic() };
-        assert_eq!(first_verdict(connected(waiting)), Some((Verdict::Alive, 10_300)));
+        assert_eq!(first_verdict(connected(waiting)), Some((Liveness::Alive, 10_300)));
         let new = Membership { first_request: Timestamp(300), ..classic() };
-        assert_eq!(first_verdict(Some(closed(new, true))), Some((Verdict::Alive, 300)));
+        assert_eq!(first_verdict(Some(closed(new, true))), Some((Liveness::Alive, 300)));
     }
 
     #[test]
     fn an_old_process_can_end_soon_after_the_new_one_has_joined() {
         let closed_at = |time| {
             let heard = Membership { last_request: Timestamp(400), ..classic() };
-            first_verdict(Some(Contact { closed: Some(Timestamp(time)), ..closed(heard, true) }))
+            first_verdict(Some(MemberStatus {
+                closed: Some(Timestamp(time)),
+                ..closed(heard, true)
+            }))
         };
-        assert_eq!(closed_at(4_000), Some((Verdict::Dead, 5_000)));
-        assert_eq!(closed_at(500), Some((Verdict::Alive, 10_300)), "both have lost a connection");
-        assert_eq!(closed_at(11_000), Some((Verdict::Alive, 10_300)));
+        assert_eq!(closed_at(4_000), Some((Liveness::Dead, 5_000)));
+        assert_eq!(closed_at(500), Some((Liveness::Alive, 10_300)), "both have lost a connection");
+        assert_eq!(closed_at(11_000), Some((Liveness::Alive, 10_300)));
     }
 
     #[test]
     fn a_late_heartbeat_saves_a_member_from_others_and_not_from_its_new_self() {
         let mut member = Membership { is_stopped: true, ..classic() };
-        assert!(gives_way(&member, false));
+        assert!(is_removed_by_join(&member, false));
         member.update(Timestamp(90_000), MemberRequest::Other);
-        assert!(gives_way(&member, true) && !gives_way(&member, false));
+        assert!(is_removed_by_join(&member, true) && !is_removed_by_join(&member, false));
         member.update(Timestamp(93_000), MemberRequest::Other);
-        assert!(!gives_way(&member, true));
+        assert!(!is_removed_by_join(&member, true));
     }
 }

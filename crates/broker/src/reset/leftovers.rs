@@ -74,7 +74,7 @@ pub(super) async fn delete_abandoned_groups(parts: &Arc<BrokerParts>) -> StepRes
         let members = groups.submit(&image, &group, ListMembers(group.clone())).await?;
         let (gone, live): (Vec<_>, Vec<_>) = (members.into_iter().flatten().map(|it| it.id))
             .partition(|id| {
-                parts.members.contact(&group, id).is_some_and(|it| it.disconnected().is_some())
+                parts.members.status(&group, id).is_some_and(|it| it.disconnected().is_some())
             });
         if !gone.is_empty() {
             let ids = Vec::from_iter(gone.iter().map(ToString::to_string));

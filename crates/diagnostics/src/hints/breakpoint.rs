@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_broker::faults::recent::cut;
-use ottla_broker::members::Contact;
+use ottla_broker::members::MemberStatus;
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
 use ottla_security::acl::ResourceType;
 use ottla_types::Timestamp;
@@ -18,7 +18,7 @@ use super::Finding;
 pub fn hint(
     group: &str,
     change: &MemberChange,
-    contact: &Contact,
+    contact: &MemberStatus,
     now: Timestamp,
 ) -> Option<Finding> {
     let is_stopped = contact.membership.is_stopped && contact.closed.is_none();

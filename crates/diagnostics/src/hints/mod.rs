@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use ottla_broker::faults::recent::cut;
 use ottla_broker::log_limit::LogLimit;
-use ottla_broker::members::Contact;
+use ottla_broker::members::MemberStatus;
 use ottla_config::RuntimeConfig;
 use ottla_groups::MemberChange;
 use parking_lot::Mutex;
@@ -90,7 +90,7 @@ impl Hints {
         &self,
         group: &str,
         change: &MemberChange,
-        contact: &Contact,
+        contact: &MemberStatus,
     ) {
         if let Some(hint) = breakpoint::hint(group, change, contact, self.recorder.clock.wall()) {
             self.add(hint);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::faults::recent::cut;
-use ottla_broker::members::Contact;
+use ottla_broker::members::MemberStatus;
 use ottla_groups::{ChangeCause, MemberChange};
 use ottla_types::{Sort as _, SortedSet, Timestamp};
 
@@ -45,7 +45,7 @@ pub struct Departure {
     pub time: Timestamp,
     pub member: Arc<str>,
     /// As of that time.
-    pub contact: Option<Contact>,
+    pub contact: Option<MemberStatus>,
 }
 
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl Recorder {
         notices
     }
 
-    pub fn member_changed(&self, name: &str, change: &MemberChange, contact: Option<Contact>) {
+    pub fn member_changed(&self, name: &str, change: &MemberChange, contact: Option<MemberStatus>) {
         if change.cause == ChangeCause::Joined {
             return;
         }

@@ -51,7 +51,7 @@ pub async fn describe(
     group.last_request = recorder.last_request_of(name).map_or(0, |it| it.0);
     for member in &mut group.members {
         member.assigned.retain(|it| image.partition(&it.0, it.1).is_some());
-        let known = parts.members.contact(name, &member.id);
+        let known = parts.members.status(name, &member.id);
         member.contact = known.map(contact);
         member.is_awaited |= group.state == "PreparingRebalance"
             && known.is_some_and(|it| !it.membership.is_joining);
@@ -66,7 +66,7 @@ pub async fn describe(
         time: it.time.0,
         contact: match it.cause {
             // What matters is whether it has disconnected since.
-            ChangeCause::Left => parts.members.contact(name, &it.member).map(contact),
+            ChangeCause::Left => parts.members.status(name, &it.member).map(contact),
             _ => it.contact.map(contact),
         },
     });
@@ -74,14 +74,14 @@ pub async fn describe(
     Ok(Some(group))
 }
 
-fn contact(known: members::Contact) -> Contact {
+fn contact(known: members::MemberStatus) -> Contact {
     let member = known.membership;
     let millis = |time: Duration| time.as_millis().try_into().ok();
     Contact {
         first_request: member.first_request.0,
         last_request: member.last_request.0,
         first_assigned: member.first_assigned.map(|it| it.0),
-        assigned: member.assigned.0,
+        assigned: member.last_assigned.0,
         rebalance_timeout_ms: member.rebalance_timeout.and_then(millis),
         session_timeout_ms: member.session_timeout.and_then(millis),
         is_stopped: member.is_stopped,

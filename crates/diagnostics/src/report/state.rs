@@ -194,7 +194,7 @@ pub struct Member {
     pub contact: Option<Contact>,
 }
 
-/// See [`Contact`](ottla_broker::members::Contact).
+/// See [`MemberStatus`](ottla_broker::members::MemberStatus).
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Contact {
