@@ -4,6 +4,7 @@ Each connection has sent several requests with large responses. A client that be
 left, the allocator may keep their memory for others, but their descriptors must be closed. A frozen consumer keeps no file open."""
 
 import contextlib
+import itertools
 import shutil
 import socket
 import struct
@@ -11,9 +12,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from rig import add_option, software, wire
+from rig import add_option, live_groups, software, wire
 from rig.broker import Broker
-from rig.steps import FAILED, PASSED, isolated, total
+from rig.steps import FAILED, PASSED, isolated, total, until
 
 # The broker's memory for each reader: the list of the parts of its response, and the next bytes to send. Without kernel buffers.
 KIBIBYTES_EACH = 384
@@ -135,6 +136,33 @@ def open_files(broker) -> list[str]:
     return targets
 
 
+def shared(directory: Path, binary: str) -> list[str]:
+    """One response to a member of a share group has more partitions than the broker has descriptors."""
+    partitions = DESCRIPTORS * 3 // 2
+    with Broker(directory, False, binary, settings=live_groups.SETTINGS, prefix=("prlimit", f"--nofile={DESCRIPTORS}")) as broker:
+        wire.create_topic(broker.format().start().address, "many", partitions)
+        groups = live_groups.LiveGroups(broker.address)
+        groups.join_share_group("workers", "worker", "many")
+        topic_id = groups.client.call("Metadata", 12, Topics=[{"Name": "many"}])["Topics"][0]["TopicId"]
+        wanted = [{"TopicId": topic_id, "Partitions": [{"PartitionIndex": index} for index in range(partitions)]}]
+        epochs = itertools.count()
+
+        def fetch() -> list[dict]:
+            response = groups.client.call("ShareFetch", 1, GroupId="workers", MemberId="worker", ShareSessionEpoch=next(epochs), MaxWaitMs=100,
+                                          MinBytes=1, MaxRecords=partitions, BatchSize=partitions, Topics=wanted)
+            return [partition for topic in response["Responses"] for partition in topic["Partitions"]]
+
+        def has_start_offsets() -> bool:
+            fetch()
+            return broker.log.read_text().count('"workers" reads many-') == partitions
+
+        until("all share partitions are loaded", has_start_offsets)
+        with contextlib.closing(wire.Connection(broker.address, timeout=30)) as connection:
+            connection.call(wire.produce("many", dict.fromkeys(range(partitions), wire.batch([b"job"]))))
+        errors = [each["ErrorCode"] for each in fetch() if each["ErrorCode"] or not each["AcquiredRecords"]]
+        return [f"{len(errors)} of {partitions} partitions have no records, with the errors {set(errors)}"] if errors else []
+
+
 def frozen(directory: Path, binary: str) -> list[str]:
     """A consumer stops in the middle of a response with more partitions than the broker has descriptors."""
     wrong, partitions = [], DESCRIPTORS * 3 // 2
@@ -193,10 +221,10 @@ def run(arguments):
             print("FAIL the broker did not stop cleanly")
             counts.append(FAILED)
     if not arguments.kafka:
-        (directory / "frozen").mkdir()
-        with isolated("frozen", counts):
-            wrong = frozen(directory / "frozen", binary)
-            print(*(f"FAIL frozen: {each}" for each in wrong), sep="\n", end="\n" if wrong else "", flush=True)
-            counts.append(FAILED if wrong else PASSED)
+        for step in (frozen, shared):
+            with isolated(step.__name__, counts):
+                wrong = step(directory / step.__name__, binary)
+                print(*(f"FAIL {step.__name__}: {each}" for each in wrong), sep="\n", end="\n" if wrong else "", flush=True)
+                counts.append(FAILED if wrong else PASSED)
     shutil.rmtree(directory)
     return total(counts)

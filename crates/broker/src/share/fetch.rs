@@ -11,7 +11,7 @@ use ottla_partition::fetch_queue::{QueuedFetch, Ticket};
 use ottla_partition::waiters::Isolation;
 use ottla_partition::{BatchList, Limits, PartitionError};
 use ottla_protocol::ErrorCode;
-use ottla_storage::log::FileSlice;
+use ottla_storage::log::{FileSlice, LeasedSlice};
 use ottla_system::sys::clock::{Clock, within};
 use ottla_system::sys::page_cache::CacheMisses;
 use ottla_tiering::read::{Download, RemoteError, or_downloaded};
@@ -41,7 +41,7 @@ pub struct Delivery {
     /// The offsets that it now holds.
     pub acquired: Vec<AcquiredRecords>,
     /// The batches that have them.
-    pub records: Vec<FileSlice>,
+    pub records: Vec<LeasedSlice>,
 }
 
 impl Delivery {
@@ -262,5 +262,5 @@ fn deliver(
             }
         }
     }
-    Delivery { acquired, records }
+    Delivery { acquired, records: records.into_iter().map(FileSlice::into_lease).collect() }
 }

@@ -12,8 +12,8 @@ use ottla_protocol::messages::fetch_response::{
     NodeEndpoint, PartitionData,
 };
 use ottla_protocol::{ErrorCode, Records, Region, RegionFile, Str};
-use ottla_storage::log::FileSlice;
 use ottla_storage::log::files::Lease;
+use ottla_storage::log::{FileSlice, LeasedSlice};
 use ottla_system::sys::page_cache;
 use ottla_types::BrokerId;
 
@@ -64,8 +64,9 @@ pub fn read(
     let has_transactions = isolation == Isolation::LastStable
         && diverging.is_none()
         && !(slice.is_some() && bytes == 0);
-    let regions =
-        slice.map_or_else(Vec::new, |slice| slice.regions.into_iter().map(region).collect());
+    let regions = slice.map_or_else(Vec::new, |slice| {
+        slice.regions.into_iter().map(FileSlice::into_lease).map(region).collect()
+    });
     let found = PartitionStatus {
         bytes,
         undrained,
@@ -237,6 +238,6 @@ impl RegionFile for LogFile {
 }
 
 /// A range of a log file, for a response.
-pub fn region(slice: FileSlice) -> Region {
-    Region { position: slice.position, len: slice.len, file: Arc::new(LogFile(slice.into_lease())) }
+pub fn region(slice: LeasedSlice) -> Region {
+    Region { position: slice.position, len: slice.len, file: Arc::new(LogFile(slice.file)) }
 }

@@ -104,7 +104,7 @@ pub use self::marks::LogMarks;
 use self::producer_files::ProducerFiles;
 use self::producers::ProducerError;
 pub use self::producers::{ProducerContext, Producers, VerificationGuard};
-pub use self::read::{AbortSearch, FileSlice, LogSlice};
+pub use self::read::{AbortSearch, FileSlice, LeasedSlice, LogSlice};
 pub use self::recovery::RecoveryReport;
 use self::segment::{IndexRules, Segment};
 use self::side_files::{EpochFile, TopicIdFile};

@@ -37,10 +37,23 @@ impl FileSlice {
         Ok(bytes.into())
     }
 
-    /// For a reader whose pace a client decides.
-    pub fn into_lease(self) -> Lease {
-        self.slot.map_or_else(|| Lease::InMemory(self.file), Lease::Segment)
+    /// Gives up the open file. Use it for the slices of a response, which can be of very many
+    /// partitions, and which a client may read slowly.
+    pub fn into_lease(self) -> LeasedSlice {
+        let file = self.slot.map_or_else(|| Lease::InMemory(self.file), Lease::Segment);
+        LeasedSlice { file, position: self.position, len: self.len }
     }
+}
+
+/// A range of a segment's file that does not keep the file open.
+#[derive(Debug)]
+pub struct LeasedSlice {
+    /// The right to open the file again.
+    pub file: Lease,
+    /// The start of the range.
+    pub position: u64,
+    /// The length of the range.
+    pub len: usize,
 }
 
 /// Whole batches of one segment, which have not been read yet.

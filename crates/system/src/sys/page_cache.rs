@@ -22,6 +22,10 @@ const PIECE: usize = 64 * 1024;
 /// A miss loads the whole block of so many bytes that it lies in.
 const SURROUNDINGS: usize = 1024 * 1024;
 
+/// One attempt of an operation keeps at most this many files open for its misses. A fetch can miss
+/// in more partitions than the process has descriptors.
+const HELD_MISSES: usize = 32;
+
 /// What a read does when its bytes are not in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnMiss {
@@ -99,6 +103,17 @@ impl CacheMiss {
             Self::Work(work) => work(),
         }
     }
+
+    /// Lets go of the file. Its bytes are then loaded only if something else has kept it open, as
+    /// logs do while they have enough descriptors.
+    fn without_open_file(self) -> Self {
+        let Self::Bytes { file, position, len } = self else { return self };
+        let file = Arc::downgrade(&file);
+        Self::Work(Box::new(move || match file.upgrade() {
+            Some(file) => Self::Bytes { file, position, len }.load(),
+            None => Ok(()),
+        }))
+    }
 }
 
 /// The misses of one operation, which starts over when they have been loaded.
@@ -110,6 +125,8 @@ impl CacheMiss {
 pub struct CacheMisses {
     retries: usize,
     missing: Vec<CacheMiss>,
+    /// The lowest number of misses that an earlier attempt has had.
+    fewest: usize,
 }
 
 /// Enough for a read in one place: its index entries, then its batches.
@@ -122,7 +139,7 @@ impl Default for CacheMisses {
 impl CacheMisses {
     /// For an operation that needs up to `retries` loads, one after another.
     pub fn with_retries(retries: usize) -> Self {
-        Self { retries, missing: Vec::new() }
+        Self { retries, missing: Vec::new(), fewest: usize::MAX }
     }
 
     /// What reads of the next attempt do.
@@ -132,7 +149,8 @@ impl CacheMisses {
 
     /// Adds what the present attempt missed.
     pub fn add(&mut self, miss: CacheMiss) {
-        self.missing.push(miss);
+        let may_hold_file = self.missing.len() < HELD_MISSES;
+        self.missing.push(if may_hold_file { miss } else { miss.without_open_file() });
     }
 
     /// True when the present attempt has missed nothing.
@@ -143,17 +161,26 @@ impl CacheMisses {
     /// Loads what was missed, on this thread.
     pub fn load(&mut self) {
         let missing = std::mem::take(&mut self.missing);
-        self.loaded(missing.iter().try_for_each(CacheMiss::load));
+        self.loaded(missing.len(), missing.iter().try_for_each(CacheMiss::load));
     }
 
     /// Loads what was missed, on a thread that may block.
     pub async fn load_elsewhere(&mut self) {
         let missing = std::mem::take(&mut self.missing);
-        self.loaded(run_blocking(move || missing.iter().try_for_each(CacheMiss::load)).await);
+        let count = missing.len();
+        let result = run_blocking(move || missing.iter().try_for_each(CacheMiss::load)).await;
+        self.loaded(count, result);
     }
 
-    fn loaded(&mut self, result: io::Result<()>) {
-        self.retries = result.map_or(0, |()| self.retries.saturating_sub(1));
+    fn loaded(&mut self, count: usize, result: io::Result<()>) {
+        // So many misses may need several loads. These cost no retry as long as they make progress.
+        let is_catching_up = count > HELD_MISSES && count < self.fewest;
+        self.fewest = self.fewest.min(count);
+        if result.is_err() {
+            self.retries = 0;
+        } else if !is_catching_up {
+            self.retries = self.retries.saturating_sub(1);
+        }
     }
 }
 
@@ -280,6 +307,32 @@ mod tests {
         disk.break_with(Fault::stop(0));
         misses.load();
         assert_eq!(misses.on_miss(), OnMiss::Wait);
+    }
+
+    #[test]
+    fn an_operation_can_miss_in_more_files_than_can_be_open() {
+        let disk = MemoryDisk::new();
+        disk.create_dir_all(Path::new("/d")).unwrap();
+        let paths = Vec::from_iter((0..500).map(|number| format!("/d/{number}")));
+        for path in paths.iter().map(Path::new) {
+            disk.open(path, Open::Create).unwrap().write_at(&[7; 10], 0).unwrap();
+            disk.evict(path);
+        }
+        disk.allow_open(40);
+        let mut misses = CacheMisses::default();
+        loop {
+            assert_eq!(misses.on_miss(), OnMiss::Fail, "no attempt may wait for the disk");
+            for path in &paths {
+                let file = disk.open(Path::new(path), Open::Read).unwrap();
+                if let Err(error) = OnMiss::Fail.read_exact_at(&file, &mut [0; 10], 0) {
+                    misses.add(CacheMiss::from_error(error).unwrap());
+                }
+            }
+            if misses.is_empty() {
+                break;
+            }
+            misses.load();
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ fn a_deleted_log_closes_its_files_although_clients_refer_to_it() {
     fill(&mut held.0.lock(), 20);
     let slice = held.0.lock().read(Offset(0), Offset(20), 200, true).unwrap().regions.remove(0);
     let file = Arc::downgrade(&slice.file);
-    let lease = slice.into_lease();
+    let lease = slice.into_lease().file;
     store.delete(&[name(0)], Order::TopicDeleted).unwrap();
     fill(&mut take(&store, 0).0.lock(), 20);
     assert!(file.upgrade().is_none() && lease.open().is_err());
@@ -77,7 +77,7 @@ fn a_deleted_segment_can_be_sent_until_it_is_removed_or_the_broker_restarts() {
     let held = take(&store, 0);
     fill(&mut held.0.lock(), 80);
     let slice = held.0.lock().read(Offset(0), Offset(80), 200, true).unwrap().regions.remove(0);
-    let lease = slice.into_lease();
+    let lease = slice.into_lease().file;
     held.0.lock().delete_records_before(Offset(30)).unwrap();
     held.0.lock().run_retention(Offset(80)).unwrap();
     // This takes the descriptors.
