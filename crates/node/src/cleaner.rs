@@ -10,6 +10,7 @@ use ottla_broker::other_replicas::OtherReplicas;
 use ottla_config::keys;
 use ottla_config::topic::cleaner_limits;
 use ottla_storage::log::compaction::cleaner::Pace;
+use ottla_storage::log_manager::FailedLogs;
 use ottla_system::sys::clock::{Clock, sleep};
 use ottla_system::sys::tasks::between_steps;
 use ottla_types::TopicPartition;
@@ -53,12 +54,20 @@ async fn clean_all(parts: &BrokerParts, mut throttle: Throttle) {
     let mut holding_back = Vec::new();
     loop {
         let mut others = OtherReplicas::new(parts);
+        let mut failed = FailedLogs::default();
         // In a box, so that an idle broker has no memory for this large future.
-        while let Some(name) = Box::pin(next_log(parts, &mut others, &mut holding_back)).await {
+        while let Some(name) =
+            Box::pin(next_log(parts, &mut others, &mut holding_back, &failed)).await
+        {
             let config = parts.config.current();
             throttle.per_second = config.get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND);
-            if !parts.log_store.clean(name, &cleaner_limits(&config), &mut throttle) {
+            if parts.log_store.clean(name.clone(), &cleaner_limits(&config), &mut throttle) {
+                let backoff = config.millis(keys::LOG_CLEANER_BACKOFF_MS);
+                failed.retry_after(backoff, parts.clock.monotonic());
+            } else if throttle.is_stopped() {
                 break;
+            } else {
+                failed.add(name, parts.clock.monotonic());
             }
         }
         drop(others);
@@ -76,9 +85,10 @@ async fn next_log(
     parts: &BrokerParts,
     others: &mut OtherReplicas<'_>,
     holding_back: &mut Vec<TopicPartition>,
+    failed: &FailedLogs,
 ) -> Option<TopicPartition> {
     let partition = |name: &TopicPartition| parts.partitions.get(&name.topic, name.partition).ok();
-    if let Some((name, _)) = parts.log_store.dirtiest() {
+    if let Some((name, _)) = parts.log_store.dirtiest(failed) {
         if let Some(partition) = partition(&name) {
             others.confirm(&partition).await;
         }
@@ -110,6 +120,10 @@ impl Throttle {
         Self { clock, stopped, per_second: 0.0, since, bytes: 0 }
     }
 
+    fn is_stopped(&self) -> bool {
+        self.stopped.try_recv() == Err(mpsc::TryRecvError::Disconnected)
+    }
+
     /// Waits; false when the cleaner stops.
     fn rest(&self, time: Duration) -> bool {
         self.stopped.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
@@ -120,7 +134,7 @@ impl Pace for Throttle {
     fn moved(&mut self, bytes: u64) -> bool {
         between_steps();
         self.bytes += bytes;
-        if self.stopped.try_recv() == Err(mpsc::TryRecvError::Disconnected) {
+        if self.is_stopped() {
             return false;
         }
         let worth = Duration::try_from_secs_f64(self.bytes as f64 / self.per_second.max(1.0))

@@ -214,7 +214,8 @@ impl Partition {
         let mut state = self.state.lock();
         state.serves_in(epoch)?;
         let end = state.log.log_end_offset();
-        if let Some(flush) = state.log.begin_flush(end)? {
+        let mut next = state.log.begin_flush(end)?;
+        while let Some(flush) = next {
             drop(state);
             let synced = flush.run();
             state = self.state.lock();
@@ -224,6 +225,7 @@ impl Partition {
             if flush.is_of(&state.log) {
                 state.log.finish_required_flush(&flush, synced)?;
             }
+            next = state.log.continue_flush(flush)?;
         }
         let stable = state.last_stable();
         state.advance(None, stable, self.clock.monotonic());

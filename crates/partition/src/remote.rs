@@ -276,10 +276,13 @@ impl Partition {
         drop(state);
         drop(previous);
         let Some((end, flush)) = flush.filter(|_| may_delete) else { return Ok(()) };
-        let synced = flush.run();
-        let log = &mut self.lock_as_in(view)?.log;
-        synced.map_err(|error| log.explain(error))?;
-        log.finish_tiered_flush(end, &flush);
+        let mut next = Some(flush);
+        while let Some(flush) = next {
+            let synced = flush.run();
+            let log = &mut self.lock_as_in(view)?.log;
+            synced.map_err(|error| log.explain(error))?;
+            next = log.finish_tiered_flush(end, flush)?;
+        }
         Ok(())
     }
 

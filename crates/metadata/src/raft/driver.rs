@@ -465,13 +465,14 @@ impl Driver {
     }
 
     fn sync(&mut self, end: Offset) -> Result<(), RaftError> {
-        let flush = self.shared.state.lock().log.begin_flush(end)?;
-        if let Some(flush) = flush {
+        let mut next = self.shared.state.lock().log.begin_flush(end)?;
+        while let Some(flush) = next {
             flush.run().map_err(|source| self.sync_error(source))?;
             let Shared { options, state, .. } = &*self.shared;
             let State { log, mark, .. } = &mut *state.lock();
             log.finish_flush(&flush);
             mark.raise_when_due(&**options.files.disk(), log, options.clock.monotonic());
+            next = log.continue_flush(flush)?;
         }
         self.synced = end;
         Ok(())

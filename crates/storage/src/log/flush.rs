@@ -3,6 +3,9 @@
 //! A sync takes milliseconds and needs no lock: [`Log::begin_flush`] collects the files,
 //! [`Flush::run`] syncs them on any thread, and [`Log::finish_flush`] advances the recovery point,
 //! unless the log was truncated meanwhile.
+//!
+//! A [`Flush`] keeps its files open, so it covers only a few segments. A longer backlog is synced in
+//! steps: [`Log::continue_flush`] returns the next one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +19,10 @@ use super::files::{FileSlot, Folder};
 use super::side_files::{self, TopicIdFile};
 use super::{Log, LogConfig, LogError, LogKind, Ticket};
 
+/// One [`Flush`] advances the recovery point by at most this many closed segments, and includes at
+/// most this many producer snapshots. That makes about 25 open files.
+const SEGMENTS_PER_FLUSH: usize = 4;
+
 /// A sync of a log, which runs without its lock.
 #[derive(Debug)]
 pub struct Flush {
@@ -25,7 +32,10 @@ pub struct Flush {
     dirs: Vec<PathBuf>,
     /// The changes in the directory that the sync makes durable.
     changes: u64,
+    /// The records before this offset are durable after the sync.
     up_to: Offset,
+    /// The offset that the caller has asked for. It is beyond `up_to` if more steps are needed.
+    goal: Offset,
     ticket: Ticket,
     /// The newest producer snapshot of those that are included.
     snapshot: Option<Offset>,
@@ -47,6 +57,11 @@ impl Flush {
         self.dirs.iter().try_for_each(|dir| disk.sync_dir(dir))
     }
 
+    /// Returns the offset that the caller has asked for, if this sync stops short of it.
+    pub fn unreached_goal(&self) -> Option<Offset> {
+        if self.up_to < self.goal { Some(self.goal) } else { None }
+    }
+
     /// False if the log was moved to another directory meanwhile, which syncs all of it.
     pub fn is_of(&self, log: &Log) -> bool {
         self.ticket.is_of(log)
@@ -61,7 +76,8 @@ impl Log {
         up_to <= self.recovery_point && self.producers.is_synced(up_to)
     }
 
-    /// What must be synced so that all records before `up_to` are durable; `None` if they are.
+    /// Returns the first step of making all records before `up_to` durable, or `None` if they are.
+    /// [`Self::continue_flush`] returns the other steps.
     pub fn begin_flush(&mut self, up_to: Offset) -> Result<Option<Flush>, LogError> {
         self.check_online()?;
         let up_to = up_to.min(self.log_end);
@@ -72,9 +88,35 @@ impl Log {
         flush.map(Some).map_err(|error| self.explain(error))
     }
 
-    pub(super) fn collect_flush(&mut self, up_to: Offset) -> io::Result<Flush> {
+    /// Returns the step that follows a finished one, or `None` if that step has reached its goal.
+    pub fn continue_flush(&mut self, finished: Flush) -> Result<Option<Flush>, LogError> {
+        let goal = finished.unreached_goal();
+        // This closes its files before those of the next step are opened.
+        drop(finished);
+        match goal {
+            Some(goal) => self.begin_flush(goal),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the offset at which the next step towards `goal` must end to stay within its limit.
+    fn end_of_step(&self, goal: Offset) -> Offset {
+        let mut end = goal;
+        if let Some((base, _)) = self.closed.range(self.recovery_point..).nth(SEGMENTS_PER_FLUSH) {
+            end = end.min(*base);
+        }
+        // The recovery point must not pass a snapshot that is left for a later step.
+        let mut snapshots = self.producers.unsynced().skip(SEGMENTS_PER_FLUSH - 1);
+        if let (Some(last_included), Some(_left_out)) = (snapshots.next(), snapshots.next()) {
+            end = end.min(last_included);
+        }
+        end
+    }
+
+    /// Opens the files for the next step of making all records before `goal` durable.
+    pub(super) fn collect_flush(&mut self, goal: Offset) -> io::Result<Flush> {
         let mut files = Vec::new();
-        let from = self.recovery_point;
+        let (from, up_to) = (self.recovery_point, self.end_of_step(goal));
         // If an earlier sync ended with a segment, that was still active: its indexes are not durable.
         let first = self.closed.range(..from).next_back().map_or(from, |(base, _)| *base);
         for segment in self.closed.range_mut(first..up_to.max(first)).map(|(_, segment)| segment) {
@@ -85,10 +127,30 @@ impl Log {
             let has_snapshot = self.producers.newest_unsynced() > Some(self.active.base());
             self.active.files_to_sync(has_snapshot, &mut files)?;
         }
-        self.producers.files_to_sync(&mut files)?;
+        let mut snapshot = None;
+        for offset in self.producers.unsynced().take(SEGMENTS_PER_FLUSH) {
+            // A later step syncs this snapshot, together with the indexes that it relies on.
+            if up_to < goal && offset > up_to {
+                break;
+            }
+            files.extend(self.producers.open_to_sync(offset)?);
+            snapshot = Some(offset);
+        }
         let mut flush = self.collect_side_files()?;
         flush.files.append(&mut files);
-        Ok(Flush { up_to, snapshot: self.producers.newest_unsynced(), ..flush })
+        Ok(Flush { up_to, goal, snapshot, ..flush })
+    }
+
+    /// Runs all steps of a sync while the lock is held, even if the records are durable already.
+    pub(super) fn sync_in_steps(&mut self, goal: Offset) -> io::Result<()> {
+        loop {
+            let flush = self.collect_flush(goal)?;
+            flush.run()?;
+            self.record_flush(&flush);
+            if flush.unreached_goal().is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// A sync of the topic id, the leader epochs and the names of files, which stores no record.
@@ -112,6 +174,7 @@ impl Log {
             dirs,
             changes,
             up_to: self.recovery_point,
+            goal: self.recovery_point,
             ticket: self.ticket([]),
             snapshot: None,
             epochs_written: self.epochs.written(),
@@ -122,9 +185,12 @@ impl Log {
 
     /// Records that a sync is complete.
     pub fn finish_flush(&mut self, flush: &Flush) {
-        if !self.honours(&flush.ticket) {
-            return;
+        if self.honours(&flush.ticket) {
+            self.record_flush(flush);
         }
+    }
+
+    fn record_flush(&mut self, flush: &Flush) {
         if let Some(newest) = flush.snapshot {
             self.producers.synced(newest);
         }
@@ -176,15 +242,15 @@ impl Log {
         if !self.needs_sync() {
             return Ok(());
         }
-        match self.begin_flush(self.log_end)? {
-            Some(flush) => self.finish_required_flush(&flush, flush.run()),
-            None => Ok(()),
+        while let Some(flush) = self.begin_flush(self.log_end)? {
+            self.finish_required_flush(&flush, flush.run())?;
         }
+        Ok(())
     }
 
     /// Makes all records before `up_to` durable. Waits for the disk.
     pub fn flush(&mut self, up_to: Offset) -> Result<(), LogError> {
-        if let Some(flush) = self.begin_flush(up_to)? {
+        while let Some(flush) = self.begin_flush(up_to)? {
             flush.run().map_err(|error| self.explain(error))?;
             self.finish_flush(&flush);
         }
@@ -255,6 +321,9 @@ impl Log {
     }
 
     fn sync_rest(&mut self) -> io::Result<()> {
+        if self.end_of_step(self.log_end) < self.log_end {
+            self.sync_in_steps(self.log_end)?;
+        }
         let mut files = Vec::new();
         if !self.never_had_a_record() {
             self.active.files_to_sync(true, &mut files)?;

@@ -241,7 +241,7 @@ impl Loader {
         if is_unknown && log.active.base() > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
-            sync_segments(&mut log)?;
+            log.sync_in_steps(log.active.base())?;
         }
         Ok((log, self.report))
     }
@@ -271,17 +271,6 @@ fn load_epochs(
         }
         other => other.map(Some),
     }
-}
-
-/// Syncs the closed segments, one at a time, because a sync keeps its files open.
-fn sync_segments(log: &mut Log) -> io::Result<()> {
-    let bases = log.closed.range(log.recovery_point + 1..).map(|(base, _)| *base);
-    for end in bases.chain([log.active.base()]).collect::<Vec<_>>() {
-        let flush = log.collect_flush(end)?;
-        flush.run()?;
-        log.finish_flush(&flush);
-    }
-    Ok(())
 }
 
 fn is_damage(error: &io::Error) -> bool {

@@ -206,12 +206,14 @@ impl ProducerFiles {
         Ok(())
     }
 
-    /// The snapshots that may not be durable.
-    pub(super) fn files_to_sync(&self, into: &mut Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
-        for offset in &self.unsynced {
-            into.extend(self.folder.open_to_sync(&self.path(*offset))?);
-        }
-        Ok(())
+    /// Returns the offsets of the snapshots that may not be durable, in order.
+    pub(super) fn unsynced(&self) -> impl Iterator<Item = Offset> {
+        self.unsynced.iter().copied()
+    }
+
+    /// Opens the snapshot at `offset` for a sync. See [`Folder::open_to_sync`].
+    pub(super) fn open_to_sync(&self, offset: Offset) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        self.folder.open_to_sync(&self.path(offset))
     }
 
     /// Lets the next sync include the snapshots in a range. A process that was killed can have left

@@ -109,10 +109,19 @@ impl Log {
         Ok(Some((whole, flush.map_err(|error| self.explain(error))?)))
     }
 
-    /// Lets retention delete the segments before `end`.
-    pub fn finish_tiered_flush(&mut self, end: Offset, flush: &Flush) {
-        self.finish_flush(flush);
-        self.tiered.deletable_end = end.min(self.tiered.end);
+    /// Records a step of the sync that [`Self::set_tiered_end`] has begun, and returns the next one.
+    /// After the last step, retention may delete the segments before `end`.
+    pub fn finish_tiered_flush(
+        &mut self,
+        end: Offset,
+        flush: Flush,
+    ) -> Result<Option<Flush>, LogError> {
+        self.finish_flush(&flush);
+        let next = self.continue_flush(flush)?;
+        if next.is_none() {
+            self.tiered.deletable_end = end.min(self.tiered.end);
+        }
+        Ok(next)
     }
 
     /// Stops local retention until the tiered end is set again.

@@ -1,10 +1,11 @@
 //! Selects the next log to compact, and reports the result.
 
 use std::io;
+use std::time::Duration;
 
 use ottla_system::sys::removal::Order;
 use ottla_system::sys::windows_disk::is_held;
-use ottla_types::TopicPartition;
+use ottla_types::{SortedSet, TopicPartition};
 
 use super::LogStore;
 use crate::log::LogMarks;
@@ -15,11 +16,39 @@ use crate::log::damage::Trust;
 use crate::log::damage::check::check_segment;
 use crate::log::segment::Segment;
 
+/// The logs whose compaction has just failed. The cleaner skips them, because a log that keeps failing
+/// also stays the dirtiest one, and no other log would be compacted.
+#[derive(Debug, Default)]
+pub struct FailedLogs {
+    names: SortedSet<TopicPartition>,
+    /// The monotonic time at which the first of these logs failed.
+    since: Duration,
+}
+
+impl FailedLogs {
+    /// Records that the compaction of a log has failed.
+    pub fn add(&mut self, name: TopicPartition, now: Duration) {
+        if self.names.is_empty() {
+            self.since = now;
+        }
+        self.names.insert(name);
+    }
+
+    /// Gives the logs another attempt if `backoff` has passed. Call it only after another log was
+    /// compacted, so that logs which fail slowly cannot use up all the cleaner's time.
+    pub fn retry_after(&mut self, backoff: Duration, now: Duration) {
+        if now.saturating_sub(self.since) >= backoff {
+            self.names.clear();
+        }
+    }
+}
+
 impl LogStore {
     /// Compacts the log with the largest dirty part; false if none is dirty enough.
     #[cfg(test)]
     pub fn clean_dirtiest(&self, limits: &CleanerLimits, pace: &mut dyn Pace) -> bool {
-        self.dirtiest().is_some_and(|(name, _)| self.clean(name, limits, pace))
+        self.dirtiest(&FailedLogs::default())
+            .is_some_and(|(name, _)| self.clean(name, limits, pace))
     }
 
     /// Compacts a log, however little is dirty; false if that was not possible now. This can take
@@ -107,11 +136,12 @@ impl LogStore {
         }
     }
 
-    /// The log with the largest dirty part; `None` if none is dirty enough.
-    pub fn dirtiest(&self) -> Option<(TopicPartition, Candidate)> {
+    /// Returns the log with the largest dirty part, apart from the `failed` ones, or `None` if no log
+    /// is dirty enough.
+    pub fn dirtiest(&self, failed: &FailedLogs) -> Option<(TopicPartition, Candidate)> {
         let mut dirtiest: Option<(TopicPartition, Candidate)> = None;
         self.for_each(LogMarks::may_need_cleaning, |name, log| {
-            if self.future_of(name).is_some() {
+            if failed.names.contains(name) || self.future_of(name).is_some() {
                 return;
             }
             let candidate = match log.cleaning_candidate() {

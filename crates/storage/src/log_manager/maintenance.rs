@@ -99,37 +99,58 @@ impl LogStore {
             let first = first % names.len();
             names.rotate_left(first);
         }
+        let mut backlogs = Vec::new();
         for name in names {
             if left == 0 || self.is_closing.load(Ordering::Relaxed) {
                 break;
             }
-            let mut flush = None;
-            self.with_log(&name, |log| match log.begin_due_flush() {
-                Ok(begun) => flush = begun,
-                Err(error) if error.is_out_of_use() => {}
-                Err(error) => tracing::error!(partition = %name, %error, "flush failed"),
-            });
+            let flush = self.begin_flush(&name, &Log::begin_due_flush);
             // Logs that are not due yet do not count, or others would never be synced.
             let Some(flush) = flush else { continue };
             left -= 1;
-            self.run_one_flush(&name, &flush);
             needs_checkpoint |= flush.needs_checkpoint;
+            if let Some(goal) = self.run_one_flush(&name, &flush) {
+                backlogs.push((name, goal));
+            }
+        }
+        // These come last, so that a long backlog does not delay the syncs of other logs.
+        for (name, goal) in backlogs {
+            self.flush_up_to(&name, goal);
         }
         if needs_checkpoint {
             self.run_recovery_point_checkpoint();
         }
     }
 
-    /// Makes a log durable up to an offset. If this fails, the log directory goes offline.
+    /// Makes a log durable up to an offset, unless the broker begins to stop between two steps. If the
+    /// disk fails, the log directory goes offline.
     pub(super) fn flush_up_to(&self, name: &TopicPartition, up_to: Offset) {
-        let mut flush = None;
-        self.with_log(name, |log| flush = log.begin_flush(up_to).ok().flatten());
-        if let Some(flush) = flush {
-            self.run_one_flush(name, &flush);
+        while let Some(flush) = self.begin_flush(name, &|log| log.begin_flush(up_to)) {
+            let has_more_steps = self.run_one_flush(name, &flush).is_some();
+            if !has_more_steps || self.is_closing.load(Ordering::Relaxed) {
+                break;
+            }
         }
     }
 
-    fn run_one_flush(&self, name: &TopicPartition, flush: &Flush) {
+    /// Calls `begin` with a log, and logs its error.
+    fn begin_flush(
+        &self,
+        name: &TopicPartition,
+        begin: &dyn Fn(&mut Log) -> Result<Option<Flush>, LogError>,
+    ) -> Option<Flush> {
+        let mut flush = None;
+        self.with_log(name, |log| match begin(log) {
+            Ok(begun) => flush = begun,
+            Err(error) if error.is_out_of_use() => {}
+            Err(error) => tracing::error!(partition = %name, %error, "flush failed"),
+        });
+        flush
+    }
+
+    /// Runs one step of a sync. Returns the goal of the sync if the step has succeeded and more
+    /// steps are needed.
+    fn run_one_flush(&self, name: &TopicPartition, flush: &Flush) -> Option<Offset> {
         let synced = flush.run();
         self.with_log(name, |log| match &synced {
             _ if !flush.is_of(log) => {}
@@ -140,6 +161,7 @@ impl LogStore {
             }
             Err(error) => log.health().fail(log.dir(), error),
         });
+        if synced.is_ok() { flush.unreached_goal() } else { None }
     }
 
     /// Here, so that the first roll of a new log seldom has to wait for it.

@@ -43,6 +43,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::busy_folders::BusyFolder;
+pub use self::cleaning::FailedLogs;
 use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};

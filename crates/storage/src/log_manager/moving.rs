@@ -54,16 +54,18 @@ impl FutureLog {
 
     /// Syncs the copy and updates its recovery point. The lock is not held during the sync.
     pub fn flush(&self) -> Result<(), LogError> {
-        let begun = {
-            let mut log = self.lock();
-            let end = log.log_end_offset();
-            log.begin_flush(end)?
-        };
-        let Some(flush) = begun else { return Ok(()) };
-        let synced = flush.run();
         let mut log = self.lock();
-        synced.map_err(|error| log.explain(error))?;
-        log.finish_flush(&flush);
+        let end = log.log_end_offset();
+        let mut next = log.begin_flush(end)?;
+        if next.is_none() {
+            return Ok(());
+        }
+        while let Some(flush) = next {
+            let synced = MutexGuard::unlocked(&mut log, || flush.run());
+            synced.map_err(|error| log.explain(error))?;
+            log.finish_flush(&flush);
+            next = log.continue_flush(flush)?;
+        }
         let dir = log.dir().to_owned();
         drop(log);
         let written = self.directory.attempt(|| self.directory.write_checkpoints());

@@ -113,8 +113,13 @@ impl Log {
 
     /// First syncs what was rebuilt below the recovery point, which no flush would do.
     fn remove_repair_marker(&mut self) -> io::Result<()> {
+        // There can be a snapshot for each segment, so only one is open at a time.
+        for offset in self.producers.unsynced() {
+            if let Some(file) = self.producers.open_to_sync(offset)? {
+                file.sync()?;
+            }
+        }
         let mut files = Vec::new();
-        self.producers.files_to_sync(&mut files)?;
         self.epochs.file_to_sync(&mut files)?;
         files.iter().try_for_each(|file| file.sync())?;
         self.sync_names()?;
@@ -175,5 +180,22 @@ impl Log {
         }
         producers.forget_before(passed)?;
         Ok(producers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::tests::{Bench, fill};
+
+    #[test]
+    fn the_repair_of_a_long_log_needs_few_open_files() {
+        let bench = Bench::small();
+        let (mut log, _) = bench.open();
+        fill(&mut log, 1200);
+        log.mark_incomplete(Offset::ZERO).unwrap();
+        bench.disk.allow_open(30);
+        log.settle_damage().unwrap();
+        assert!(!bench.names().contains(&REPAIR_MARKER.to_owned()));
     }
 }

@@ -28,8 +28,11 @@ fn filled() -> (Bench, Log) {
 
 fn offload(log: &mut Log, tiered_end: Offset) -> Option<()> {
     if let Some((end, flush)) = log.set_tiered_end(tiered_end).ok()? {
-        flush.run().ok()?;
-        log.finish_tiered_flush(end, &flush);
+        let mut next = Some(flush);
+        while let Some(flush) = next {
+            flush.run().ok()?;
+            next = log.finish_tiered_flush(end, flush).ok()?;
+        }
     }
     log.run_retention(END).ok().map(drop)
 }
@@ -42,6 +45,24 @@ fn assert_continues(log: &Log) {
             log.epochs().epoch_for_offset(Offset(offset)),
             Some(LeaderEpoch(offset as i32 / 10))
         );
+    }
+}
+
+#[test]
+fn many_copied_segments_are_released_with_few_open_files() {
+    for is_synced in [false, true] {
+        let (bench, mut log) = filled();
+        while log.segments().count() < 60 {
+            append_in(&mut log, batch(&["value"]), LeaderEpoch(4)).unwrap();
+        }
+        let rolled = log.segments().last().unwrap().base();
+        if is_synced {
+            log.flush(rolled).unwrap();
+        }
+        bench.disk.allow_open(30);
+        offload(&mut log, rolled).unwrap();
+        log.run_retention(rolled).unwrap();
+        assert_eq!(log.local_start_offset(), rolled);
     }
 }
 
@@ -67,7 +88,7 @@ fn local_retention_deletes_only_what_is_copied_and_rolls_the_rest() {
 fn a_truncation_takes_back_what_was_copied() {
     let (_bench, mut log) = filled();
     let (end, flush) = log.set_tiered_end(END).unwrap().unwrap();
-    log.finish_tiered_flush(end, &flush);
+    assert!(log.finish_tiered_flush(end, flush).unwrap().is_none());
     log.truncate_to(Offset(30), Order::LeaderDiverges).unwrap();
     assert_eq!(log.run_retention(END).unwrap(), 0);
 }

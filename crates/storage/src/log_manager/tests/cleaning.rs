@@ -1,6 +1,7 @@
 //! Compaction of several logs: which comes first, and errors.
 
 use super::*;
+use crate::log_manager::FailedLogs;
 
 #[test]
 fn the_dirtiest_log_is_compacted_first() {
@@ -121,4 +122,88 @@ fn the_gaps_of_a_compaction_are_not_taken_for_lost_records() {
     site.disk.process_killed();
     let (store, _) = site.loaded();
     assert_eq!(read_all(&take(&store, 0).0.lock()), kept);
+}
+
+/// Fills a log with about 100 segments that are not synced, and makes it a compacted one.
+fn compacted_backlog(store: &LogStore, partition: i32) -> Arc<Held> {
+    let held = take(store, partition);
+    let mut log = held.0.lock();
+    fill(&mut log, 1200);
+    assert!(log.segments().count() > 80);
+    log.high_watermark_advanced(Offset(1200));
+    let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    log.set_config(Arc::new(LogConfig { cleanup_policy, ..LogConfig::clone(&small()) }));
+    drop(log);
+    held
+}
+
+const LIMITS: CleanerLimits =
+    CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
+
+#[test]
+fn every_job_syncs_a_backlog_of_segments_with_few_open_files() {
+    type Job = fn(&LogStore, &Held);
+    let jobs: [(&str, Job); 4] = [
+        ("the periodic sync", |store, _| store.run_flush()),
+        ("a compaction", |store, _| assert!(store.clean_dirtiest(&LIMITS, &mut Unhurried))),
+        ("a sync under the lock", |_, held| held.0.lock().flush(Offset(1200)).unwrap()),
+        ("a clean shutdown", |store, _| store.close_clean(1)),
+    ];
+    for (job_name, job) in jobs {
+        for is_restarted in [false, true] {
+            let site = Site::new(&["/a"]);
+            let (mut store, _) = site.loaded();
+            let mut held = compacted_backlog(&store, 0);
+            site.disk.allow_open(30);
+            if is_restarted {
+                drop((held, store));
+                site.disk.process_killed();
+                (store, _) = site.loaded();
+                held = compacted_backlog(&store, 0);
+            }
+            job(&store, &held);
+            let log = held.0.lock();
+            let rolled = log.segments().last().unwrap().base();
+            assert!(log.is_durable(rolled), "{job_name}, restarted: {is_restarted}");
+            let records = read_all_before(&log, rolled);
+            drop(log);
+            drop((held, store));
+            site.disk.power_lost(&Random::from_seed(1));
+            let (store, _) = site.loaded();
+            let after = read_all_before(&take(&store, 0).0.lock(), rolled);
+            assert!(after.ends_with(&records) && !after.is_empty(), "{job_name}");
+        }
+    }
+}
+
+/// Returns the records before `end`, or none if the log is closed.
+fn read_all_before(log: &Log, end: Offset) -> Vec<(i64, String)> {
+    let mut records = if log.check_online().is_ok() { read_all(log) } else { Vec::new() };
+    records.retain(|(offset, _)| *offset < end.0);
+    records
+}
+
+#[test]
+fn the_cleaner_skips_a_log_that_fails_and_tries_it_again_later() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = [compacted_backlog(&store, 0), compacted_backlog(&store, 1)];
+    let mut failed = FailedLogs::default();
+    let (first, candidate) = store.dirtiest(&failed).unwrap();
+    // A log cannot be compacted while another job writes to its directory.
+    let other_job = held[first.partition as usize].0.lock().begin_cleaning(candidate);
+    assert!(!store.clean(first.clone(), &LIMITS, &mut Unhurried));
+    failed.add(first.clone(), Duration::from_secs(100));
+
+    let (second, _) = store.dirtiest(&failed).unwrap();
+    assert_ne!(second, first);
+    assert!(store.clean(second, &LIMITS, &mut Unhurried));
+    let backoff = Duration::from_secs(15);
+    failed.retry_after(backoff, Duration::from_secs(114));
+    assert!(store.dirtiest(&failed).is_none());
+
+    drop(other_job);
+    failed.retry_after(backoff, Duration::from_secs(115));
+    assert_eq!(store.dirtiest(&failed).unwrap().0, first);
+    assert!(store.clean(first, &LIMITS, &mut Unhurried));
 }
