@@ -1,7 +1,7 @@
 """Applications whose clients have their default timers, on a broker with or without `--dev`.
 
 A program gets the broker's address, and one name for its topic and group. It prints `ready`, and starts when it reads a line with a number: that of its
-consumers, which only Python's can have several of. It prints the partition of each record. At the end of its input, it closes and prints `closed`.
+consumers, which only Python's and Java's plain consumers can have several of. It prints the partition of each record. At the end of its input, it closes and prints `closed`.
 
 It also prints each value other than `record`. At the first value `breakpoint` it stops, unless SKIP_BREAKPOINT is set; Java needs a debugger for that.
 Then it commits, and prints `committed` or the error."""

@@ -26,15 +26,24 @@ public class Defaults {
         String name = arguments[2];
         System.out.println("ready");
         var input = new Scanner(System.in);
-        input.nextLine();
+        int consumers = Integer.parseInt(input.nextLine());
         var closing = CompletableFuture.runAsync(input::hasNextLine);
         switch (kind) {
             case "share" -> share(address, name, closing);
             case "streams" -> stream(address, name, "streams", closing);
             case "streams-classic" -> stream(address, name, "classic", closing);
-            default -> consume(address, name, kind, closing);
+            default -> consumeOnThreads(consumers, () -> consume(address, name, kind, closing));
         }
         System.out.println("closed");
+    }
+
+    /** Runs each consumer on a thread of its own, as Spring's `concurrency` does. */
+    static void consumeOnThreads(int count, Runnable consumer) {
+        var running = new CompletableFuture<?>[count];
+        for (int index = 0; index < count; index++) {
+            running[index] = CompletableFuture.runAsync(consumer, task -> new Thread(task).start());
+        }
+        CompletableFuture.allOf(running).join();
     }
 
     static void handle(int partition, String value, Runnable commit) {

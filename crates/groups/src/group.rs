@@ -68,7 +68,8 @@ pub struct SilentMember<'a> {
     pub id: &'a str,
     /// How long it may be silent.
     pub session_timeout: Duration,
-    /// Another member waits for partitions, which this one may have.
+    /// True if the group cannot finish a rebalance without this member: another member waits for
+    /// partitions that this one may have, or this one has not yet taken its target assignment.
     pub is_rebalancing: bool,
 }
 

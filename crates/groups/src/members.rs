@@ -324,7 +324,14 @@ impl<M: MemberMetadata> Members<M> {
         self.timers.iter().filter_map(Timers::deadline).min()
     }
 
-    pub fn expired(&mut self, context: &Context<'_>, keeps: Keeps<'_>) -> Expired {
+    /// Returns the members that have missed a timeout, apart from silent ones that `keeps` lets stay.
+    /// `has_new_target` tells whether a member's target assignment differs from its current one.
+    pub fn expired(
+        &mut self,
+        context: &Context<'_>,
+        keeps: Keeps<'_>,
+        has_new_target: &dyn Fn(&Member<M>) -> bool,
+    ) -> Expired {
         let waiting = OnceCell::new();
         let mut expired = Expired::default();
         for timeout in [Timeout::Session, Timeout::Revocation, Timeout::Join, Timeout::Sync] {
@@ -334,7 +341,8 @@ impl<M: MemberMetadata> Members<M> {
                     let waits = |it: &&Member<M>| it.current.state == State::Unreleased;
                     let waiting =
                         *waiting.get_or_init(|| self.members.values().filter(waits).count());
-                    let is_rebalancing = waiting > usize::from(waits(&member));
+                    let is_rebalancing =
+                        waiting > usize::from(waits(&member)) || has_new_target(member);
                     let session_timeout = session_timeout(context, &member.metadata);
                     if keeps(SilentMember { id: &id, session_timeout, is_rebalancing }) {
                         continue;

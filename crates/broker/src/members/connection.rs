@@ -19,6 +19,7 @@ const PROCESS_EXIT_MS: i64 = 1_000;
 pub struct ConnectionState {
     closed: OnceLock<Timestamp>,
     was_cut_off: AtomicBool,
+    client_id_hash: u64,
     fetches: Arc<Mutex<FetchConnections>>,
 }
 
@@ -72,6 +73,7 @@ impl ConnectionState {
             was_cut_off: self.was_cut_off.load(Ordering::Relaxed),
             has_open_fetches: false,
             has_stopped_fetching: false,
+            client_id_hash: self.client_id_hash,
         };
         if let Some(closed) = status.closed {
             let fetches = self.fetches.lock();
@@ -93,10 +95,15 @@ pub struct ConnectionGuard {
 
 impl ConnectionGuard {
     /// Creates the guard of a connection. `fetches` is the summary for the connection's client id.
-    pub fn new(fetches: Arc<Mutex<FetchConnections>>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(
+        client_id_hash: u64,
+        fetches: Arc<Mutex<FetchConnections>>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let state = ConnectionState {
             closed: OnceLock::new(),
             was_cut_off: AtomicBool::new(false),
+            client_id_hash,
             fetches,
         };
         Self { state: Arc::new(state), has_fetched: AtomicBool::new(false), clock }

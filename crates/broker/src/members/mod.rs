@@ -217,11 +217,12 @@ impl Members {
     fn guard_of<'a>(&self, connection: &'a ConnectionInfo, client_id: &str) -> &'a ConnectionGuard {
         connection.members.get_or_init(|| {
             let mut table = self.table.lock();
-            let known = table.fetches.entry(self.hasher.hash_one(cut(client_id))).or_default();
+            let client_id_hash = self.hasher.hash_one(cut(client_id));
+            let known = table.fetches.entry(client_id_hash).or_default();
             let fetches = known.upgrade().unwrap_or_default();
             *known = Arc::downgrade(&fetches);
             self.request_sweep(&table);
-            Arc::new(ConnectionGuard::new(fetches, Arc::clone(&self.clock)))
+            Arc::new(ConnectionGuard::new(client_id_hash, fetches, Arc::clone(&self.clock)))
         });
         ConnectionGuard::of(connection).expect("only this function sets the field")
     }

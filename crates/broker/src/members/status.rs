@@ -59,6 +59,9 @@ pub struct Membership {
     pub has_left: bool,
     /// True if the member's session has ended and `--breakpoints` keeps it, or would have kept it.
     pub is_stopped: bool,
+    /// The time of the member's first request after its latest stop, or `None` if it has not been
+    /// stopped. A classic member also counts as stopped after half a session without a heartbeat.
+    pub resumed: Option<Timestamp>,
 }
 
 /// A snapshot of a member's requests and of the connection that carried the latest one.
@@ -77,6 +80,8 @@ pub struct MemberStatus {
     /// True if the member's connection has closed, while all connections that fetch with its client
     /// id have stayed open.
     pub has_open_fetches: bool,
+    /// A hash of the member's client id, which is equal for members that share an id.
+    pub client_id_hash: u64,
 }
 
 impl MemberStatus {
@@ -106,12 +111,19 @@ impl Membership {
             is_joining: false,
             has_left: false,
             is_stopped: false,
+            resumed: None,
         }
     }
 
     /// Adds a request to the summary.
     pub(super) fn update(&mut self, now: Timestamp, request: MemberRequest) {
         let gap_ms = now.0 - self.last_request.0;
+        let gap = Duration::from_millis(gap_ms.try_into().unwrap_or(0));
+        let is_late_heartbeat = matches!(request, MemberRequest::Other)
+            && self.session_timeout.is_some_and(|timeout| gap >= timeout / 2);
+        if self.is_stopped || is_late_heartbeat {
+            self.resumed = Some(now);
+        }
         match request {
             MemberRequest::Join { session_timeout, rebalance_timeout, is_waiting } => {
                 self.session_timeout = session_timeout;

@@ -77,6 +77,90 @@ fn a_member_that_closes_one_connection_in_a_single_step_stays_until_its_process_
     assert!(!keeps(&members, "a", false));
 }
 
+/// Three consumers of one process, of which `idle` has no partitions. They have all been stopped for
+/// a session, and a step in the debugger has closed the coordinator connections of two of them.
+struct SteppedProcess {
+    members: Arc<Members>,
+    clock: Arc<ManualClock>,
+    sibling: ConnectionInfo,
+    fetches: ConnectionInfo,
+}
+
+impl SteppedProcess {
+    fn new(client_ids: [&str; 3]) -> Self {
+        let (members, clock) = members("ottla.breakpoints.enable");
+        let connections = [connect(), connect(), connect()];
+        let ids = ["debugged", "idle", "sibling"];
+        for ((id, client_id), connection) in ids.iter().zip(client_ids).zip(&connections) {
+            members.note(connection, client_id, "g", id, MemberRequest::Other);
+        }
+        let fetches = connect();
+        members.note_fetch(&fetches, client_ids[0]);
+        clock.advance(Duration::from_secs(1));
+        for (id, connection) in ids.iter().zip(&connections) {
+            heartbeat(&members, connection, id);
+        }
+        clock.advance(SESSION);
+        assert!(ids.iter().all(|id| keeps(&members, id, false)));
+        let [debugged, idle, sibling] = connections;
+        drop((debugged, idle));
+        clock.advance(SESSION);
+        Self { members, clock, sibling, fetches }
+    }
+
+    /// Lets the sibling send this many heartbeats, four in each session.
+    fn run_sibling(&self, heartbeats: u32) {
+        for _ in 0..heartbeats {
+            self.clock.advance(SESSION / 4);
+            heartbeat(&self.members, &self.sibling, "sibling");
+        }
+    }
+
+    fn kept(&self) -> [bool; 2] {
+        ["debugged", "idle"].map(|id| keeps(&self.members, id, false))
+    }
+}
+
+#[test]
+fn a_sibling_that_sends_heartbeats_during_steps_does_not_count_as_running() {
+    for client_ids in [["app-0", "app-1", "app-2"], ["app"; 3]] {
+        let process = SteppedProcess::new(client_ids);
+        process.run_sibling(3);
+        assert_eq!(process.kept(), [true, true]);
+        assert!(keeps(&process.members, "debugged", true));
+
+        let SteppedProcess { members, clock, sibling, fetches } = process;
+        drop((sibling, fetches));
+        clock.advance(SESSION);
+        assert!(["debugged", "idle", "sibling"].iter().all(|id| !keeps(&members, id, false)));
+    }
+}
+
+#[test]
+fn a_member_counts_as_running_again_after_a_session_of_heartbeats() {
+    for (client_ids, has_own_fetches) in [(["app-0", "app-1", "app-2"], true), (["app"; 3], false)]
+    {
+        let process = SteppedProcess::new(client_ids);
+        process.run_sibling(5);
+        assert_eq!(process.kept(), [has_own_fetches, false]);
+        assert!(!keeps(&process.members, "debugged", true));
+    }
+}
+
+#[test]
+fn a_member_stays_if_one_step_sends_a_heartbeat_and_the_next_closes_its_connection() {
+    let (members, clock) = members("ottla.breakpoints.enable");
+    let [coordinator, fetches] = [connect(), connect()];
+    heartbeat(&members, &coordinator, "a");
+    members.note_fetch(&fetches, "app");
+    clock.advance(SESSION);
+    assert!(keeps(&members, "a", false));
+    heartbeat(&members, &coordinator, "a");
+    drop(coordinator);
+    clock.advance(SESSION);
+    assert!(keeps(&members, "a", false));
+}
+
 #[test]
 fn only_a_member_that_runs_and_waits_ends_the_stay_of_another() {
     let (members, clock) = members("ottla.breakpoints.enable");

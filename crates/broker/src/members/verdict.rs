@@ -20,10 +20,14 @@
 //! | # | the member | result |
 //! |---|---|---|
 //! | 7 | has left, or has been silent for an hour | removed |
-//! | 8 | closed its connection half a session ago | removed, unless it has been kept so far, its fetch connections are open, and no other member is running |
-//! | 9 | delays a running member, which is either new or waits in a rebalance | removed |
+//! | 8 | closed its connection half a session ago | removed, unless it was stopped before and its process still seems to exist |
+//! | 9 | delays a running member: that member is new, or the group needs this one to give up or take partitions | removed |
 //! | 10 | is in none of these cases | kept, until another member joins |
 //! | 11 | was kept, sent one more heartbeat, and joins under a new id on the same connection | removed at that join |
+//!
+//! In row 8, the process seems to exist if its fetch connections are open and no running member has the
+//! same client id. It also does if no member is running and another stopped member is still connected.
+//! A member that was stopped itself counts as running only after a whole session of heartbeats.
 
 use std::time::Duration;
 
@@ -120,24 +124,50 @@ pub fn may_stay(
     if member.has_left || now.0 - member.last_request.0 >= MAX_BREAKPOINT_MS {
         return false;
     }
-    let is_recent = |time: Timestamp| now.0 - time.0 < millis(silent.session_timeout) / 2;
+    let session_ms = millis(silent.session_timeout);
     // When Java continues after a breakpoint, it takes its coordinator for dead and reconnects, so a
     // recent close does not count. This does not delay the removal of a process that is killed
     // between two heartbeats, because its session lasts longer anyway.
-    let is_disconnected = status.closed.is_some_and(|closed| !is_recent(closed));
+    let is_disconnected = status.closed.is_some_and(|closed| now.0 - closed.0 >= session_ms / 2);
     // A single step in a debugger is long enough to close that connection, but too short to open one.
-    if is_disconnected && !(member.is_stopped && status.has_open_fetches) {
+    if is_disconnected && !is_being_debugged(member, session_ms) {
         return false;
     }
-    for MemberStatus { membership: other, closed, .. } in others {
-        // A debugger usually stops all consumers of a process, and these do not wait for each other.
-        let is_running = closed.is_none() && !other.has_left && is_recent(other.last_request);
-        let is_new = other.first_request >= member.last_request;
-        if is_running && (is_disconnected || silent.is_rebalancing || is_new) {
-            return false;
+    let mut seems_alive = !is_disconnected || status.has_open_fetches;
+    for other in others.filter(|other| !other.membership.has_left) {
+        if is_running(&other, session_ms, now) {
+            let is_new = other.membership.first_request >= member.last_request;
+            // Open fetch connections prove nothing if they may belong to the running member.
+            let has_own_fetches =
+                status.has_open_fetches && other.client_id_hash != status.client_id_hash;
+            if silent.is_rebalancing || is_new || (is_disconnected && !has_own_fetches) {
+                return false;
+            }
+        } else if is_being_debugged(&other.membership, session_ms) {
+            // A consumer without partitions does not fetch. It probably shares its process with the
+            // other stopped members, so it stays as long as one of them is connected.
+            seems_alive |= other.closed.is_none() || other.has_open_fetches;
         }
     }
-    true
+    seems_alive
+}
+
+/// Returns true if a member is stopped, or has sent requests for less than a session since a stop.
+///
+/// Each step in a debugger lets all threads of the process run for a moment, so a few heartbeats do
+/// not show that the process has been resumed for good.
+fn is_being_debugged(member: &Membership, session_ms: i64) -> bool {
+    let has_just_resumed =
+        member.resumed.is_some_and(|resumed| member.last_request.0 - resumed.0 < session_ms);
+    member.is_stopped || has_just_resumed
+}
+
+/// Returns true if a member is connected and sends heartbeats, and no debugger seems to hold it.
+fn is_running(status: &MemberStatus, session_ms: i64, now: Timestamp) -> bool {
+    let member = &status.membership;
+    status.closed.is_none()
+        && now.0 - member.last_request.0 < session_ms / 2
+        && !is_being_debugged(member, session_ms)
 }
 
 /// Returns true if a member is removed when another member joins, by rows 10 and 11.
@@ -176,6 +206,7 @@ mod tests {
             was_cut_off: false,
             has_open_fetches: false,
             has_stopped_fetching,
+            client_id_hash: 0,
         }
     }
 

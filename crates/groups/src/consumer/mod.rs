@@ -213,7 +213,10 @@ impl ModernGroup for ConsumerGroup {
     }
 
     fn expire(&mut self, context: &Context<'_>, keeps: Keeps<'_>, out: &mut Outcome) {
-        let expired = self.members.expired(context, keeps);
+        let expired = self.members.expired(context, keeps, &|member| {
+            let target = self.target.get(&member.id);
+            target.is_some_and(|target| *target != member.current.assigned.assignment())
+        });
         self.remove_late_members(context, expired, Expiry::Session, out);
     }
 

@@ -211,7 +211,8 @@ impl ModernGroup for ShareGroup {
 
     fn expire(&mut self, context: &Context<'_>, _: Keeps<'_>, out: &mut Outcome) {
         // A silent member has no partitions of its own to keep.
-        let late = Vec::from_iter(self.members.expired(context, &|_| false).late.into_keys());
+        let expired = self.members.expired(context, &|_| false, &|_| false);
+        let late = Vec::from_iter(expired.late.into_keys());
         self.expire_members(context, &late, Expiry::Session, out);
     }
 

@@ -147,7 +147,11 @@ impl ModernGroup for StreamsGroup {
     }
 
     fn expire(&mut self, context: &Context<'_>, keeps: Keeps<'_>, out: &mut Outcome) {
-        let expired = self.members.expired(context, keeps);
+        // Only active tasks count, because no records go unread for lack of a standby.
+        let expired = self.members.expired(context, keeps, &|member| {
+            let target = self.target.get(&member.id);
+            target.is_some_and(|target| !target.active().eq(member.current.assigned.active()))
+        });
         self.remove_expired_members(expired, Expiry::Session, out);
         // If members have just been removed, the next heartbeat assigns.
         if self.initial_delay_ends.take_if(|end| *end <= context.now).is_some()

@@ -70,6 +70,11 @@ impl Tasks {
         self.0.get(task).map(|grant| grant.role)
     }
 
+    /// Returns the tasks whose records the member processes, in order.
+    pub fn active(&self) -> impl Iterator<Item = &TaskId> {
+        self.0.iter().filter(|(_, grant)| grant.role == Role::Active).map(|(task, _)| task)
+    }
+
     /// Adds the tasks that are not there yet. `epoch` gets the position in `partitions`.
     pub fn add(
         &mut self,

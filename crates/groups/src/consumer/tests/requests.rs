@@ -278,3 +278,29 @@ fn any_subset_of_the_records_loads_and_expires() {
         assert!(shard.beat(join("z", &["a"])).ends_with(": a-0 a-1"), "{subset:b}");
     }
 }
+
+#[test]
+fn a_kept_member_holds_up_the_group_once_it_is_assigned_the_partitions_of_one_that_left() {
+    // Lets all sessions end, keeps all members, and returns whether the group waits for `x`.
+    let waits_for_x = |shard: &mut Shard| {
+        let waits = std::cell::Cell::new(None);
+        let keeps = |member: crate::SilentMember<'_>| {
+            if member.id == "x" {
+                waits.set(Some(member.is_rebalancing));
+            }
+            true
+        };
+        shard.now += Duration::from_secs(60);
+        shard.run(|group, context, out| group.expire(context, &keeps, out));
+        waits.get().unwrap()
+    };
+    let mut shard = rebalancing();
+    shard.beat(at("x", 2));
+    assert_eq!(shard.report("x", 2, "a-0"), "3");
+    assert_eq!(shard.beat(at("y", 3)), "3: a-1");
+    assert_eq!(shard.beat(join("z", &["b"])), "4: b-0 b-1");
+    assert!(!waits_for_x(&mut shard), "a new epoch alone changes nothing for it");
+    shard.beat(at("y", -1));
+    assert_eq!(shard.beat(at("z", 4)), "5");
+    assert!(waits_for_x(&mut shard));
+}

@@ -375,3 +375,40 @@ fn a_member_gets_its_tasks_after_any_prefix_of_its_join() {
         assert_eq!(assigned(&shard.accept(&join("b", "p", &stateless()))), Some(owned(&[0], &[])));
     }
 }
+
+#[test]
+fn a_kept_member_holds_up_the_group_once_it_is_assigned_the_tasks_of_one_that_left() {
+    // Lets all sessions end, keeps all members, and returns whether the group waits for `a`.
+    let waits_for_a = |shard: &mut Shard| {
+        let waits = std::cell::Cell::new(None);
+        let keeps = |member: crate::SilentMember<'_>| {
+            if member.id == "a" {
+                waits.set(Some(member.is_rebalancing));
+            }
+            true
+        };
+        shard.now += Duration::from_secs(60);
+        shard.run(|group, context, out| group.expire(context, &keeps, out));
+        waits.get().unwrap()
+    };
+    let mut shard = Shard::new(&[("in", 6)]);
+    let mut members = ["a", "b", "c"].map(|id| {
+        let joined = shard.accept(&join(id, id, &stateless()));
+        (id, joined.member_epoch, assigned(&joined).unwrap_or_default())
+    });
+    for _ in 0..4 {
+        for (id, epoch, tasks) in &mut members {
+            let response = shard.accept(&report(id, *epoch, tasks));
+            *epoch = response.member_epoch;
+            if let Some(new_tasks) = assigned(&response) {
+                *tasks = new_tasks;
+            }
+        }
+    }
+    assert_eq!(shard.group.state_name(), "Stable");
+    assert!(!waits_for_a(&mut shard));
+    shard.accept(&beat("b", -1));
+    let (id, epoch, tasks) = &members[2];
+    shard.accept(&report(id, *epoch, tasks));
+    assert!(waits_for_a(&mut shard));
+}
