@@ -241,7 +241,7 @@ impl Change {
         }
         if let Some(release) = &self.metadata {
             writeln!(
-                console.out,
+                console.err,
                 " `metadata` flag is deprecated and may be removed in a future release."
             )?;
             let level = level_of_release(release, true).map_err(Failure::Told)?;

@@ -85,7 +85,7 @@ impl Connect {
                 ));
             }
             writeln!(
-                console.out,
+                console.err,
                 "Option --config has been deprecated and will be removed in a future version. Use \
                  --command-config instead."
             )?;

@@ -102,11 +102,11 @@ impl Options {
         }
         given.exclude("consumer.config", &["command-config"])?;
         if self.messages.is_some() {
-            writeln!(console.out, "Warning: --messages is deprecated. Use --num-records instead.")?;
+            writeln!(console.err, "Warning: --messages is deprecated. Use --num-records instead.")?;
         }
         if self.consumer_config.is_some() {
             writeln!(
-                console.out,
+                console.err,
                 "Warning: --consumer.config is deprecated. Use --command-config instead."
             )?;
         }

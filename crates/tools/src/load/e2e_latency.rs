@@ -82,7 +82,7 @@ impl Options {
             (Some(server), Some(topic), Some(acks));
         (self.num_records, self.record_size) = (count, size);
         writeln!(
-            console.out,
+            console.err,
             "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka \
              5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, \
              --producer-acks, --record-size, --command-config"

@@ -161,7 +161,7 @@ impl Options {
         ] {
             if is_given {
                 writeln!(
-                    console.out,
+                    console.err,
                     "Option {old} has been deprecated and will be removed in a future version. Use \
                      {new} instead."
                 )?;

@@ -176,7 +176,7 @@ impl Options {
                 ));
             }
             writeln!(
-                console.out,
+                console.err,
                 "Option --consumer.config has been deprecated and will be removed in a future \
                  version. Use --command-config instead."
             )?;

@@ -100,7 +100,7 @@ impl Tool for Options {
                 ));
             }
             writeln!(
-                console.out,
+                console.err,
                 "Option --producer.config has been deprecated and will be removed in a future \
                  version. Use --command-config instead."
             )?;

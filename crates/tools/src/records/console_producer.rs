@@ -111,12 +111,12 @@ pub fn replaced(
             )));
         }
     }
-    // Scripts call Confluent's tools with the old names, and expect only JSON in the output.
+    // The old names are the usual ones for Confluent's tools, and Ottla's manual uses them too.
     if has_schemas {
         return Ok(());
     }
     for (old, _, new, _) in pairs.iter().filter(|(_, has_old, ..)| *has_old) {
-        writeln!(console.out, "{}", note(old, new))?;
+        writeln!(console.err, "{}", note(old, new))?;
     }
     Ok(())
 }
@@ -229,7 +229,7 @@ impl Options {
         replaced(&names, note, format_of_reader(&self.line_reader).is_some(), console)?;
         if self.max_partition_memory_bytes.is_some() {
             writeln!(
-                console.out,
+                console.err,
                 "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache \
                  Kafka 5.0. Use --batch-size instead."
             )?;

@@ -111,7 +111,7 @@ impl Tool for Options {
         let partitions = self.partitions()?;
         if self.admin_config.is_some() {
             writeln!(
-                console.out,
+                console.err,
                 "Option --admin.config has been deprecated and will be removed in a future version. \
                  Use --command-config instead."
             )?;
