@@ -225,7 +225,8 @@ def too_few_replicas_in_sync_are_explained(site: Site) -> None:
             subprocess.run(["kcat", "-b", leader.address, "-P", "-t", name, "-X", "retries=0"], input=b"a\n", capture_output=True, timeout=TIMEOUT, check=False)
         until("the hint is logged", lambda: "Hint:" in leader.log.read_text(), 10)
         hints = re.findall("Hint: .*", leader.log.read_text())
-        expect(r"^\[[^\n]*cannot write to strict-0 with acks=all: that needs 3 replicas in sync, and it has 2[^,]*, or lower [^,]*\]$", str(hints))
+        expect(r"^\[[^\n]*cannot write to strict-0 with acks=all: that needs 3 replicas in sync, and it has 2[^,]*, or lower [^,]*"
+               r"ottla configs --alter --topic strict --add-config min.insync.replicas=2 [^,]*\]$", str(hints))
 
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.binary(parser)

@@ -37,7 +37,7 @@ const JAAS: &str = "sasl.jaas.config";
 const JAAS_NEEDS_PREFIX: &str = "it needs the prefix listener.name.<listener>.<mechanism>.";
 
 /// Keys for the same thing. Only the first one that is set counts.
-const ALTERNATIVES: [&[&str]; 5] = [
+pub(crate) const ALTERNATIVES: [&[&str]; 5] = [
     &["log.dirs", "log.dir"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],

@@ -38,6 +38,7 @@ pub mod listeners;
 pub mod lists;
 pub mod nearest;
 mod node;
+pub mod overridden;
 pub mod providers;
 pub mod rules;
 mod runtime;

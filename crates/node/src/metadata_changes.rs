@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_broker::BrokerParts;
-use ottla_config::keys;
+use ottla_config::{keys, overridden};
 use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ConfigResource};
 use ottla_network::Admissions;
 use ottla_types::TopicPartition;
@@ -37,6 +37,7 @@ pub fn follow(
     };
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
+    let mut is_starting = true;
     let mut guard = unsupported::Guard::new(failure.clone(), &parts.config.current());
     let descriptors = platform.descriptors;
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
@@ -51,6 +52,13 @@ pub fn follow(
         if apply_settings(&following.config, following.node_id, delta, image) {
             admissions.set_limits(listeners::limits(&following.config.current(), descriptors));
             cordon(&following);
+        }
+        // A controller's first image can be empty. Later changes are made on purpose.
+        if is_starting && !image.features.is_empty() {
+            is_starting = false;
+            for warning in overridden::warnings(&following.config.current()) {
+                warn!("{warning}");
+            }
         }
         following.quotas.apply(&following.config.current(), delta, image, &admissions);
         following.telemetry.apply(delta, image);

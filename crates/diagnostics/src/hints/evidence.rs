@@ -229,9 +229,16 @@ fn append_failure(
     error: &PartitionError,
 ) -> Option<Observation> {
     let (client, topic) = (client(origin), Arc::clone(&partition.topic));
+    let topic_sets = |key: &str| {
+        let image = origin.broker.image.borrow();
+        let settings = image.settings(&ConfigResource::topic(Arc::clone(&partition.topic)));
+        settings.is_some_and(|settings| settings.contains_key(key))
+    };
     Some(match *error {
         PartitionError::NotEnoughReplicas { in_sync, min_in_sync: min } => {
-            Observation::TooFewInSync { client, partition: partition.clone(), in_sync, min }
+            let is_set_for_topic = topic_sets("min.insync.replicas");
+            let partition = partition.clone();
+            Observation::TooFewInSync { client, partition, in_sync, min, is_set_for_topic }
         }
         PartitionError::Append(AppendError::TooLargeForSegment { size, limit: max }) => {
             Observation::BatchTooLarge { client, topic, size, max, limit: Limit::Segment }
@@ -240,9 +247,7 @@ fn append_failure(
             size,
             limit: max,
         })) => {
-            let image = origin.broker.image.borrow();
-            let own = image.settings(&ConfigResource::topic(Arc::clone(&topic)));
-            let is_own = own.is_some_and(|it| it.contains_key("max.message.bytes"));
+            let is_own = topic_sets("max.message.bytes");
             let limit = if is_own { Limit::OfTopic } else { Limit::OfBroker };
             Observation::BatchTooLarge { client, topic, size, max: max as u64, limit }
         }

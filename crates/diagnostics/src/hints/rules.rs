@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::kafka3::ADVICE;
+use ottla_config::overridden::ALTER_CLUSTER_DEFAULT;
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
 use ottla_security::acl::ResourceType::{Group, Topic, TransactionalId};
 use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
@@ -73,8 +74,8 @@ pub fn apply(observation: &Observation, history: &Observations, now: Duration) -
             Some(too_few_brokers(client, topic, *replicas, *brokers, *setting, *allows_fewer))
         }
         Observation::FirstWriteFails { client, topic } => Some(first_write_fails(client, topic)),
-        Observation::TooFewInSync { client, partition, in_sync, min } => {
-            Some(too_few_in_sync(client, partition, *in_sync, *min))
+        Observation::TooFewInSync { client, partition, in_sync, min, is_set_for_topic } => {
+            Some(too_few_in_sync(client, partition, *in_sync, *min, *is_set_for_topic))
         }
         Observation::ExpectsKafka3 { client_id, topic, cause } => {
             Some(expects_kafka3(client_id, topic.as_ref(), cause))
@@ -429,10 +430,18 @@ fn too_few_in_sync(
     partition: &TopicPartition,
     in_sync: usize,
     min: usize,
+    is_set_for_topic: bool,
 ) -> Finding {
+    // An edit of the properties file would have no effect, because the cluster has stored the value.
+    let alter = if is_set_for_topic {
+        format!("ottla configs --alter --topic {}", partition.topic)
+    } else {
+        ALTER_CLUSTER_DEFAULT.to_owned()
+    };
     let rest = format!(
         "cannot write to {partition} with acks=all: that needs {min} replicas in sync, and it has \
-         {in_sync}. Bring the other brokers back, or lower min.insync.replicas."
+         {in_sync}. Bring the other brokers back, or lower min.insync.replicas: {alter} \
+         --add-config min.insync.replicas={in_sync}"
     );
     of_client("min-isr", &client.id, &rest).about(Topic, &partition.topic)
 }

@@ -137,3 +137,18 @@ fn members_in_transition_are_not_remarkable() {
     assert_eq!(of(&[(&["a"], 1), (&["a"], 0)]), [""; 0]);
     assert_eq!(of(&[(&["a", "b"], 1), (&["a"], 1)]), [""; 0]);
 }
+
+#[test]
+fn the_hint_about_too_few_replicas_has_the_command_that_lowers_the_minimum() {
+    for (is_set_for_topic, owner) in
+        [(true, "--topic orders"), (false, "--entity-type brokers --entity-default")]
+    {
+        let recorder = Recorder::new(BUDGET, ManualClock::starting_at(Timestamp(0)));
+        let (client, partition) = (client("a"), TopicPartition::new("orders", 0));
+        let event =
+            Observation::TooFewInSync { client, partition, in_sync: 1, min: 2, is_set_for_topic };
+        let text = recorder.observe(event, rules::apply).unwrap().text;
+        let command = format!("ottla configs --alter {owner} --add-config min.insync.replicas=1");
+        assert!(text.ends_with(&command), "{text}");
+    }
+}

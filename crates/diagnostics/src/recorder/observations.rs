@@ -189,6 +189,8 @@ pub enum Observation {
         partition: TopicPartition,
         in_sync: usize,
         min: usize,
+        /// True if the topic sets `min.insync.replicas` itself, instead of using the cluster's.
+        is_set_for_topic: bool,
     },
     ExpectsKafka3 {
         client_id: Arc<str>,
