@@ -130,6 +130,7 @@ def a_topic_for_three_brokers_works_on_one(binary: Path) -> None:
         site.tool("produce orders", "book\n")
         expect("book", site.tool("consume orders --stop-at-end"))
         require(site.broker.log.read_text().count('topic "orders" from 3 to 1') == 1, site.broker.tail())
+        expect("from 3 to 1.*ottla cluster --dev", site.broker.log.read_text())
     with desk(binary, is_dev=False) as site:
         expect("Unable to replicate", site.tool(create))
         until("a hint names the switch", lambda: "--dev" in site.broker.tail(), PATIENCE)

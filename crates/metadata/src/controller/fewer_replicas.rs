@@ -46,7 +46,8 @@ impl Lowered {
         };
         vec![Notice::News(format!(
             "Lowered the replication factor of topic {:?}{others} from {wanted} to {}, the number of \
-             brokers",
+             brokers. If a tool such as OpenTofu or Ansible expects {wanted} replicas, start more \
+             brokers with `ottla cluster --dev`",
             first.name, first.replication_factor
         ))]
     }
