@@ -13,11 +13,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from checks.protocol import clients
 from differential import batches
-from rig import add_option, software, wire, zookeeper
+from rig import add_option, group_columns, software, wire, zookeeper
 from rig.broker import Broker
 from rig.messages import Client
-from rig.steps import expect, isolated, require, run_steps, total, until
+from rig.steps import expect, isolated, refute, require, run_steps, total, until
 from rig.values import same
 from rig.zookeeper_contents import BROKER, TOPIC, messages
 
@@ -43,12 +44,29 @@ FORMATTERS = {
     "kafka.coordinator.transaction.TransactionLog$TransactionLogMessageFormatter": ("__transaction_state", ["HashSet(lines-0)", "CompleteCommit"]),
     "kafka.tools.DefaultMessageFormatter": ("lines", ["book"]),
 }
+# The newest versions that identify topics by name, call a missing group Dead, and return a result for each feature.
+NEWEST_COMPATIBLE = {"Produce": (0, 12), "OffsetCommit": (8, 9), "OffsetFetch": (9, 9), "DescribeGroups": (15, 5), "TxnOffsetCommit": (28, 5),
+                     "UpdateFeatures": (57, 1)}
+# A call of each tool that has a deprecated option. EMPTY is an empty file.
+DEPRECATED = """
+console-producer --topic old --producer.config EMPTY --producer-property acks=1 --property parse.key=false --max-partition-memory-bytes 9999
+console-consumer --topic old --from-beginning --max-messages 1 --consumer.config EMPTY --consumer-property client.id=a --property print.key=false
+console-share-consumer --topic old --timeout-ms 1 --consumer-config EMPTY
+producer-perf-test --topic old --num-records 1 --record-size 1 --throughput -1 --producer.config EMPTY --producer-props acks=1
+consumer-perf-test --topic old --messages 1 --consumer.config EMPTY
+verifiable-producer --topic old --max-messages 1 --producer.config EMPTY
+verifiable-consumer --topic old --group-id old --max-messages 1 --consumer.config EMPTY
+leader-election --election-type preferred --all-topic-partitions --admin.config EMPTY
+features downgrade --metadata 4.0 --dry-run
+cluster cluster-id --config EMPTY --bootstrap-server BROKER
+e2e-latency BROKER old 1 1 1 EMPTY
+"""
 
 Step = Callable[[str], None]
 
 
 def options(parser: argparse.ArgumentParser) -> None:
-    add_option.quick(parser, "without Kafka, KafkaJS and pykafka")
+    add_option.quick(parser, "without Kafka and real clients")
 
 
 def call(address: str, api: str, version: int, **fields: Any) -> dict:
@@ -187,6 +205,37 @@ def no_version_for_kafka_ui(address: str) -> None:
     same(protocol_versions(address), [], "the version")
 
 
+def versions_that_keep_their_answers(address: str) -> None:
+    offered = {each["ApiKey"]: each["MaxVersion"] for each in call(address, "ApiVersions", 2)["ApiKeys"]}
+    same([api for api, (key, newest) in NEWEST_COMPATIBLE.items() if offered[key] > newest], [], "APIs with newer versions")
+
+
+def commits_for_lag_monitors(address: str) -> None:
+    def has_committed() -> bool:
+        call(address, "FindCoordinator", 2, Key="lagging")
+        topic = {"Name": "monitored", "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}
+        return call(address, "OffsetCommit", 8, GroupId="lagging", Topics=[topic])["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+
+    create_and_fill(address, "monitored", {})
+    until("the offset is committed", has_committed)
+    partitions = range(len(metadata(address, "__consumer_offsets")["Partitions"]))
+    with closing(wire.Connection(address)) as connection:
+        stored = connection.call(wire.fetch("__consumer_offsets", dict.fromkeys(partitions, 0)))
+    # The key ends with the partition. After the length of the value come its version and the offset.
+    value = stored.partition(wire.text("lagging") + wire.text("monitored") + bytes(4))[2][1:]
+    same(value[:10].hex(), "0003" + "0000000000000001", "the start of the value")
+
+
+def missing_group_in_java(address: str) -> None:
+    program = software.java("MissingGroup.java", clients.clients("4.4.0"), "org.slf4j:slf4j-nop:1.7.36")
+    same(software.sh([*program(), address], timeout=120).strip(), "Dead", "the state")
+
+
+def commit_by_name_in_franz_go(address: str) -> None:
+    create_and_fill(address, "by-name", {})
+    same(software.sh([*software.go("franz-go", "commit-by-name")(), address, "by-name"], timeout=120).strip(), "1", "the offset")
+
+
 def first_start_of_kafkajs(address: str) -> None:
     # The producer survives on Kafka 4, and a wrong hint for it would come before the consumer's.
     for role in ("producer", "consumer"):
@@ -202,6 +251,8 @@ def first_start_of_pykafka(address: str) -> None:
 REQUESTS: dict[Step, str | None] = {
     auto_creation: None,
     version_for_kafka_ui: None,
+    versions_that_keep_their_answers: None,
+    commits_for_lag_monitors: None,
     record_from_the_future: '"future" a record',
     small_segments_of_a_topic: '"small" a segment.bytes',
     removed_topic_settings: '"removed" a message.',
@@ -209,7 +260,12 @@ REQUESTS: dict[Step, str | None] = {
     replaced_defaults: "the cluster's min.insync.replicas",
     defaults_of_brokers: "a broker a log.segment.bytes",
 }
-CLIENTS: dict[Step, str | None] = {first_start_of_kafkajs: '"js-consumer" got', first_start_of_pykafka: '"pykafka" got'}
+CLIENTS: dict[Step, str | None] = {
+    first_start_of_kafkajs: '"js-consumer" got',
+    first_start_of_pykafka: '"pykafka" got',
+    missing_group_in_java: None,
+    commit_by_name_in_franz_go: None,
+}
 
 
 def hints(broker: Broker) -> list[str]:
@@ -275,6 +331,74 @@ def pools_follow_the_common_size(directory: Path) -> None:
     expect(f"pool.size.*{ENABLED}", refused.stderr)
 
 
+def run_tool(line: str, text: str = "") -> "subprocess.CompletedProcess[str]":
+    return subprocess.run([software.ottla(), *line.split()], input=text, capture_output=True, text=True, timeout=120, check=False)
+
+
+def notices_stay_out_of_the_output(directory: Path) -> None:
+    empty = directory / "empty.properties"
+    empty.touch()
+    settings = ["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
+    with Broker(directory / "notices", settings=settings) as broker:
+        broker.format().start()
+        wrong = []
+        for line in DEPRECATED.strip().replace("EMPTY", str(empty)).splitlines():
+            tool, _, arguments = line.partition(" ")
+            server = "" if "BROKER" in arguments else "--bootstrap-server BROKER"
+            done = run_tool(f"{tool} {server} {arguments}".replace("BROKER", broker.address), "book\n")
+            if "deprecated" in done.stdout or "deprecated" not in done.stderr:
+                wrong.append(tool)
+        same(wrong, [], "tools whose notices are not on the standard error")
+
+
+def an_edited_minimum_gets_a_warning(directory: Path) -> None:
+    def log_of_start(broker: Broker) -> str:
+        broker.log.unlink(missing_ok=True)
+        return broker.start().log.read_text()
+
+    with Broker(directory / "edited", settings=["min.insync.replicas=1"]) as first:
+        refute("has stored", log_of_start(first.format()))
+        first.stop()
+    with Broker(first.directory, ports=first.ports, settings=["min.insync.replicas=2"]) as broker:
+        commands = re.findall(r"WARN.*server.properties:\d+: min.insync.replicas=2 has no effect.* run: ottla (.*=2)", log_of_start(broker))
+        same(len(commands), 1, "the number of warnings")
+        same(run_tool(f"{commands[0]} --bootstrap-server {broker.address}").returncode, 0, "the exit code of the command")
+        broker.stop()
+        refute("has stored", log_of_start(broker))
+        same([each["Value"] for each in described(broker.address, "1", BROKER) if each["Name"] == "min.insync.replicas"], ["2"], "the minimum")
+
+
+def own_tools_work(address: str) -> None:
+    def output(line: str, text: str = "") -> str:
+        done = run_tool(f"{line} --bootstrap-server {address}", text)
+        return f"exit {done.returncode}: {done.stdout}{done.stderr}"
+
+    expect("^exit 0", output("console-producer --topic own", "book\n"))
+    expect("^exit 0", output("groups reset-offsets own --topic own --to-earliest --execute"))
+    expect(r"(?s)^exit 0.*own +0 +0 +1 +1", output("groups describe own"))
+    expect("^exit 1.*(not found|does not exist)", output("groups describe missing"))
+    done = run_tool(f"features --bootstrap-server {address} upgrade --feature transaction.version=2 --dry-run")
+    expect("can be upgraded", done.stdout)
+
+
+def new_groups_and_transactions_work(directory: Path) -> None:
+    """Runs the operations of the check `clients` with the clients that use the newest versions."""
+    settings = [ENABLED, *clients.SETTINGS]
+    cells = {}
+    for name in ("java-4.4.0", "franz-go"):
+        with Broker(directory / name, settings=settings) as broker:
+            printed = software.sh([*clients.ROWS[name](), broker.format().start().address], timeout=clients.ROW_SECONDS)
+        transactions = {operation: cell for operation, cell in clients.cells(printed.encode()).items() if operation.startswith("transactions")}
+        same(len(transactions), 3, f"the number of operations with transactions in {name}")
+        cells |= {(name, operation): cell for operation, cell in transactions.items()}
+    with group_columns.GroupBroker(directory / "groups", False, software.ottla(), settings) as broker:
+        broker.format().start().set_up()
+        for name in ("java-4.4.0", "streams-4.4.0", "franz-go", "confluent-kafka"):
+            program, protocols = clients.GROUPS[name]
+            cells |= {(name, operation): cell for operation, cell in group_columns.run_row(name, program(), broker, protocols).items()}
+    same({key: detail for key, (status, detail) in cells.items() if status == "FAIL"}, {}, "failed operations")
+
+
 def ottla_starts_with_all_its_defaults(address: str) -> None:
     defaults = [each for each in described(address, "1", BROKER) if each["ConfigSource"] == DEFAULT and each["Value"] is not None]
     with tempfile.TemporaryDirectory() as directory, Broker(directory) as broker:
@@ -336,15 +460,18 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
                 counts.append(run_on_kafka3(directory / "static", [static_small_segments],
                                             {"log.segment.bytes": 10_000, "offsets.topic.segment.bytes": 10_000}))
         print("Ottla without the setting:")
+        counts.append(run_steps([notices_stay_out_of_the_output, an_edited_minimum_gets_a_warning], directory))
         if not arguments.quick:
             counts.append(run_steps([old_classes_print_as_in_kafka3], directory))
         with isolated("the broker", counts), Broker(directory / "off", settings=["ottla.hints.enable=true"]) as broker:
             counts.append(run_steps([each_fails_with_its_hint], broker.format().start(), steps))
         print("Ottla with the setting:")
         counts.append(run_steps([zookeeper_implies_it, pools_follow_the_common_size], directory))
+        if not arguments.quick:
+            counts.append(run_steps([new_groups_and_transactions_work], directory))
         first = Broker(directory / "on", settings=[ENABLED])
         with isolated("the broker", counts), first:
-            counts.append(run_steps(steps, first.format().start().address))
+            counts.append(run_steps([own_tools_work, *steps], first.format().start().address))
             first.stop()
         for is_kafka in [False] if arguments.quick else [False, True]:
             print("Kafka 4.4 on its data:" if is_kafka else "Ottla without the setting on its data:")

@@ -41,6 +41,10 @@ func main() {
 		produceImpatiently(os.Args[2], os.Args[3])
 		return
 	}
+	if os.Args[1] == "commit-by-name" {
+		commitByName(os.Args[2], os.Args[3])
+		return
+	}
 	if os.Args[1] == "members" {
 		serveMembers()
 		return

@@ -8,8 +8,11 @@
 //! | a small `segment.bytes` | as `internal.segment.bytes`, which has no minimum | obeys it |
 //! | a small dynamic `log.segment.bytes` | as it is | ignores a broker's invalid value |
 //! | a key that Kafka 4 has removed | as it is | ignores an unknown key |
+//! | a committed offset | in value version 3, without its topic's id | reads it, as after an upgrade |
 
 use std::sync::LazyLock;
+
+use ottla_protocol::apis::Api;
 
 use crate::definition::{Table, read_table_with};
 use crate::sources::{Given, GivenSettings};
@@ -31,7 +34,37 @@ pub struct Behavior {
     /// Removing the cluster's `min.insync.replicas`, as an AlterConfigs without it does, restores the
     /// static value. Kafka 4 refuses, because eligible leader replicas need a stored one.
     pub resets_min_isr: bool,
+    /// True if commits are stored in value version 3, without the topic's id. Lag monitors that read
+    /// `__consumer_offsets`, such as Burrow 1.9.4 and kminion 2.2, cannot parse version 4.
+    pub omits_topic_ids_of_commits: bool,
+    /// The APIs whose newest versions are not advertised, each with the newest one that is.
+    version_limits: &'static [(Api, i16)],
 }
+
+/// Clients use the newest version that a broker advertises, so these limits keep an application's
+/// results as they were on Kafka 3.9. Newer versions are still served to clients that do not ask.
+///
+/// The other versions that are newer than those of Kafka 3.9 stay advertised:
+///
+/// | versions | reason |
+/// |---|---|
+/// | Produce 12, EndTxn 5, TxnOffsetCommit 5 | clients need them while `transaction.version` is 2 |
+/// | ConsumerGroupHeartbeat 1, the APIs of share and streams groups | these groups need them |
+/// | ListOffsets 10 and 11, ApiVersions 5, AlterPartitionReassignments 1, DescribeCluster 2, ListTransactions 2, AddRaftVoter 1 | they add options, whose defaults give the old result |
+/// | Metadata 13, DescribeLogDirs 5, DeleteGroups 3, ConsumerGroupDescribe 1 | they only add a field to the response |
+/// | ListConfigResources 1 | it has a new name, and the old call of Java's admin client gets the old result |
+/// | Fetch 18, WriteTxnMarkers 2, Vote 2, BrokerHeartbeat 2 | their new fields are for nodes |
+const KAFKA_3_VERSION_LIMITS: &[(Api, i16)] = &[
+    // The next versions of these four replace topic names with ids.
+    (Api::Produce, 12),
+    (Api::OffsetCommit, 9),
+    (Api::OffsetFetch, 9),
+    (Api::TxnOffsetCommit, 5),
+    // Version 6 returns an error for a missing group, instead of the state `Dead`.
+    (Api::DescribeGroups, 5),
+    // Version 2 no longer returns a result for each feature.
+    (Api::UpdateFeatures, 1),
+];
 
 const KAFKA_3: Behavior = Behavior {
     table: kafka3_table,
@@ -39,6 +72,8 @@ const KAFKA_3: Behavior = Behavior {
     reports_auto_creation: true,
     accepts_zero_timeout: true,
     resets_min_isr: true,
+    omits_topic_ids_of_commits: true,
+    version_limits: KAFKA_3_VERSION_LIMITS,
 };
 
 const KAFKA_4: Behavior = Behavior {
@@ -47,6 +82,8 @@ const KAFKA_4: Behavior = Behavior {
     reports_auto_creation: false,
     accepts_zero_timeout: false,
     resets_min_isr: false,
+    omits_topic_ids_of_commits: false,
+    version_limits: &[],
 };
 
 const DEFINITIONS: [(Scope, &str); 2] = [
@@ -167,6 +204,12 @@ impl Behavior {
     /// True for a setting that is invalid here, and valid in Kafka 3.
     pub fn needs_kafka3(&self, scope: Scope, key: &str, text: &str) -> bool {
         !self.accepts(scope, key, text) && KAFKA_3.accepts(scope, key, text)
+    }
+
+    /// Returns the newest version of an API that may be advertised, or `None` if all may be.
+    pub fn version_limit(&self, api_key: i16) -> Option<i16> {
+        let limit = self.version_limits.iter().find(|(api, _)| api.key() == api_key);
+        limit.map(|(_, version)| *version)
     }
 
     /// Changes of a topic's settings, as they are stored.

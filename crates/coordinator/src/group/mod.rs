@@ -65,6 +65,8 @@ pub struct GroupConfig {
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval: Duration,
+    /// True if commits are stored in the format of Kafka 3.9, as with `ottla.kafka3.enable`.
+    pub omits_topic_ids: bool,
 }
 
 impl GroupConfig {
@@ -89,6 +91,7 @@ impl GroupConfig {
             offsets_retention: Duration::from_secs(minutes * 60),
             offsets_retention_check_interval: config
                 .millis(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+            omits_topic_ids: config.behavior().omits_topic_ids_of_commits,
         }
     }
 }

@@ -71,6 +71,7 @@ impl GroupMachine {
                 let value = Some(CommittedOffset {
                     offset: *start,
                     leader_epoch: LeaderEpoch::NONE,
+                    omits_topic_id: self.config.omits_topic_ids,
                     ..old.clone()
                 });
                 out.records

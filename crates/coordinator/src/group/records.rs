@@ -29,6 +29,8 @@ const GROUP_METADATA: i16 = 2;
 const OFFSET_COMMIT_VERSION: i16 = 4;
 const OFFSET_COMMIT_WITH_EXPIRY: i16 = 1;
 const GROUP_METADATA_VERSION: i16 = 3;
+/// The version of a commit's value that Kafka 3.9 writes.
+const OFFSET_COMMIT_WITHOUT_TOPIC_ID: i16 = 3;
 
 /// A record about groups.
 #[derive(Clone, Debug, PartialEq)]
@@ -108,6 +110,9 @@ pub struct CommittedOffset {
     pub expire_timestamp: Option<Timestamp>,
     /// The topic's id; nil when unknown.
     pub topic_id: Uuid,
+    /// True if the record has the format of Kafka 3.9. The topic's id is then known only until the
+    /// coordinator loads the record again.
+    pub omits_topic_id: bool,
 }
 
 impl CommittedOffset {
@@ -299,6 +304,8 @@ fn offset_key(group: &Arc<str>, topic: &Arc<str>, partition: i32) -> Result<Byte
 fn encode_offset(value: &CommittedOffset) -> Result<Bytes, EncodeError> {
     let version = if value.expire_timestamp.is_some() {
         OFFSET_COMMIT_WITH_EXPIRY
+    } else if value.omits_topic_id {
+        OFFSET_COMMIT_WITHOUT_TOPIC_ID
     } else {
         OFFSET_COMMIT_VERSION
     };
@@ -326,6 +333,7 @@ fn decode_offset(kind: i16, value: Bytes) -> Result<CommittedOffset, DecodeError
             commit_timestamp: Timestamp(legacy.commit_timestamp),
             expire_timestamp: None,
             topic_id: Uuid::nil(),
+            omits_topic_id: false,
         });
     }
     let value = OffsetCommitValue::decode(&mut reader, version)?;
@@ -337,6 +345,7 @@ fn decode_offset(kind: i16, value: Bytes) -> Result<CommittedOffset, DecodeError
         expire_timestamp: (value.expire_timestamp >= 0)
             .then_some(Timestamp(value.expire_timestamp)),
         topic_id: value.topic_id,
+        omits_topic_id: version == OFFSET_COMMIT_WITHOUT_TOPIC_ID,
     })
 }
 
@@ -378,6 +387,7 @@ mod tests {
                 commit_timestamp: Timestamp(7),
                 expire_timestamp: None,
                 topic_id: Uuid::nil(),
+                omits_topic_id: false,
             }),
         };
         let (key, value) = record.encode().unwrap().unwrap();

@@ -33,6 +33,7 @@ fn machine() -> GroupMachine {
         session_timeouts: (Duration::ZERO, Duration::MAX),
         commit_timeout: Duration::from_secs(5),
         offset_metadata_max_bytes: 4096,
+        omits_topic_ids: false,
         offsets_retention: Duration::MAX,
         offsets_retention_check_interval: Duration::from_secs(600),
     };

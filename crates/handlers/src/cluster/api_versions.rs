@@ -46,10 +46,16 @@ pub async fn handle(
     let mut answer =
         answer(context.connection.listener.kind, context.api_version, &features, &image);
     answer.api_keys.retain(|offer| !context.broker.telemetry.hides(offer.api_key));
-    if context.broker.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE) {
+    let config = context.broker.config.current();
+    if config.get(keys::UNSTABLE_API_VERSIONS_ENABLE) {
         for offer in &mut answer.api_keys {
             let unstable = Api::from_key(offer.api_key).and_then(Api::unstable_version);
             offer.max_version = unstable.unwrap_or(offer.max_version);
+        }
+    }
+    for offer in &mut answer.api_keys {
+        if let Some(limit) = config.behavior().version_limit(offer.api_key) {
+            offer.max_version = offer.max_version.min(limit);
         }
     }
     if context.connection.listener.kind == ListenerKind::Broker {

@@ -169,7 +169,7 @@ impl GroupMachine {
                     // A copy would take precedence over the offset of the open transaction.
                     return out;
                 }
-                records.extend(self.offsets.records(&id));
+                records.extend(self.offsets.records(&id, self.config.omits_topic_ids));
             }
             records.push(match history.classic.clone() {
                 None => empty_record(&id, now.wall),

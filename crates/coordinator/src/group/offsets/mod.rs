@@ -61,7 +61,8 @@ impl GroupMachine {
                 partitions.push(ErrorCode::OffsetMetadataTooLarge);
             } else {
                 partitions.push(ErrorCode::None);
-                let record = offset_record(&group, offset, now.wall, expire);
+                let record =
+                    offset_record(&group, offset, now.wall, expire, self.config.omits_topic_ids);
                 out.records.push(record.within(transaction));
             }
         }
@@ -218,6 +219,7 @@ fn offset_record(
     commit: PartitionCommit,
     now: Timestamp,
     expire: Option<Timestamp>,
+    omits_topic_id: bool,
 ) -> GroupRecord {
     GroupRecord::Offset {
         group: group.clone(),
@@ -230,6 +232,7 @@ fn offset_record(
             commit_timestamp: now,
             expire_timestamp: expire,
             topic_id: commit.topic_id,
+            omits_topic_id,
         }),
     }
 }

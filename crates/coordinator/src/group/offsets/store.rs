@@ -182,12 +182,16 @@ impl Offsets {
     }
 
     /// Records that commit the offsets of a group again.
-    pub fn records(&self, group: &Arc<str>) -> impl Iterator<Item = GroupRecord> {
-        self.of_group(group).map(|(topic, partition, value)| GroupRecord::Offset {
+    pub fn records(
+        &self,
+        group: &Arc<str>,
+        omits_topic_id: bool,
+    ) -> impl Iterator<Item = GroupRecord> {
+        self.of_group(group).map(move |(topic, partition, value)| GroupRecord::Offset {
             group: group.clone(),
             topic: topic.clone(),
             partition,
-            value: Some(value.clone()),
+            value: Some(CommittedOffset { omits_topic_id, ..value.clone() }),
         })
     }
 

@@ -86,6 +86,7 @@ pub fn config() -> GroupConfig {
         session_timeouts: (Duration::from_secs(6), Duration::from_secs(1800)),
         commit_timeout: Duration::from_secs(5),
         offset_metadata_max_bytes: 8,
+        omits_topic_ids: false,
         offsets_retention: Duration::from_secs(7 * 24 * 3600),
         offsets_retention_check_interval: Duration::from_secs(600),
     }
