@@ -126,7 +126,7 @@ impl SnapshotWriter {
     ) -> Result<Self, SnapshotError> {
         let partial = dir.join(id.partial_name(&now.0.to_string()));
         let opened = disk.open(&partial, Open::Create).and_then(|file| {
-            file.resize(0, Order::Derived)?;
+            file.clear()?;
             Ok(file)
         });
         let file =
@@ -235,7 +235,7 @@ impl SnapshotCopy {
     pub fn create(disk: &Arc<dyn Disk>, dir: &Path, id: SnapshotId) -> Result<Self, SnapshotError> {
         let partial = dir.join(id.partial_name("copy"));
         let opened = disk.open(&partial, Open::Create).and_then(|file| {
-            file.resize(0, Order::Derived)?;
+            file.clear()?;
             Ok(file)
         });
         let file =

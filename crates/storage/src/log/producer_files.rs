@@ -198,7 +198,7 @@ impl ProducerFiles {
         let bytes = snapshot::encode(&self.producers.to_snapshot());
         let opened = self.folder.files.disk().open(&self.path(offset), Open::Create);
         let file = self.folder.changed(opened)?;
-        file.resize(0, Order::Derived)?;
+        file.clear()?;
         file.write_at(&bytes, 0)?;
         self.snapshots.insert(offset);
         self.unsynced.insert(offset);

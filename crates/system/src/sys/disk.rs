@@ -165,6 +165,17 @@ impl dyn DiskFile {
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(&mut [IoSlice::new(bytes)], position)
     }
+
+    /// Removes whatever an earlier attempt has left in a file that is about to be written.
+    ///
+    /// An empty file is left alone. After a truncation to length 0, ext4 writes the file to the disk
+    /// as soon as it is closed (`auto_da_alloc`), which costs a disk write for each small file.
+    pub fn clear(&self) -> io::Result<()> {
+        if self.len()? > 0 {
+            self.resize(0, Order::Derived)?;
+        }
+        Ok(())
+    }
 }
 
 /// True if descriptors or memory are exhausted, which is temporary and not a failure of the disk.
@@ -204,7 +215,7 @@ fn replace(disk: &dyn Disk, path: &Path, contents: &[u8], sync: bool) -> io::Res
     let temporary = std::path::PathBuf::from(name);
     let written = (|| {
         let file = disk.open(&temporary, Open::Create)?;
-        file.resize(0, Order::Derived)?;
+        file.clear()?;
         file.write_at(contents, 0)?;
         if sync {
             file.sync()?;

@@ -111,7 +111,7 @@ pub fn copy(disk: &dyn Disk, from: &Path, bytes: Range<u64>, to: &Path) -> io::R
     let end = bytes.end.min(source.len()?);
     let target = disk.open(to, Open::Create)?;
     let write = || {
-        target.resize(0, Order::Derived)?;
+        target.clear()?;
         for position in (bytes.start..end).step_by(COPY_BYTES) {
             let len = usize::try_from(end - position).unwrap_or(COPY_BYTES).min(COPY_BYTES);
             target.write_at(&source.read_to_end_at(position, len)?, position - bytes.start)?;

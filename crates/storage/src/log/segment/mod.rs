@@ -192,7 +192,7 @@ impl Segment {
     ) -> io::Result<Self> {
         let mut segment = Self::open(folder, base, &SegmentFiles::default(), now);
         segment.slots().into_iter().for_each(|slot| slot.set_phase(phase));
-        segment.log.created()?.resize(0, Order::Derived)?;
+        segment.log.created()?.clear()?;
         for slot in segment.slots().into_iter().skip(1) {
             slot.remove(Order::Derived)?;
         }

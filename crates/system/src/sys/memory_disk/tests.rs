@@ -18,6 +18,19 @@ fn a_write_fills_the_capacity_and_a_removal_frees_it() {
     assert_eq!(disk.space(path).unwrap(), (10, 10));
 }
 
+#[test]
+fn a_file_is_truncated_only_if_it_has_contents() {
+    let disk = disk_with_dir();
+    let file = disk.open(Path::new("/d/f.tmp"), Open::Create).unwrap();
+    let operations = disk.operations();
+    file.clear().unwrap();
+    assert_eq!(disk.operations(), operations);
+
+    file.write_at(b"left by an earlier attempt", 0).unwrap();
+    replace_file(&disk, Path::new("/d/f"), b"new").unwrap();
+    assert_eq!(disk.bytes(Path::new("/d/f")), b"new");
+}
+
 fn disk_with_dir() -> MemoryDisk {
     let disk = MemoryDisk::new();
     disk.create_dir_all(Path::new("/d")).unwrap();
