@@ -16,6 +16,7 @@ import statistics
 import subprocess
 import tempfile
 import time
+import unittest.mock
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -77,6 +78,8 @@ WARM, COUNTED = 50, 300
 # Periodic work would count towards the requests, and the more, the slower the machine is.
 NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000",
              "ottla.log.verify.bytes.per.second=0"]
+# Under valgrind and strace, or on a busy machine, a broker would take its disk for slow and move appends to other threads.
+INLINE_APPENDS = {"OTTLA_INTERNAL_INLINE_APPENDS": "1"}
 AS_IN_TESTS = ["ottla.faults.enable=true", "ottla.hints.enable=true", f"ottla.create.topics={TOPIC}:3"]
 # A follower's fetch ends only with records, so each produce with acks=all takes exactly one of each follower.
 NO_EMPTY_FETCHES = ["replica.fetch.wait.max.ms=600000", "replica.lag.time.max.ms=3600000", "replica.socket.timeout.ms=600000"]
@@ -417,7 +420,7 @@ def two_cores_and_small_pages() -> Iterator[None]:
 def run(arguments):
     prepare(arguments)
     guards = Guards(arguments.binary or software.ottla())
-    with two_cores_and_small_pages():
+    with two_cores_and_small_pages(), unittest.mock.patch.dict(os.environ, INLINE_APPENDS):
         return measure(guards)
 
 

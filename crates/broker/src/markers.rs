@@ -10,7 +10,7 @@ use ottla_coordinator::transaction::{TRANSACTION_TOPIC, TransactionMachine};
 use ottla_coordinator::{GROUP_TOPIC, GroupCoordinator, ShardHandle, shard_of};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_partition::table::PartitionTable;
-use ottla_partition::{Acks, LeaderOffset, Partition};
+use ottla_partition::{LeaderOffset, Partition, WriteBudget};
 use ottla_protocol::ErrorCode;
 use ottla_records::append_plan::AppendOrigin;
 use ottla_records::control::EndTransactionMarker;
@@ -97,10 +97,15 @@ impl MarkerWriter {
     ) -> Vec<ErrorCode> {
         let deadline = self.clock.monotonic() + self.timeout;
         // Append all markers before waiting for the first.
-        let appended = partitions.iter().map(|partition| {
-            (*partition.topic != *GROUP_TOPIC).then(|| self.append(marker, partition))
-        });
-        let appended: Vec<_> = appended.collect();
+        let mut appended = Vec::with_capacity(partitions.len());
+        let mut budget = WriteBudget::default();
+        for partition in partitions {
+            appended.push(if *partition.topic == *GROUP_TOPIC {
+                None
+            } else {
+                Some(self.append(marker, partition, &mut budget).await)
+            });
+        }
         let mut errors = vec![ErrorCode::None; partitions.len()];
         // Groups append theirs themselves, and have a time limit of their own.
         for (partition, error) in partitions.iter().zip(&mut errors) {
@@ -121,10 +126,11 @@ impl MarkerWriter {
         errors
     }
 
-    fn append(
+    async fn append(
         &self,
         marker: &Marker,
         partition: &TopicPartition,
+        budget: &mut WriteBudget,
     ) -> Result<(Arc<Partition>, LeaderOffset), ErrorCode> {
         let partition = self.partitions.get(&partition.topic, partition.partition);
         let partition = partition.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
@@ -136,7 +142,7 @@ impl MarkerWriter {
             transaction_version: marker.transaction_version,
             ..ProducerContext::of(AppendOrigin::Coordinator)
         };
-        match partition.append_in(LeaderEpoch::NONE, &batch, &context, Acks::All) {
+        match partition.append_own_paced(&batch, context, budget).await {
             Ok(appended) => Ok((partition, appended.required)),
             Err(error) => Err(partition_error(&error)),
         }

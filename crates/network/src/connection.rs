@@ -37,7 +37,7 @@ use super::outgoing::Outgoing;
 use super::stream::{READ_ROOM, Stream};
 use super::{
     Authenticator, ConnectionInfo, Dispatcher, FollowUp, Mismatch, MismatchObserver, PendingReply,
-    Reply, stopped,
+    Reply, stopped, uninterrupted,
 };
 
 /// Responses of more bytes are sent before the next request is processed.
@@ -276,11 +276,13 @@ impl Connection {
 
     /// Waits for a response that was not ready at once, or until the client disconnects.
     async fn wait_for(&mut self, mut pending: PendingReply) -> Result<Reply, End> {
-        tokio::select! {
+        let end = tokio::select! {
             biased;
-            reply = &mut pending => Ok(reply),
-            end = until_disconnected(&mut self.stream, &mut self.buffer, self.settings.max_idle) => Err(end),
-        }
+            reply = &mut pending => return Ok(reply),
+            end = until_disconnected(&mut self.stream, &mut self.buffer, self.settings.max_idle) => end,
+        };
+        // If the request completes, the requests that arrived before the disconnect are served, too.
+        uninterrupted::finish(pending).await.ok_or(end)
     }
 
     pub(super) async fn flush(&mut self) -> Result<(), End> {

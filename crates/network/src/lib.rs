@@ -41,6 +41,7 @@ mod tests;
 mod tls;
 mod tokens;
 mod turns;
+mod uninterrupted;
 
 use std::any::Any;
 use std::fmt;
@@ -69,6 +70,7 @@ pub use self::http_pool::{HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy};
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
 pub use self::tls::TlsAcceptor;
 pub use self::tokens::TokenRefresher;
+pub use self::uninterrupted::uninterrupted;
 
 /// The listener that accepted a connection.
 #[derive(Debug)]
@@ -203,9 +205,10 @@ pub enum FollowUp {
     Mute(Duration),
 }
 
-/// A request in progress. It is dropped when its client disconnects or the broker stops, so its
-/// state must be valid at each `await`. A frame above [`UNCOUNTED_BYTES`] uses the [`Budget`] until its
-/// last slice is dropped, so a request that waits for others must drop it first.
+/// A request in progress. It is dropped when the broker stops, or when its client disconnects while it
+/// is not in [`uninterrupted()`], so its state must be valid at each `await`. A frame above
+/// [`UNCOUNTED_BYTES`] uses the [`Budget`] until its last slice is dropped, so a request that waits for
+/// others must drop it first.
 pub type PendingReply = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 /// Processes one frame (without its size).

@@ -10,10 +10,11 @@ use ottla_records::append_plan::{AppendOrigin, AppendPlan, ValidateError};
 use ottla_records::validate::{AppendRules, ProducedBatch, validate};
 use ottla_storage::log::{AppendInfo, LogError, ProducerContext, VerificationGuard};
 use ottla_system::sys::tasks;
-use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use tokio::task::JoinHandle;
 
 use super::role::{PartitionState, min_in_sync};
+use super::slow_writes::{WriteBudget, WriteTime};
 use super::{Partition, PartitionError};
 
 /// Which replicas must have records before the producer is answered: `acks` of a Produce.
@@ -51,6 +52,8 @@ pub struct Appended {
     /// The sync that `flush.messages` requires before the records are acknowledged. It runs even if
     /// its result is not awaited.
     pub syncing: Option<Syncing>,
+    /// How long the write took, for [`WriteBudget::record`].
+    pub(super) write_time: WriteTime,
 }
 
 /// An offset in the log of one leader epoch. Another leader may truncate the log and write other
@@ -107,11 +110,31 @@ impl Partition {
         context: &ProducerContext,
         acks: Acks,
     ) -> Result<Appended, PartitionError> {
-        let appended = self.append_checked(LeaderEpoch::NONE, context, acks, |rules, now| {
-            batch.validate(context.origin, rules, now)
-        });
-        self.traffic.produced(&appended);
-        appended
+        let plan = batch.validate(context.origin, &self.rules(), self.clock.wall());
+        self.write_and_count(LeaderEpoch::NONE, plan, context, acks)
+    }
+
+    /// As [`Self::append`], but `budget` decides when the batch is written, and on which thread.
+    pub async fn append_paced(
+        self: &Arc<Self>,
+        batch: &ProducedBatch,
+        context: ProducerContext,
+        acks: Acks,
+        budget: &mut WriteBudget,
+    ) -> Result<Appended, PartitionError> {
+        let plan = batch.validate(context.origin, &self.rules(), self.clock.wall());
+        self.write_paced(plan, context, acks, budget).await
+    }
+
+    /// As [`Self::append_paced`], for batches that the broker has built, such as transaction markers.
+    pub async fn append_own_paced(
+        self: &Arc<Self>,
+        records: &Bytes,
+        context: ProducerContext,
+        budget: &mut WriteBudget,
+    ) -> Result<Appended, PartitionError> {
+        let plan = validate(records, context.origin, &self.rules(), self.clock.wall());
+        self.write_paced(plan, context, Acks::All, budget).await
     }
 
     /// Appends batches while this broker leads in `epoch`: for writers whose state belongs to one
@@ -126,11 +149,8 @@ impl Partition {
         context: &ProducerContext,
         acks: Acks,
     ) -> Result<Appended, PartitionError> {
-        let appended = self.append_checked(epoch, context, acks, |rules, now| {
-            validate(records, context.origin, rules, now)
-        });
-        self.traffic.produced(&appended);
-        appended
+        let plan = validate(records, context.origin, &self.rules(), self.clock.wall());
+        self.write_and_count(epoch, plan, context, acks)
     }
 
     /// Appends a batch whose records another cluster has accepted, at another time and perhaps
@@ -140,16 +160,15 @@ impl Partition {
         batch: &ProducedBatch,
     ) -> Result<Appended, PartitionError> {
         let context = ProducerContext::of(AppendOrigin::Client);
-        self.append_checked(LeaderEpoch::NONE, &context, Acks::All, |rules, _| {
-            let rules = AppendRules {
-                max_message_bytes: usize::MAX,
-                compacted: false,
-                timestamp_before_max_ms: i64::MAX,
-                timestamp_after_max_ms: i64::MAX,
-                ..*rules
-            };
-            batch.validate(context.origin, &rules, batch.header().max_timestamp)
-        })
+        let rules = AppendRules {
+            max_message_bytes: usize::MAX,
+            compacted: false,
+            timestamp_before_max_ms: i64::MAX,
+            timestamp_after_max_ms: i64::MAX,
+            ..self.rules()
+        };
+        let plan = batch.validate(context.origin, &rules, batch.header().max_timestamp);
+        self.write(LeaderEpoch::NONE, plan, &context, Acks::All)
     }
 
     /// Makes all that this replica has durable. It blocks.
@@ -158,24 +177,55 @@ impl Partition {
         self.sync(epoch)
     }
 
-    /// Records are checked before the lock is taken, since that is most of the work.
-    fn append_checked(
+    fn rules(&self) -> AppendRules {
+        AppendRules::from(&**self.config.load())
+    }
+
+    /// Only the write can move to another thread. Validation stays on the caller's, so that no more
+    /// batches are decompressed at once than there are cores.
+    async fn write_paced(
+        self: &Arc<Self>,
+        plan: Result<AppendPlan, ValidateError>,
+        context: ProducerContext,
+        acks: Acks,
+        budget: &mut WriteBudget,
+    ) -> Result<Appended, PartitionError> {
+        let partition = Arc::clone(self);
+        budget.run(move || partition.write_and_count(LeaderEpoch::NONE, plan, &context, acks)).await
+    }
+
+    #[inline]
+    fn write_and_count(
         self: &Arc<Self>,
         epoch: LeaderEpoch,
+        plan: Result<AppendPlan, ValidateError>,
         context: &ProducerContext,
         acks: Acks,
-        check: impl FnOnce(&AppendRules, Timestamp) -> Result<AppendPlan, ValidateError>,
     ) -> Result<Appended, PartitionError> {
-        self.state.lock().check_may_append(epoch, acks)?;
-        let rules = AppendRules::from(&**self.config.load());
-        let plan = check(&rules, self.clock.wall())
-            .map_err(|error| PartitionError::Append(error.into()))?;
-        let bytes = plan.total_len();
+        let appended = self.write(epoch, plan, context, acks);
+        self.traffic.produced(&appended);
+        appended
+    }
+
+    /// Writes records under the lock. The caller validates them first, without the lock, since that is
+    /// most of the work. As in Kafka, an error about leadership or replicas wins over invalid records.
+    fn write(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        plan: Result<AppendPlan, ValidateError>,
+        context: &ProducerContext,
+        acks: Acks,
+    ) -> Result<Appended, PartitionError> {
+        // Waiting for the lock counts, because its holder may be waiting for the disk.
+        let began = self.clock.monotonic();
         let mut state = self.state.lock();
         state.check_may_append(epoch, acks)?;
+        let plan = plan.map_err(|error| PartitionError::Append(error.into()))?;
+        let bytes = plan.total_len();
         let epoch = state.leader_epoch;
         let of_batches = state.epoch_ahead.unwrap_or(epoch);
         let info = state.log.append_plan(plan, of_batches, context)?;
+        let now = self.clock.monotonic();
         let required = LeaderOffset { epoch, offset: info.last_offset + 1 };
         if !info.duplicate {
             debug_assert!(
@@ -185,13 +235,14 @@ impl Partition {
             let records = info.last_offset.0 - info.first_offset.0 + 1;
             self.traffic.appended(records.unsigned_abs(), bytes as u64);
             let stable = state.last_stable();
-            state.advance(Some(bytes), stable, self.clock.monotonic());
+            state.advance(Some(bytes), stable, now);
         }
         let needs_sync = state.log.needs_sync();
         let committed = state.high_watermark >= required.offset;
         drop(state);
         let syncing = needs_sync.then(|| self.sync_on_thread(epoch));
-        Ok(Appended { info, required, committed, syncing })
+        let write_time = WriteTime::new(now.saturating_sub(began), bytes);
+        Ok(Appended { info, required, committed, syncing, write_time })
     }
 
     /// Size of the largest batch that both `max.message.bytes` and the size of segments allow.

@@ -40,6 +40,10 @@
 //! in the client's epoch, appends or finds batches, advances the high watermark, and wakes waiting
 //! requests. Data is sent as ranges of files after the lock is released.
 //!
+//! On a slow disk an append holds the lock for as long as its write takes. `slow_writes.rs` then moves
+//! appends off the network threads. The controller, the broker's heartbeats and `/health` never take
+//! this lock.
+//!
 //! Handlers translate the messages of clients; only `replication/` has messages, to fetch from
 //! leaders. Read this file first, then `replicas.rs` and `isr.rs` for leaders, `follower.rs` for
 //! followers, `waiters.rs`, `table.rs`.
@@ -61,6 +65,7 @@ mod replicated_end;
 pub mod replication;
 mod role;
 mod shared_read;
+mod slow_writes;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -87,6 +92,7 @@ pub use self::replicated_end::ReplicaQuery;
 pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
+pub use self::slow_writes::WriteBudget;
 use self::traffic::{Traffic, TrafficCounter};
 
 /// One partition's replica on this broker.

@@ -36,14 +36,24 @@ pub(super) fn in_order(
         return PartOutcome::failed(part, ErrorCode::NotLeaderOrFollower);
     }
     let outcome = append();
+    remember_if_refused(context, (topic, part), &outcome);
+    outcome
+}
+
+/// Remembers a first batch that its producer will send again.
+#[inline]
+pub(super) fn remember_if_refused(
+    context: &RequestContext<'_>,
+    (topic, part): (&TopicProduceData, &PartitionProduceData),
+    outcome: &PartOutcome,
+) {
     if ends_with_new_metadata(outcome.error)
         && context.image().brokers.len() > 1
         && let Some(header) = idempotent_header(part)
         && header.base_sequence == 0
     {
-        refused.remember(key(topic, part, &header), context.received);
+        context.broker.refused_first_batches.remember(key(topic, part, &header), context.received);
     }
-    outcome
 }
 
 /// Does the same for batches that a rule of failures on demand has refused.

@@ -5,10 +5,12 @@
 //! reloads its metadata.
 //!
 //! The message sets of versions 0 to 2 become a batch when they are validated. Most requests with one
-//! batch take a shorter way, through `single.rs`.
+//! batch take a shorter way, through `single.rs`. Batches that must not hold up the network thread,
+//! because writes have been slow, are appended by `postponed.rs`.
 
 mod answer;
 mod first_batches;
+mod postponed;
 pub(super) mod single;
 mod transactions;
 
@@ -18,7 +20,7 @@ use std::time::Duration;
 use ottla_broker::error_code::{commit_error, missing_error, partition_error, validate_error};
 use ottla_broker::events::Event;
 use ottla_metadata::cluster::ClusterImage;
-use ottla_partition::{Acks, Partition, PartitionError};
+use ottla_partition::{Acks, Appended, Partition, PartitionError, WriteBudget};
 use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
@@ -28,13 +30,14 @@ use ottla_records::append_plan::ValidateError;
 use ottla_records::batch::{BatchError, BatchHeader};
 use ottla_records::validate::{FORMAT_2_FROM, ProducedBatch};
 use ottla_security::acl::{Operation, ResourceType};
-use ottla_storage::log::{AppendError, ProducerContext};
+use ottla_storage::log::AppendError;
 use ottla_system::sys::clock::{Clock, within};
 
 pub use self::first_batches::remember_first_batches;
 use super::access::AuthorizedTopic;
 use super::duplicates::merge_topics;
 use super::produce::answer::{PartOutcome, TopicOutcomes};
+use super::produce::postponed::Postponed;
 use super::produce::transactions::{Verified, verify_all};
 use super::{Outcome, RequestContext, refusals};
 
@@ -74,10 +77,15 @@ pub async fn handle(
         (None, Some(id)) => verify_all(context, &request, id).await.map_err(ApiError::from),
         (None, None) => Ok(Verified::nothing()),
     };
+    let (mut budget, mut postponed) = (WriteBudget::default(), Vec::new());
     let mut topics = match verified {
-        Ok(verified) => append_all(context, &request, &verified),
+        Ok(verified) => append_all(context, &request, &verified, &mut budget, &mut postponed),
         Err(error) => refuse_all(&request, &error),
     };
+    if !postponed.is_empty() {
+        // Boxed, so that the futures of other requests do not grow.
+        Box::pin(postponed::append_all(context, &request, postponed, budget, &mut topics)).await;
+    }
     if request.transactional_id.is_some() {
         transactions::name_producer(context, &request, &topics);
     }
@@ -123,17 +131,21 @@ fn close_on_error(
     ))
 }
 
-/// Appends the batches of all partitions.
+/// Appends batches for as long as `budget` allows, and adds the remaining ones to `postponed`. All
+/// partitions are looked up here, at one time, so a postponed batch cannot end up in a new topic that
+/// has taken the name of its own.
 fn append_all(
     context: &RequestContext<'_>,
     request: &ProduceRequest,
     verified: &Verified,
+    budget: &mut WriteBudget,
+    postponed: &mut Vec<Postponed>,
 ) -> Vec<TopicOutcomes> {
     let image = context.image();
     // A topic without partitions is left out of the response.
     let named = request.topic_data.iter().enumerate();
     let named = named.filter(|(_, topic)| !topic.partition_data.is_empty());
-    let appends = named.map(|(t, topic)| {
+    let appends = named.enumerate().map(|(in_response, (t, topic))| {
         let name = topic_name(&image, context.api_version, topic);
         let authorized = match &name {
             Some(name) => context.authorize_topic(Operation::Write, name),
@@ -146,11 +158,25 @@ fn append_all(
                     Ok(topic) => topic,
                     Err(error) => return PartOutcome::failed(part, error),
                 };
-                match verified.context((t, p)) {
-                    Ok(producer) => append(context, request, &image, topic, part, &producer)
-                        .unwrap_or_else(|error| PartOutcome::failed(part, error)),
-                    Err(unverified) => PartOutcome::refused(part, unverified),
+                let producer = match verified.context((t, p)) {
+                    Ok(producer) => producer,
+                    Err(unverified) => return PartOutcome::refused(part, unverified),
+                };
+                let (partition, batch, acks) = match check(context, request, &image, topic, part) {
+                    Ok(checked) => checked,
+                    Err(error) => return PartOutcome::failed(part, error),
+                };
+                if budget.allows_append() {
+                    let result = partition.append(&batch, &producer, acks);
+                    if let Ok(appended) = &result {
+                        budget.record(appended);
+                    }
+                    return outcome(context, &partition, part, &batch, acks, result);
                 }
+                let index = (t, p);
+                postponed.push(Postponed { index, in_response, partition, batch, producer, acks });
+                // This is replaced after the append.
+                PartOutcome::failed(part, ErrorCode::UnknownServerError)
             })
         });
         TopicOutcomes::new(topic, name.as_ref().map(Arc::clone), partitions.collect())
@@ -178,15 +204,15 @@ fn topic_name(image: &ClusterImage, version: i16, topic: &TopicProduceData) -> O
     }
 }
 
-/// Checks and appends the batch of one partition.
-fn append(
+/// Finds the partition and reads the header of its batch. The error is the result for a partition to
+/// which nothing is appended.
+fn check(
     context: &RequestContext<'_>,
     request: &ProduceRequest,
     image: &ClusterImage,
     topic: AuthorizedTopic<'_>,
     part: &PartitionProduceData,
-    producer: &ProducerContext,
-) -> Result<PartOutcome, ErrorCode> {
+) -> Result<(Arc<Partition>, ProducedBatch, Acks), ErrorCode> {
     let known = image.partition(topic.name(), part.index).is_some();
     let hosted = topic.hosted(part.index);
     if !known && hosted.is_err() {
@@ -198,7 +224,7 @@ fn append(
         Ok(batch) => batch,
         // Old clients can send an empty message set, which appends nothing.
         Err(_) if records.is_empty() && context.api_version < FORMAT_2_FROM => {
-            return Ok(PartOutcome::failed(part, ErrorCode::None));
+            return Err(ErrorCode::None);
         }
         Err(error) => {
             context.explain(validate_error(&error), &error);
@@ -211,18 +237,19 @@ fn append(
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = hosted.map_err(|missing| missing_error(missing, true))?;
-    Ok(append_batch(context, &partition, part, &batch, producer, acks))
+    Ok((partition, batch, acks))
 }
 
-fn append_batch(
+/// Reports the result of an append, and converts it for the response.
+fn outcome(
     context: &RequestContext<'_>,
     partition: &Arc<Partition>,
     part: &PartitionProduceData,
     batch: &ProducedBatch,
-    producer: &ProducerContext,
     acks: Acks,
+    result: Result<Appended, PartitionError>,
 ) -> PartOutcome {
-    match partition.append(batch, producer, acks) {
+    match result {
         Ok(appended) => {
             let info = &appended.info;
             if !info.duplicate {

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_network::{PendingReply, Reply};
-use ottla_partition::{Acks, Partition};
+use ottla_partition::{Acks, Partition, WriteBudget};
 use ottla_protocol::apis::Api;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::ProduceResponse;
@@ -21,8 +21,8 @@ use ottla_storage::log::ProducerContext;
 
 use super::answer::{self, PartOutcome, TopicOutcomes};
 use super::{
-    BY_TOPIC_ID, append_batch, close_on_error, commit_deadline, first_batches, is_internal,
-    topic_name, wait_for_commit, wait_for_sync,
+    BY_TOPIC_ID, close_on_error, commit_deadline, first_batches, is_internal, outcome, topic_name,
+    wait_for_commit, wait_for_sync,
 };
 use crate::access::TopicRef;
 use crate::{Call, IntoReply, Outcome, RequestContext};
@@ -57,11 +57,15 @@ pub fn attempt(context: &RequestContext<'_>, body: &mut Reader) -> Option<Attemp
     if context.api != Api::Produce || !VERSIONS.contains(&version) || context.is_for_controller() {
         return None;
     }
+    let budget = WriteBudget::default();
+    if !budget.allows_append() {
+        return None;
+    }
     let start = body.position();
     body.set_copies(false);
     let request = read(body, version);
     body.restart(start, None);
-    append(context, request?)
+    append(context, request?, budget)
 }
 
 fn read(body: &mut Reader, version: i16) -> Option<Request> {
@@ -86,7 +90,11 @@ fn read(body: &mut Reader, version: i16) -> Option<Request> {
     (!has_tags).then_some(Request { acks, timeout_ms, topic, part })
 }
 
-fn append(context: &RequestContext<'_>, request: Request) -> Option<Attempt> {
+fn append(
+    context: &RequestContext<'_>,
+    request: Request,
+    mut budget: WriteBudget,
+) -> Option<Attempt> {
     let Request { acks, timeout_ms, topic, part } = request;
     let batch = ProducedBatch::parse(part.records.as_ref()?.bytes()?, context.api_version).ok();
     let batch = batch.filter(|batch| !batch.header().attributes.is_transactional())?;
@@ -108,7 +116,13 @@ fn append(context: &RequestContext<'_>, request: Request) -> Option<Attempt> {
     let outcome = first_batches::in_order(context, (&topic, &part), hosted, || {
         let producer = ProducerContext::of(AppendOrigin::Client);
         match &partition {
-            Ok(partition) => append_batch(context, partition, &part, &batch, &producer, acks),
+            Ok(partition) => {
+                let result = partition.append(&batch, &producer, acks);
+                if let Ok(appended) = &result {
+                    budget.record(appended);
+                }
+                outcome(context, partition, &part, &batch, acks, result)
+            }
             Err(error) => PartOutcome::failed(&part, *error),
         }
     });
