@@ -2,8 +2,9 @@
 //!
 //! `/health` succeeds when the process runs, `/ready` when the broker serves clients, and `/in-sync`
 //! when it also has all its records: see `readiness`. `/metrics` returns the text format of
-//! Prometheus, and `/` is the page of `view`. `/faults/` has the API of [`faults`]. The server has a thread of its
-//! own, so a scrape of thousands of partitions delays no clients.
+//! Prometheus, and `/` is the page of `view`. `/faults/` has the API of [`faults`]. The server has
+//! two threads of its own. One serves the connections and answers `/health`, and never waits for a disk.
+//! The `worker` answers all other requests, so a scrape of thousands of partitions delays no clients.
 //!
 //! On a secured broker the page needs a `login`, and so can the metrics. With TLS, the port still
 //! answers the three probes in plain text, so that they need no certificates.
@@ -36,11 +37,12 @@ mod slots;
 mod tiering;
 #[cfg_attr(not(feature = "view"), path = "no_view.rs")]
 mod view;
+mod worker;
 
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -78,6 +80,7 @@ use self::readiness::BrokerLogin;
 use self::responses::{Refusal, json_result};
 use self::slots::{Slot, Slots};
 use self::view::View;
+use self::worker::Worker;
 
 /// Time for a client to send its request while others wait to be accepted.
 const CONNECTION_GRACE: Duration = Duration::from_millis(100);
@@ -137,20 +140,21 @@ pub struct Http {
     node: Arc<HttpState>,
     address: SocketAddr,
     exporter_address: Option<SocketAddr>,
-    slots: PortSlots,
-    thread: Runtimes,
+    ports: Arc<Ports>,
+    probes_thread: Runtimes,
+    worker_thread: Runtimes,
 }
 
-/// The limits that all ports of the server share.
-#[derive(Clone)]
-struct PortSlots {
+/// The limits and the worker that all ports of the server share.
+struct Ports {
     others: Arc<Slots>,
     for_data: Arc<Slots>,
+    worker: Worker,
 }
 
-impl std::fmt::Debug for PortSlots {
+impl std::fmt::Debug for Ports {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PortSlots").finish_non_exhaustive()
+        f.debug_struct("Ports").finish_non_exhaustive()
     }
 }
 
@@ -210,17 +214,21 @@ impl Http {
     ///
     /// # Errors
     ///
-    /// If the thread cannot be started.
+    /// If a thread cannot be started.
     pub fn serve(listener: Listener, descriptors: usize) -> io::Result<Self> {
         let address = listener.local_address();
-        let thread = Runtimes::start("http", 1)?;
+        let probes_thread = Runtimes::start("probes", 1)?;
+        let worker_thread = Runtimes::start("http", 1)?;
         let clock = SystemClock::shared();
         let others = http_limits::of_node(descriptors) - MAX_DATA_REQUESTS;
-        let slots = PortSlots {
+        let ports = Arc::new(Ports {
             others: Slots::new(others, CONNECTION_GRACE, clock.clone()),
             for_data: Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock),
-        };
-        let http = Self { node: Arc::default(), address, exporter_address: None, slots, thread };
+            worker: Worker::new(worker_thread.first(), others + MAX_DATA_REQUESTS),
+        });
+        let node = Arc::default();
+        let http =
+            Self { node, address, exporter_address: None, ports, probes_thread, worker_thread };
         http.add_port(listener, Routes::All)?;
         info!("Serving health and metrics at http://{address}");
         Ok(http)
@@ -242,10 +250,10 @@ impl Http {
     }
 
     fn add_port(&self, listener: Listener, routes: Routes) -> io::Result<()> {
-        let runtime = self.thread.first();
+        let runtime = self.probes_thread.first();
         let _inside = runtime.enter();
         let listener = listener.into_acceptor()?;
-        runtime.spawn(accept(listener, routes, Arc::clone(&self.node), self.slots.clone()));
+        runtime.spawn(accept(listener, routes, Arc::clone(&self.node), Arc::clone(&self.ports)));
         Ok(())
     }
 
@@ -265,7 +273,7 @@ impl Http {
         let node = Arc::clone(&self.node);
         node.collector.samples.take(&broker);
         let _ = node.started.set(Arc::clone(&broker));
-        self.thread.first().spawn(async move {
+        self.worker_thread.first().spawn(async move {
             let samples = node.collector.samples.keep_taking(&broker);
             let history = ottla_diagnostics::charts::run(&broker.parts, &node.view.others);
             tokio::join!(biased; samples, history, node.broker_login.keep_trying(&broker));
@@ -279,23 +287,23 @@ impl Http {
 
     /// Closes the listener and all connections.
     pub fn stop(self) {
-        self.thread.stop();
+        self.probes_thread.stop();
+        self.worker_thread.stop();
     }
 }
 
-async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, slots: PortSlots) {
-    let PortSlots { others, for_data } = slots;
+async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, ports: Arc<Ports>) {
     loop {
         let Ok((stream, address)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
         };
         let close = Arc::new(Notify::new());
-        let slot = others.acquire(&close).await;
-        let (node, for_data) = (Arc::clone(&node), Arc::clone(&for_data));
+        let slot = ports.others.acquire(&close).await;
+        let (node, ports) = (Arc::clone(&node), Arc::clone(&ports));
         tokio::spawn(async move {
             // Kept until the response is sent.
-            let slot = &Mutex::new(slot);
+            let slot = &Arc::new(Mutex::new(slot));
             let timeout = async {
                 sleep(TIMEOUT).await;
                 let extra_time = slot.lock().extra_time();
@@ -303,7 +311,7 @@ async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, sl
             };
             let serving = async {
                 let (stream, peer) = open(node.tls.get(), stream, address).await?;
-                serve(stream, routes, peer.as_ref(), &node, slot, &for_data, &close).await;
+                serve(stream, routes, peer.as_ref(), &node, slot, &ports, &close).await;
                 Some(())
             };
             tokio::select! {
@@ -326,9 +334,9 @@ async fn serve(
     stream: Box<dyn Stream>,
     routes: Routes,
     peer: Option<&Peer>,
-    node: &HttpState,
-    slot: &Mutex<Slot>,
-    for_data: &Arc<Slots>,
+    node: &Arc<HttpState>,
+    slot: &Arc<Mutex<Slot>>,
+    ports: &Ports,
     close: &Arc<Notify>,
 ) {
     let service = service_fn(move |mut request: Request<Incoming>| async move {
@@ -341,10 +349,17 @@ async fn serve(
             || path.starts_with("/api/")
             || faults::owns(path)
         {
-            let moved = for_data.acquire(close).await;
+            let moved = ports.for_data.acquire(close).await;
             *slot.lock() = moved;
         }
-        Ok::<_, Infallible>(node.answer(request, peer, slot).await)
+        let is_health = path == "/health";
+        // The slot must be free as soon as the connection has ended, even if the worker is blocked.
+        let (node, peer, slot) = (Arc::clone(node), peer.cloned(), Arc::downgrade(slot));
+        let answering = Box::pin(async move { node.answer(request, peer.as_ref(), &slot).await });
+        let answer =
+            if is_health { Some(answering.await) } else { ports.worker.run(answering).await };
+        let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "the request was not completed\n");
+        Ok::<_, Infallible>(answer.unwrap_or_else(failed))
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
@@ -381,7 +396,7 @@ impl HttpState {
         &self,
         request: Request<Incoming>,
         peer: Option<&Peer>,
-        slot: &Mutex<Slot>,
+        slot: &Weak<Mutex<Slot>>,
     ) -> Answer {
         let (request, body) = request.into_parts();
         if faults::owns(request.uri.path()) {

@@ -30,6 +30,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const MAX_ADDRESSES: usize = 4096;
 
 /// The other side of a connection.
+#[derive(Clone)]
 pub struct Peer {
     pub address: SocketAddr,
     /// The principal of its client certificate.

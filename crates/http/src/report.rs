@@ -113,7 +113,7 @@ pub(super) async fn respond(
     node: &HttpState,
     peer: &Peer,
     request: &request::Parts,
-    slot: &parking_lot::Mutex<Slot>,
+    slot: &std::sync::Weak<parking_lot::Mutex<Slot>>,
 ) -> Result<Value, Refusal> {
     let (broker, user) = hints::admit(node, peer, request).await?;
     if broker.address.is_none() {
@@ -139,7 +139,9 @@ pub(super) async fn respond(
     if fields != Fields::default() {
         return Err(invalid(format!("This route does not take {}.", fields.url(""))));
     }
-    if !matches!(route, Route::Report) {
+    if !matches!(route, Route::Report)
+        && let Some(slot) = slot.upgrade()
+    {
         slot.lock().hold_for(timeout).map_err(|limit| {
             let reason = format!("This node has {limit} waits in progress, and takes no more.");
             Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)

@@ -7,10 +7,9 @@
 use std::io;
 use std::sync::Arc;
 
-use tokio::task::JoinHandle;
-
 use super::disk::DiskFile;
-use super::{os, tasks};
+use super::os;
+use super::tasks::{self, CancelOnDrop};
 
 /// Bytes between the pages that are examined to tell whether a range is in memory: what was written
 /// together is evicted together.
@@ -231,15 +230,6 @@ pub async fn run_blocking<T: Send + 'static>(
 ) -> io::Result<T> {
     let mut task = CancelOnDrop(tasks::blocking(work));
     (&mut task.0).await.map_err(io::Error::other)?
-}
-
-/// Cancels queued work when its caller is dropped.
-struct CancelOnDrop<T>(JoinHandle<T>);
-
-impl<T> Drop for CancelOnDrop<T> {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 #[cfg(test)]

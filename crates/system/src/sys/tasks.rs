@@ -26,6 +26,16 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
     tokio::task::spawn_blocking(work)
 }
 
+/// Cancels a task, or blocking work that has not begun, when the future that waits for it is dropped.
+#[derive(Debug)]
+pub struct CancelOnDrop<T>(pub JoinHandle<T>);
+
+impl<T> Drop for CancelOnDrop<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 /// Does work on another thread of a scope, or at once if none can be started. A simulation does it at
 /// once, so that the order of its steps is the same in each run.
 pub fn spawn_scoped<'scope>(
