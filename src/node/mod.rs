@@ -38,6 +38,7 @@ use ottla_config::{Config, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Http, HttpSecurity, Started};
 use ottla_network::{Admissions, Authenticator, Dispatcher, Listener, Serving};
+use ottla_node::threads::Threads;
 pub use ottla_node::{StartError, StartFailure, transports};
 use ottla_node::{
     authorizer, core, listeners, open_storage, quorum, sasl, serve, storage, system_platform,
@@ -73,8 +74,7 @@ pub struct Broker {
     /// For callers that show no log.
     pub(crate) seed_warnings: Vec<String>,
     admissions: Arc<Admissions>,
-    runtimes: Runtimes,
-    control: Runtimes,
+    threads: Threads,
     zookeeper: ZooKeeper,
 }
 
@@ -136,25 +136,24 @@ impl Broker {
         aliases::add(&config, &mut clients, &mut told_clients);
         sasl_ssl::write_client_files(&config, generated, &advertised, registry.as_ref())?;
 
-        let runtimes =
-            Runtimes::one_per_core("ottla", platform.descriptors).map_err(StartError::Thread)?;
-        // Clients that keep all threads busy delay neither heartbeats nor rebalances.
-        let control = Runtimes::start("control", 1).map_err(StartError::Thread)?;
-        let core = Core::open(config, store, &told_controllers, platform, control.first())?;
+        let threads = Runtimes::one_per_core("ottla", platform.descriptors)
+            .and_then(|network| Threads::start(network, &config))
+            .map_err(StartError::Thread)?;
+        let core = Core::open(config, store, &told_controllers, platform, threads.for_core())?;
         let parts = &core.parts;
         parts.tls.get_or_init(|| tls);
         zookeeper.start(&core);
         let settings = parts.config.current();
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
         let of_quorum = if settings.shares_listener() { &clients } else { &controllers };
-        sasl::start(&logins, of_quorum, &core, &control.first());
+        sasl::start(&logins, of_quorum, &core, &threads.for_core().control);
         let address = listeners::inter_broker_address(&settings, &clients);
         let bound = Bound { clients, controllers, endpoints: told_clients };
-        let joined = bound.join(&core, &admissions, &runtimes, &zookeeper, &seeding, platform);
+        let joined = bound.join(&core, &admissions, &threads, &zookeeper, &seeding, platform);
         let (controllers, membership, clients) = match joined.await {
             Ok(joined) => joined,
             Err(error) => {
-                return Err(abort_start(error, core, http, [runtimes, control]).await.into());
+                return Err(abort_start(error, core, http, threads).await.into());
             }
         };
         zookeeper.announce(&settings, &advertised);
@@ -168,8 +167,7 @@ impl Broker {
             registry: None,
             seed_warnings: Vec::new(),
             admissions,
-            runtimes,
-            control,
+            threads,
             zookeeper,
         };
         let started = for_http(&broker, address, security, logins, &platform.secure);
@@ -259,8 +257,7 @@ impl Broker {
             http.stop();
         }
         self.core.close_controller();
-        self.runtimes.stop();
-        self.control.stop();
+        self.threads.stop();
         info!("[KafkaServer id={node}] shut down completed");
     }
 }
@@ -279,7 +276,7 @@ impl Bound {
         self,
         core: &Core,
         admissions: &Arc<Admissions>,
-        runtimes: &Runtimes,
+        threads: &Threads,
         zookeeper: &ZooKeeper,
         seeding: &Seeding,
         platform: &Platform,
@@ -298,9 +295,9 @@ impl Bound {
             );
         }
         let shared =
-            || listeners::shared(&core.parts, admissions, answers.clone(), runtimes.handles());
-        let controllers = serve(controllers, &shared())?;
-        let of_clients = shared();
+            |runtimes| listeners::shared(&core.parts, admissions, answers.clone(), runtimes);
+        let controllers = serve(controllers, &shared(threads.for_controllers()))?;
+        let of_clients = shared(threads.for_brokers());
         let early =
             serve(position.map(|it| clients.remove(it)).into_iter().collect(), &of_clients)?;
         let membership = zookeeper
@@ -347,14 +344,14 @@ async fn abort_start(
     error: StartError,
     core: Core,
     http: Option<Http>,
-    runtimes: [Runtimes; 2],
+    threads: Threads,
 ) -> StartError {
     let cause = core.cause(error).await;
     if let Some(http) = http {
         http.stop();
     }
     core.close_controller();
-    runtimes.into_iter().for_each(Runtimes::stop);
+    threads.stop();
     cause
 }
 
@@ -366,7 +363,7 @@ fn for_http(
     authenticators: Vec<Arc<Authenticator>>,
     secure: &SecureTransports,
 ) -> Started {
-    let Broker { core: Core { parts, .. }, membership, admissions, runtimes, .. } = broker;
+    let Broker { core: Core { parts, .. }, membership, admissions, threads, .. } = broker;
     let state = membership.watch();
     Started {
         parts: Arc::clone(parts),
@@ -377,7 +374,7 @@ fn for_http(
         to_brokers: secure.brokers.clone(),
         to_controllers: secure.controllers.clone(),
         state: Box::new(move || state.borrow().name()),
-        request_threads: runtimes.handles(),
+        request_threads: threads.for_brokers(),
         #[cfg(feature = "schema-registry")]
         registry: Default::default(),
     }

@@ -52,6 +52,7 @@ use ottla_protocol::apis::{Api, ListenerKind};
 use ottla_protocol::request::{RequestError, RequestHeader};
 use ottla_protocol::response::AnyResponse;
 use ottla_protocol::{DecodeError, ErrorCode, Reader, Request, Response, response};
+use ottla_system::sys::clock::within;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
@@ -61,6 +62,11 @@ use self::quotas::Meter;
 use self::refusals::Notes;
 use self::table::{Forwarding, Row};
 pub use self::topics::auto_creation::topic as automatic_topic;
+
+/// How long the controller delays a response until the broker in its own process has applied the change.
+/// That broker creates and deletes logs, so it stands still while its disk hangs. Administrators must
+/// still get their responses then, for example to move partitions away from it.
+const LOCAL_BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One request with its connection and the broker that processes it.
 #[derive(Clone, Copy, Debug)]
@@ -115,12 +121,18 @@ impl RequestContext<'_> {
         self.connection.listener.kind == ListenerKind::Controller
     }
 
-    /// Waits until all metadata that is committed now has been applied here.
+    /// Waits until all metadata that is committed now has been applied here. On a controller's listener
+    /// it waits for at most [`LOCAL_BROKER_TIMEOUT`].
     pub async fn caught_up(&self) {
         let committed = self.broker.controller.image().offset;
         let mut image = self.broker.image.subscribe();
         // The sender lives as long as the broker.
-        let _ = image.wait_for(|image| image.offset >= committed).await;
+        let applied = async { drop(image.wait_for(|image| image.offset >= committed).await) };
+        if self.is_for_controller() {
+            within(LOCAL_BROKER_TIMEOUT, applied).await;
+        } else {
+            applied.await;
+        }
     }
 }
 

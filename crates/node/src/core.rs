@@ -20,7 +20,6 @@ use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::clock::within;
 use ottla_system::sys::watch;
 use ottla_types::Offset;
-use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
@@ -33,6 +32,7 @@ use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::metadata_changes::follow;
 use super::parts::{moves, parts};
 use super::storage::{self, Platform};
+use super::threads::CoreRuntimes;
 use super::{
     StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
     unsupported,
@@ -58,8 +58,7 @@ pub struct Core {
     pub failure: Failure,
     controlling: JoinHandle<()>,
     quorum: ControllerCloser,
-    /// Where the tasks of controller, coordinators and heartbeats run.
-    control: Handle,
+    runtimes: CoreRuntimes,
     authorizer: Option<Arc<StandardAuthorizer>>,
 }
 
@@ -70,15 +69,21 @@ impl Core {
         store: Arc<LogStore>,
         endpoints: &[Endpoint],
         platform: &Platform,
-        control: Handle,
+        runtimes: CoreRuntimes,
     ) -> Result<Self, StartError> {
         let authorizer = authorizer::check_settings(&config)?;
         let settings = RuntimeConfig::new(config);
         let process = platform.random.uuid();
-        let (controller, serving, quorum) =
-            quorum::start(&settings, &store, endpoints, process, platform, control.clone())?;
+        let (controller, serving, quorum) = quorum::start(
+            &settings,
+            &store,
+            endpoints,
+            process,
+            platform,
+            runtimes.quorum.clone(),
+        )?;
         let failure = Failure::new();
-        let controlling = control.spawn({
+        let controlling = runtimes.quorum.spawn({
             let failure = failure.clone();
             async move {
                 if let Err(reason) = serving.await {
@@ -87,7 +92,7 @@ impl Core {
             }
         });
         failure.watch(&store);
-        let moves = moves(&settings, platform, &store, &controller, &control);
+        let moves = moves(&settings, platform, &store, &controller, &runtimes.control);
         let parts = Arc::new(parts(&settings, &store, &controller, moves, process, platform));
         let authorizer = authorizer.map(|settings| StandardAuthorizer::install(settings, &parts));
         if let Some(authorizer) =
@@ -97,7 +102,7 @@ impl Core {
         {
             authorizer.elect_with(image.security.acl_index);
         }
-        Ok(Self { parts, failure, controlling, quorum, control, authorizer })
+        Ok(Self { parts, failure, controlling, quorum, runtimes, authorizer })
     }
 
     /// Keeps a dispatcher from serving clients before the authorizer has the ACLs.
@@ -112,7 +117,7 @@ impl Core {
     fn load_acls_later(&self) {
         let Some(authorizer) = self.authorizer.clone() else { return };
         let (quorum, controller) = (self.quorum.clone(), self.parts.controller.clone());
-        self.control.spawn(async move {
+        self.runtimes.quorum.spawn(async move {
             if quorum.caught_up(&controller).await.is_ok() {
                 authorizer.complete_initial_load();
             }
@@ -129,13 +134,13 @@ impl Core {
         admissions: &Arc<Admissions>,
         platform: &Platform,
     ) -> Result<Membership, StartError> {
-        let Self { parts, failure, control, .. } = self;
+        let Self { parts, failure, runtimes: CoreRuntimes { control, quorum }, .. } = self;
         let store = &parts.log_store;
         let wanted = parts.config.current();
         self.quorum.check_sole_voter().await.map_err(StartError::Storage)?;
-        control.spawn(self.quorum.report_missing_leader());
+        quorum.spawn(self.quorum.report_missing_leader());
         if wanted.node().is_controller && wanted.get(keys::OTTLA_FAILURE_DETECTION_ENABLE) {
-            control.spawn(failure_detection::run(parts.clone(), platform.transport.clone()));
+            quorum.spawn(failure_detection::run(parts.clone(), platform.transport.clone()));
         }
         if !wanted.node().is_broker {
             self.load_acls_later();
@@ -204,7 +209,7 @@ impl Core {
         clients: &[Listener],
         platform: &Platform,
     ) -> Result<ActiveTasks, StartError> {
-        let Self { parts, failure, control, .. } = self;
+        let Self { parts, failure, runtimes: CoreRuntimes { control, quorum }, .. } = self;
         let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
@@ -215,7 +220,7 @@ impl Core {
         control.spawn(members::forget_former_members(parts.clone()));
         let (heartbeats, lifecycle) =
             registered.lifecycle(parts, applied.clone(), failure.directories());
-        control.spawn(heartbeats.run());
+        quorum.spawn(heartbeats.run());
         if !lifecycle.reaches(BrokerState::Recovery, lifecycle.timeout()).await {
             return Err(StartError::StaysFenced);
         }

@@ -28,6 +28,7 @@ mod start_error;
 pub mod storage;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod threads;
 pub mod tiering;
 pub mod topics_at_start;
 pub mod transports;

@@ -18,6 +18,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::core::{Core, Membership};
+use super::threads::Threads;
 use super::{listeners, open_storage, serve, system_platform};
 
 /// What a [`Node`] runs.
@@ -43,7 +44,7 @@ pub struct Bare<H> {
     membership: Membership,
     clients: Vec<Serving>,
     controllers: Vec<Serving>,
-    runtimes: [Runtimes; 2],
+    threads: Threads,
     handlers: std::marker::PhantomData<H>,
 }
 
@@ -57,19 +58,18 @@ impl<H: Handlers> Process for Bare<H> {
         let endpoints = listeners::with_ports(&node.advertised_listeners, &clients);
         let of_quorum = listeners::with_ports(&node.advertised_controller_listeners, &controllers);
         let admissions = Admissions::new(listeners::limits(&config, platform.descriptors));
-        let requests = Runtimes::start("ottla", 2).unwrap();
-        let control = Runtimes::start("control", 1).unwrap();
-        let core = Core::open(config, store, &of_quorum, &platform, control.first()).unwrap();
+        let threads = Threads::start(Runtimes::start("ottla", 2).unwrap(), &config).unwrap();
+        let core = Core::open(config, store, &of_quorum, &platform, threads.for_core()).unwrap();
         core.parts.tls.get_or_init(|| tls);
         let parts = Arc::clone(&core.parts);
         let dispatcher = core.protect(Arc::new(move |from, frame| H::handle(&parts, from, frame)));
         let shared =
-            || listeners::shared(&core.parts, &admissions, dispatcher.clone(), requests.handles());
-        let controllers = serve(controllers, &shared()).unwrap();
+            |runtimes| listeners::shared(&core.parts, &admissions, dispatcher.clone(), runtimes);
+        let controllers = serve(controllers, &shared(threads.for_controllers())).unwrap();
         let membership = core.join(&clients, &endpoints, &admissions, &platform).await.unwrap();
-        let clients = serve(clients, &shared()).unwrap();
-        let (runtimes, handlers) = ([requests, control], std::marker::PhantomData);
-        Self { core, membership, clients, controllers, runtimes, handlers }
+        let clients = serve(clients, &shared(threads.for_brokers())).unwrap();
+        let handlers = std::marker::PhantomData;
+        Self { core, membership, clients, controllers, threads, handlers }
     }
 
     async fn stop(self) {
@@ -79,7 +79,7 @@ impl<H: Handlers> Process for Bare<H> {
         }
         self.core.close_logs(self.membership);
         self.core.close_controller();
-        self.runtimes.into_iter().for_each(Runtimes::stop);
+        self.threads.stop();
     }
 
     fn parts(&self) -> &Arc<BrokerParts> {

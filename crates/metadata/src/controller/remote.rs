@@ -48,7 +48,10 @@ pub struct RemoteController {
     clients: NodeClients,
     timeout: Duration,
     forwarding: NodeClients,
-    /// Clients can cause any number of creations, behind which heartbeats must not wait.
+    /// Only the quorum's thread uses these connections. A connection is driven by the thread that has
+    /// opened it, so one of `clients` stands still while that thread waits for a disk.
+    heartbeats: NodeClients,
+    /// Clients can cause any number of creations, behind which the node's own requests must not wait.
     creations: NodeClients,
     /// What the leader of an epoch supports. It is asked only when it has refused a version.
     versions: Mutex<Option<(LeaderEpoch, Arc<ApiVersionsResponse>)>>,
@@ -65,10 +68,11 @@ impl RemoteController {
         forward_timeout: Duration,
     ) -> Self {
         let client_id = format!("broker-{node}-to-controller");
-        let clients = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
-        let creations = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
+        let pool = || NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
+        let (clients, heartbeats, creations) = (pool(), pool(), pool());
         let forwarding = NodeClients::new(transport, client_id, forward_timeout);
-        Self { raft, node, clients, timeout, forwarding, creations, versions: Mutex::default() }
+        let versions = Mutex::default();
+        Self { raft, node, clients, timeout, forwarding, heartbeats, creations, versions }
     }
 
     /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
@@ -142,7 +146,8 @@ impl RemoteController {
                 Ok(Answer::BrokerEpoch(response.broker_epoch))
             }
             Command::BrokerHeartbeat(heartbeat) => {
-                let response: BrokerHeartbeatResponse = self.call(&beat(heartbeat)).await?;
+                let response: BrokerHeartbeatResponse =
+                    self.call_with(&self.heartbeats, &beat(heartbeat)).await?;
                 ApiError::check(response.error_code, None)?;
                 Ok(Answer::Heartbeat(HeartbeatReply {
                     is_caught_up: response.is_caught_up,

@@ -17,6 +17,7 @@ use ottla_metadata::cluster::ClusterImage;
 use ottla_network::{Admissions, ConnectionInfo, ConnectionLimits};
 use ottla_node::core::{Core, Membership};
 use ottla_node::storage::Platform;
+use ottla_node::threads::CoreRuntimes;
 use ottla_node::{StartError, open_storage};
 use ottla_protocol::apis::{Api, ListenerKind};
 use ottla_system::sys::clock::{Clock as _, TimerClock, sleep};
@@ -461,7 +462,8 @@ fn start(
     let store = open_storage(&config, &platform).map_err(|it| it.error)?;
     let node = config.node().clone();
     let controllers = &node.advertised_controller_listeners;
-    let core = Core::open(config, store, controllers, &platform, Handle::current())?;
+    let runtimes = CoreRuntimes { control: Handle::current(), quorum: Handle::current() };
+    let core = Core::open(config, store, controllers, &platform, runtimes)?;
     let (parts, failure) = (core.parts.clone(), core.failure.clone());
     let of_failure = standing.clone();
     tokio::spawn(async move {
