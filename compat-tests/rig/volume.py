@@ -1,13 +1,15 @@
-"""A file system that can lose power: ext4 on a loop device, which then keeps only what the kernel had written to that device."""
+"""A file system that can lose power, freeze or become slow: ext4 on a loop device. After a power failure, it keeps only what the kernel had
+written to that device."""
 
 import contextlib
 import fcntl
 import os
 import struct
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from rig import software
+from rig import slow_file, software
 from rig.broker import Broker
 from rig.steps import until
 
@@ -19,17 +21,21 @@ EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 
 
 @contextlib.contextmanager
-def on_volumes(*brokers: Broker) -> Iterator[None]:
-    """Gives each broker an empty volume as its data directory. Kills the brokers at the end."""
+def on_volumes(*brokers: Broker, can_be_slow: bool = False) -> Iterator[None]:
+    """Gives each broker an empty volume as its data directory. Kills the brokers at the end. `slow_reads` needs `can_be_slow`."""
     software.need_linux("ext4")
     if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
         raise software.Missing("needs root and loop devices")
+    if can_be_slow and not Path("/dev/fuse").exists():
+        raise software.Missing("needs FUSE")
     software.need("mkfs.ext4")
     with contextlib.ExitStack() as stack:
         for broker in brokers:
             with _image(broker).open("xb") as image:
                 image.truncate(IMAGE_BYTES)
             software.sh(["mkfs.ext4", "-q", "-E", "lazy_journal_init", _image(broker)])
+            if can_be_slow:
+                stack.enter_context(slow_file.mounted_over(_image(broker)))
             _mount(broker)
             stack.callback(_unmount, broker)
             # Kafka refuses a folder that is not a partition.
@@ -40,6 +46,31 @@ def on_volumes(*brokers: Broker) -> Iterator[None]:
 def write_back(*brokers: Broker) -> None:
     """Stores everything, as the kernel does after half a minute."""
     software.sh(["sync", "--file-system", *(broker.data for broker in brokers)])
+
+
+def evict(broker: Broker, pattern: str) -> None:
+    """Removes the matching files from the page cache."""
+    write_back(broker)
+    for path in broker.data.glob(pattern):
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def slow_reads(broker: Broker, seconds: float) -> contextlib.AbstractContextManager[None]:
+    """Delays each read of the volume's device."""
+    return slow_file.slow_reads(_image(broker), seconds)
+
+
+@contextlib.contextmanager
+def frozen(broker: Broker) -> Iterator[Callable[[], None]]:
+    """Makes all writes to the volume hang. Yields a function that thaws it before the end of the block."""
+    _require_volume(broker.data)
+    # The shell thaws the volume when its input ends, so also if this process is killed.
+    script = 'fsfreeze --freeze "$0" || exit; trap "" PIPE; echo frozen; read -r line; fsfreeze --unfreeze "$0"'
+    with subprocess.Popen(["sh", "-c", script, broker.data], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
+        if not shell.stdout.readline():
+            raise RuntimeError(f"{broker.data} cannot be frozen")
+        yield shell.stdin.close
 
 
 def lose_power(*brokers: Broker) -> None:
@@ -72,12 +103,16 @@ def _unmount(broker: Broker) -> None:
     until("the loop device is free", lambda: not software.sh(["losetup", "--associated", _image(broker)]))
 
 
+def _require_volume(mount_point: Path) -> None:
+    """On a plain folder, a shutdown or a freeze would stop the computer's own file system."""
+    if mount_point.lstat().st_dev == mount_point.parent.stat().st_dev:
+        raise RuntimeError(f"{mount_point} is not a volume")
+
+
 def _shut_down(mount_point: Path) -> None:
+    _require_volume(mount_point)
     descriptor = os.open(mount_point, os.O_RDONLY | os.O_NOFOLLOW)
     try:
-        # On a plain folder, the call would stop the computer's own file system.
-        if os.fstat(descriptor).st_dev == mount_point.parent.stat().st_dev:
-            raise RuntimeError(f"{mount_point} is not a volume")
         fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
     finally:
         os.close(descriptor)

@@ -81,6 +81,12 @@ def produced(topic, answer):
     return struct.unpack_from(">hq", answer, 4 + 2 + len(topic) + 4 + 4)
 
 
+def all_produced(topic: str, answer: bytes) -> dict[int, tuple[int, int]]:
+    """{partition: (error, offset)} in an answer to a Produce of one topic."""
+    start = 4 + 2 + len(topic) + 4
+    return {partition: (error, offset) for partition, error, offset, _, _ in struct.iter_unpack(">ihqqq", answer[start:-4])}
+
+
 def fetch(topic, offsets, wait_ms=0, partition_bytes=1 << 20, most_bytes=50 << 20):
     """`offsets`: {partition: offset}; no session."""
     partitions = [struct.pack(">iiqqi", partition, -1, offset, -1, partition_bytes) for partition, offset in offsets.items()]
@@ -163,6 +169,12 @@ def quorum_leader(answer):
     """The leader in an answer to DescribeQuorum."""
     name = len(b"__cluster_metadata")
     return struct.unpack_from(">i", answer, 1 + 2 + 1 + 1 + name + 1 + 4 + 2)[0]
+
+
+def quorum_epoch(answer: bytes) -> int:
+    """The leader's epoch in an answer to DescribeQuorum."""
+    name = len(b"__cluster_metadata")
+    return struct.unpack_from(">i", answer, 1 + 2 + 1 + 1 + name + 1 + 4 + 2 + 4)[0]
 
 
 class Connection:

@@ -5,6 +5,7 @@ pub mod quorum;
 pub mod replication;
 pub mod sasl;
 pub mod secured;
+mod stalls;
 pub mod tls;
 mod topics_at_start;
 mod unsupported;

@@ -64,9 +64,11 @@ struct Volume {
     forgetful: bool,
     stalled: bool,
     syncs_stalled: bool,
+    /// Writes to files below these paths wait.
+    stalled_writes: Vec<PathBuf>,
     /// Files below this path are not synced, although that succeeds.
     unsynced: Option<PathBuf>,
-    /// Number of reads and syncs that had to wait.
+    /// Number of reads, writes and syncs that had to wait.
     waits: usize,
     locks: Vec<PathBuf>,
     /// One reference for each open file.
@@ -199,12 +201,18 @@ impl MemoryDisk {
         self.volume.lock().syncs_stalled = true;
     }
 
+    /// Makes writes to files below these paths wait, and lets all other writes continue.
+    pub fn stall_writes(&self, under: &[PathBuf]) {
+        self.volume.lock().stalled_writes = under.to_vec();
+        self.resumed.notify_all();
+    }
+
     /// From now on, syncs of files below `path` do nothing, as if the tested code forgot them.
     pub fn ignore_syncs(&self, path: &Path) {
         self.volume.lock().unsynced = Some(path.to_owned());
     }
 
-    /// Number of reads and syncs that had to wait.
+    /// Number of reads, writes and syncs that had to wait.
     pub fn waits(&self) -> usize {
         self.volume.lock().waits
     }
@@ -635,6 +643,20 @@ impl MemoryFile {
         Ok(volume.clock)
     }
 
+    fn wait_until_writable(&self) -> io::Result<()> {
+        let is_stalled = |volume: &mut Volume| {
+            volume.stalled_writes.iter().any(|under| self.path.starts_with(under))
+        };
+        let mut volume = self.volume.lock();
+        if is_stalled(&mut volume) {
+            volume.waits += 1;
+            if self.resumed.wait_while_for(&mut volume, is_stalled, 3 * TIMEOUT).timed_out() {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+        Ok(())
+    }
+
     /// The length up to which the file can grow, if that is less than `wanted`.
     fn limit(&self, wanted: u64) -> Option<u64> {
         let len = Some(self.contents.lock()).filter(|it| it.is_counted)?.now.len() as u64;
@@ -681,6 +703,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.wait_until_writable()?;
         let mut bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
         let failed = match self.mutate() {
             Ok(now) => {
