@@ -1,4 +1,4 @@
-"""Uses the commands through a tunnel, where the advertised address leads nowhere, drops packets, or belongs to another cluster."""
+"""Uses the commands through a tunnel, where the advertised address leads nowhere, drops packets, or belongs to another cluster or broker."""
 
 import argparse
 import contextlib
@@ -10,6 +10,8 @@ from pathlib import Path
 
 from rig import add_option, software
 from rig.broker import Broker, free_ports
+from rig.cluster import Cluster
+from rig.proxy import Interceptor
 from rig.seeds import serving, tool
 from rig.steps import expect, refute, require, run_steps, select_steps, until
 from rig.values import same
@@ -79,7 +81,47 @@ def a_consumer_outlives_a_temporary_broker(binary: Path, directory: Path) -> Non
     refute("tunnel", log.read_text())
 
 
-STEPS = [no_command_uses_another_cluster_at_the_advertised_address, the_option_is_named_long_before_a_timeout, a_consumer_outlives_a_temporary_broker]
+def no_command_takes_one_broker_for_three(binary: Path, directory: Path) -> None:
+    """The brokers advertise ports of this computer, as with `kubectl port-forward`. In the end, all of those lead to the first broker."""
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(Cluster(directory / "three", binary, settings=["offsets.topic.num.partitions=3", "broker.session.timeout.ms=60000"]))
+        forwards, tunnels = ([stack.enter_context(Interceptor(free_ports(1)[0], it.ports[0])) for it in cluster.nodes] for _ in range(2))
+        for node, forward in zip(cluster.nodes, forwards, strict=True):
+            node.configure(f"advertised.listeners=PLAINTEXT://127.0.0.1:{forward.port},CONTROLLER://127.0.0.1:{node.ports[1]}")
+        named = ["-b", cluster.start().nodes[0].address]
+
+        def mapped(ends: list[Interceptor]) -> list[str]:
+            return [*named, *(f"--map-address=127.0.0.1:{it.port}=127.0.0.1:{end.port}" for it, end in zip(forwards, ends, strict=True))]
+
+        tool(binary, "topics", "create", "orders", "--partitions", 3, *named)
+        for group in "abcdef":
+            tool(binary, "groups", "reset-offsets", group, "--topic", "orders", "--to-earliest", "--execute", *named)
+        export, consume = ["export", directory / "groups", "--groups"], ["consume", "orders", "-e"]
+        expect("6 groups", tool(binary, *export, *mapped(tunnels)).stderr)
+        tool(binary, *consume, *mapped(tunnels))
+        expect("are both mapped to", tool(binary, *export, *mapped([tunnels[0]] * 3), code=1).stderr)
+        for tunnel in tunnels:
+            tunnel.target = cluster.nodes[0].ports[0]
+        for command in (export, consume):
+            expect("another broker responds there", tool(binary, *command, *mapped(tunnels), code=1).stderr)
+        for forward in forwards:
+            forward.target = cluster.nodes[0].ports[0]
+        expect("list the same groups", tool(binary, *export, *named, code=1).stderr)
+
+
+def a_silent_bootstrap_server_does_not_hold_up_the_next(binary: Path, directory: Path) -> None:
+    """The silent server accepts connections. A command that waited for it would run into this step's timeout."""
+    with socket.create_server(("127.0.0.1", 0)) as silent, serving([binary, "--temporary"], directory / "own.log") as ready:
+        write(binary, directory, "book", ["-b", ready["bootstrap_servers"]])
+        (directory / "patient.properties").write_text("request.timeout.ms=600000\ndefault.api.timeout.ms=600000\n")
+        servers = f"127.0.0.1:{silent.getsockname()[1]},{ready['bootstrap_servers']}"
+        for words, output in (("topics list", "orders\n"), ("consume orders -e", "book\n"), ("console-consumer --topic orders --from-beginning --max-messages 1", "book\n")):
+            command = [str(binary), *words.split(), "--bootstrap-server", servers, "--command-config", str(directory / "patient.properties")]
+            same(subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout, output, f"the output of {words}")
+
+
+STEPS = [no_command_uses_another_cluster_at_the_advertised_address, the_option_is_named_long_before_a_timeout, a_consumer_outlives_a_temporary_broker,
+         no_command_takes_one_broker_for_three, a_silent_bootstrap_server_does_not_hold_up_the_next]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

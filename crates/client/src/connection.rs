@@ -30,6 +30,20 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Connects to whichever bootstrap server responds first.
+    pub(super) fn open_any(client: &Client) -> Result<Self, ClientError> {
+        let timeout = client.settings.request_timeout;
+        let link = Link::to_bootstrap_server(client, client.first_server, timeout)?;
+        let mut connection = Self::with_link(client, link);
+        connection.wait_until_idle()?;
+        Ok(connection)
+    }
+
+    /// Returns the address of the server, before the address map is applied.
+    pub(super) fn address(&self) -> &Address {
+        self.link.address()
+    }
+
     /// A connection that opens with the first wait for it.
     pub(super) fn unopened(client: &Client, address: &Address) -> Self {
         Self::with_link(client, Link::new(client, address, client.settings.request_timeout))

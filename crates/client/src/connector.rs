@@ -1,8 +1,10 @@
 //! Connects to a broker and logs in. Finds out why, if the broker closes a connection without a word.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,18 +12,24 @@ use ottla_network::client::{
     CallError, Channel as _, Framed, FramingError, Security, connect, encrypt, handshake,
 };
 use ottla_network::exchange::{Exchange, Handshake, HandshakeError};
-use ottla_protocol::Message as _;
+use ottla_protocol::messages::describe_configs_request::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
 use ottla_protocol::messages::metadata_request::MetadataRequest;
-use ottla_protocol::messages::metadata_response::MetadataResponse;
+use ottla_protocol::{Message as _, Request};
 use ottla_security::tls::explain_io;
 use ottla_system::sys::clock::{wall_now, within};
 
-use super::route::{Route, address_text, tunnel_advice};
+use super::route::{Route, SEPARATE_TUNNELS, address_text, tunnel_advice};
 use super::{Address, ClientError, ClientSettings, metadata_request};
 
 const WITHOUT_TLS: &str = "the listener does not use TLS; check security.protocol";
 /// A private address often drops packets, so the advice about tunnels does not wait for the timeout.
 const ADVICE_DELAY: Duration = Duration::from_secs(2);
+/// The next bootstrap server is tried when the one before it has not let the client in within this time.
+const NEXT_SERVER_DELAY: Duration = Duration::from_millis(500);
+/// This is the resource type of a broker in DescribeConfigs.
+const BROKER_RESOURCE: i8 = 4;
 /// First version of Metadata with the cluster's id.
 const CLUSTER_ID_FROM: i16 = 2;
 
@@ -30,6 +38,9 @@ type Opened = Result<(Framed, Exchange), ClientError>;
 
 /// The way to such a connection.
 pub type Opening = Pin<Box<dyn Future<Output = Opened>>>;
+
+/// A `Race` opens a connection to one of several servers, and tells which one it was.
+pub type Race = Pin<Box<dyn Future<Output = Result<(Connector, Framed, Exchange), ClientError>>>>;
 
 /// Opens connections to one broker.
 #[derive(Clone)]
@@ -45,7 +56,8 @@ impl Connector {
     /// Opens a connection with the client's TLS and SASL.
     pub fn open(&self) -> Opening {
         let opening = self.clone().open_with(self.settings.security.clone());
-        if !self.is_advertised() {
+        let expected_broker = self.route.expected_broker(&self.address, &self.settings);
+        if !self.is_advertised() && expected_broker.is_none() {
             return opening;
         }
         let this = self.clone();
@@ -55,12 +67,51 @@ impl Connector {
                 .inspect_err(|_| this.route.warn_of_unreachable(&this.address, &this.settings));
             let (mut channel, mut exchange) = opened?;
             // Controllers do not serve Metadata.
-            if !this.settings.controllers {
+            if this.is_advertised() && !this.settings.controllers {
                 let id = this.cluster_id(&mut channel, &mut exchange).await?;
                 this.compare_cluster(id).await?;
             }
+            if let Some(id) = expected_broker {
+                this.check_broker(id, &mut channel, &mut exchange).await?;
+            }
             this.route.note_reached(&this.address);
             Ok((channel, exchange))
+        })
+    }
+
+    /// Opens a connection to whichever of these servers responds first, and returns its connector too.
+    /// The next server is tried as soon as one has failed, or has been silent for a moment.
+    pub fn open_any(servers: Vec<Self>) -> Race {
+        Box::pin(async move {
+            let mut untried = servers.into_iter();
+            let mut attempts: Vec<(Self, Opening)> = Vec::new();
+            let mut failure = ClientError::NoServers;
+            loop {
+                if let Some(server) = untried.next() {
+                    let opening = server.open();
+                    attempts.push((server, opening));
+                }
+                if attempts.is_empty() {
+                    return Err(failure);
+                }
+                let next_result = poll_fn(|cx| {
+                    for (index, (_, opening)) in attempts.iter_mut().enumerate() {
+                        if let Poll::Ready(result) = opening.as_mut().poll(cx) {
+                            return Poll::Ready((index, result));
+                        }
+                    }
+                    Poll::Pending
+                });
+                let Some((index, result)) = within(NEXT_SERVER_DELAY, next_result).await else {
+                    continue;
+                };
+                let (server, _) = attempts.remove(index);
+                match result {
+                    Ok((channel, exchange)) => return Ok((server, channel, exchange)),
+                    Err(error @ ClientError::Authentication(_)) => return Err(error),
+                    Err(error) => failure = error,
+                }
+            }
         })
     }
 
@@ -82,14 +133,53 @@ impl Connector {
             return Ok(None);
         };
         // Without topics it creates none, and old versions cannot forbid that.
-        let request = exchange.request(version, &metadata_request(Some(&[]), true));
-        let frame =
-            within(self.timeout, channel.exchange(request.map_err(ClientError::Request)?)).await;
-        let frame = frame.ok_or_else(|| self.unreachable(io::ErrorKind::TimedOut.into()))?;
-        let mut body =
-            exchange.response::<MetadataRequest>(version, frame.map_err(channel_error)?)?;
-        let response = MetadataResponse::decode(&mut body, version).map_err(ClientError::Answer)?;
+        let request = metadata_request(Some(&[]), true);
+        let response = self.call(channel, exchange, version, &request).await?;
         Ok(response.cluster_id.as_ref().map(ToString::to_string))
+    }
+
+    /// Fails if the connection has reached another broker than `id`. No response names its sender, but a
+    /// broker refuses to describe the configs of another one. A user who may not describe the cluster's
+    /// configs gets a different error, and so passes this check.
+    async fn check_broker(
+        &self,
+        id: i32,
+        channel: &mut Framed,
+        exchange: &mut Exchange,
+    ) -> Result<(), ClientError> {
+        let Some(version) = exchange.version::<DescribeConfigsRequest>() else { return Ok(()) };
+        let resource = DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: id.to_string().into(),
+            configuration_keys: Some(vec!["node.id".into()]),
+            ..Default::default()
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let response = self.call(channel, exchange, version, &request).await?;
+        let mut errors = response.results.iter().filter_map(|result| result.error_message.as_ref());
+        if errors.any(|message| message.contains("Unexpected broker id")) {
+            return Err(ClientError::WrongBroker(format!(
+                "Broker {id} advertises {}, which is mapped to {}, but another broker responds there. \
+                 {SEPARATE_TUNNELS}",
+                address_text(&self.address),
+                address_text(self.target())
+            )));
+        }
+        Ok(())
+    }
+
+    async fn call<Q: Request>(
+        &self,
+        channel: &mut Framed,
+        exchange: &mut Exchange,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Response, ClientError> {
+        let request = exchange.request(version, request).map_err(ClientError::Request)?;
+        let frame = within(self.timeout, channel.exchange(request)).await;
+        let frame = frame.ok_or_else(|| self.unreachable(io::ErrorKind::TimedOut.into()))?;
+        let mut body = exchange.response::<Q>(version, frame.map_err(channel_error)?)?;
+        Q::Response::decode(&mut body, version).map_err(ClientError::Answer)
     }
 
     /// Fails unless the bootstrap servers have this id.
@@ -98,20 +188,10 @@ impl Connector {
             return Ok(());
         };
         // They are asked again, since a temporary broker has a new id after each start.
-        let mut expected = Err(ClientError::NoServers);
-        for address in self.route.configured_servers.iter().cloned() {
-            let server = Self { address, ..self.clone() };
-            expected = match server.open().await {
-                Ok((mut channel, mut exchange)) => {
-                    server.cluster_id(&mut channel, &mut exchange).await
-                }
-                Err(error) => Err(error),
-            };
-            if expected.is_ok() {
-                break;
-            }
-        }
-        match expected? {
+        let addresses = self.route.configured_servers.iter().cloned();
+        let servers = addresses.map(|address| Self { address, ..self.clone() });
+        let (server, mut channel, mut exchange) = Self::open_any(servers.collect()).await?;
+        match server.cluster_id(&mut channel, &mut exchange).await? {
             Some(expected) if expected != id => Err(ClientError::OtherCluster(format!(
                 "Cluster {expected:?} advertises {}, but the broker at {} belongs to another cluster, {id:?}. {}",
                 address_text(&self.address),

@@ -27,6 +27,9 @@ pub enum ClientError {
     /// An advertised address leads to a broker of another cluster.
     #[error("{0}")]
     OtherCluster(String),
+    /// An advertised address leads to another broker of the same cluster.
+    #[error("{0}")]
+    WrongBroker(String),
     /// The connection was lost.
     #[error("The connection to the broker failed: {0}")]
     Io(#[from] io::Error),
@@ -70,6 +73,7 @@ impl Clone for ClientError {
             }
             Self::Authentication(text) => Self::Authentication(text.clone()),
             Self::OtherCluster(text) => Self::OtherCluster(text.clone()),
+            Self::WrongBroker(text) => Self::WrongBroker(text.clone()),
             Self::Io(error) => Self::Io(copy(error)),
             Self::NotKafka => Self::NotKafka,
             Self::MissingResult => Self::MissingResult,

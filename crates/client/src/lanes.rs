@@ -76,6 +76,16 @@ impl<K> Lanes<K> {
         self.links.insert(lane, (link, VecDeque::new()));
     }
 
+    /// Gives the lane a link that begins to connect with the next poll, unless the lane has one.
+    pub fn open(&mut self, lane: Lane, link: Link) {
+        self.links.entry(lane).or_insert_with(|| (link, VecDeque::new()));
+    }
+
+    /// Returns the address that the lane is connected to, if it has a link.
+    pub fn address(&self, lane: Lane) -> Option<&Address> {
+        self.links.get(&lane).map(|(link, _)| link.address())
+    }
+
     /// The open connections without a request in flight.
     pub fn into_idle(self) -> impl Iterator<Item = (Lane, Link)> {
         let links = self.links.into_iter().map(|(lane, (link, _))| (lane, link));

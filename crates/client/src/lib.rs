@@ -71,11 +71,14 @@ pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
 use self::link::{decode, encode_up_to};
 use self::metadata::Metadata;
-use self::route::Route;
+use self::route::{Route, SEPARATE_TUNNELS};
 use self::runtime::Runtime;
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
+
+/// Two brokers count as the same one once they have listed the same groups this many times.
+const MAX_EQUAL_LISTS: u32 = 20;
 
 /// Kinds of nodes in DescribeCluster.
 const BROKERS: i8 = 1;
@@ -204,6 +207,7 @@ impl Client {
             own_addresses: self.own_addresses.clone(),
             stop: self.stop_flag(),
             route: Rc::clone(&self.route),
+            first_server: self.first_server,
             is_fork: true,
             ..Self::new((*self.settings).clone(), Arc::clone(&self.clock), Box::new(|_| {}))
         }
@@ -317,16 +321,11 @@ impl Client {
     }
 
     fn connect_to_any(&mut self) -> Result<Connection, ClientError> {
-        let mut failure = ClientError::NoServers;
-        let servers = &self.settings.bootstrap_servers;
-        for address in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
-            match Connection::open(self, address) {
-                Ok(connection) => return Ok(connection),
-                Err(error @ ClientError::Authentication(_)) => return Err(error),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+        let connection = Connection::open_any(self)?;
+        // Later connections begin with the server that has responded.
+        let mut servers = self.settings.bootstrap_servers.iter();
+        self.first_server = servers.position(|server| server == connection.address()).unwrap_or(0);
+        Ok(connection)
     }
 
     /// A new connection to the broker with that id.
@@ -375,6 +374,7 @@ impl Client {
             (node.broker_id, (node.host.to_string(), u16::try_from(node.port).unwrap_or(0)))
         };
         self.brokers = nodes.map(address).collect();
+        self.route.brokers.replace(self.brokers.clone());
         self.controller = cluster.controller_id;
         Ok(cluster)
     }
@@ -389,6 +389,11 @@ impl Client {
         self.controller = metadata.controller_id;
         self.route.note_metadata(&metadata);
         Ok(metadata)
+    }
+
+    /// Keeps the leaders in a response, so that [`producer::Producer::use_known_leaders`] need not ask again.
+    pub fn remember_leaders(&mut self, metadata: &MetadataResponse) {
+        self.leaders.update(metadata);
     }
 
     /// All topics by name.
@@ -439,20 +444,50 @@ impl Client {
             types_filter: types.iter().map(|kind| (*kind).into()).collect(),
             ..Default::default()
         };
+        let mut equal_lists = 0;
         // If a broker ends, its groups move to others, so all are asked again.
         let mut groups = self.retry(|client| {
             client.metadata(Some(&[]))?;
-            let mut groups = Vec::new();
-            let peers = Vec::from_iter(client.brokers.keys().copied().map(Peer::Broker));
-            for reply in client.call_each(&peers, &|_, to| encode_up_to(to, i16::MAX, &request)) {
+            client.route.check_separate_tunnels(&client.settings)?;
+            let ids = Vec::from_iter(client.brokers.keys().copied());
+            let peers = Vec::from_iter(ids.iter().copied().map(Peer::Broker));
+            let replies = client.call_each(&peers, &|_, to| encode_up_to(to, i16::MAX, &request));
+            let mut lists = Vec::new();
+            for (id, reply) in ids.into_iter().zip(replies) {
                 let answer: ListGroupsResponse = decode(reply)?;
                 check(answer.error_code, None)?;
-                groups.extend(answer.groups);
+                lists.push((id, answer.groups));
             }
-            Ok(groups)
+            if let Err(error) = client.check_distinct_lists(&lists) {
+                equal_lists += 1;
+                // While groups move to another coordinator, two brokers can list them for a moment.
+                let is_lasting = equal_lists >= MAX_EQUAL_LISTS;
+                return Err(if is_lasting { error } else { ErrorCode::NotCoordinator.into() });
+            }
+            Ok(Vec::from_iter(lists.into_iter().flat_map(|(_, groups)| groups)))
         })?;
         groups.order_by(|a, b| a.group_id.cmp(&b.group_id));
         Ok(groups)
+    }
+
+    /// Fails if two brokers behind tunnels list the same groups. A group has only one coordinator, so both
+    /// tunnels then lead to the same broker.
+    fn check_distinct_lists(&self, lists: &[(i32, Vec<ListedGroup>)]) -> Result<(), ClientError> {
+        let mut seen: Vec<(i32, SortedSet<&str>)> = Vec::new();
+        for (id, groups) in lists {
+            if groups.is_empty() || !self.route.may_use_tunnel(*id, &self.settings) {
+                continue;
+            }
+            let names = SortedSet::from_iter(groups.iter().map(|group| &*group.group_id));
+            if let Some((other, _)) = seen.iter().find(|(_, others)| *others == names) {
+                return Err(ClientError::WrongBroker(format!(
+                    "Brokers {other} and {id} list the same groups, so their addresses lead to the same \
+                     broker. {SEPARATE_TUNNELS}"
+                )));
+            }
+            seen.push((*id, names));
+        }
+        Ok(())
     }
 
     /// Repeats a call after temporary errors, as Kafka's clients do.

@@ -19,7 +19,7 @@ use ottla_protocol::{Message, Reader};
 use ottla_system::sys::clock::{Clock, wall_now};
 use ottla_types::Timestamp;
 
-use super::connector::{Connector, Opening, channel_error};
+use super::connector::{Connector, Opening, Race, channel_error};
 use super::{Address, Client, ClientError};
 
 /// The newest version of a request that both sides support.
@@ -97,6 +97,8 @@ pub struct Link {
     /// `None` until `opening` returns it.
     channel: Option<Framed>,
     opening: Opening,
+    /// If this is set, it chooses the server and opens the first connection in place of `opening`.
+    race: Option<Race>,
     waiting: VecDeque<(Expectation, Encode)>,
     /// Only the last one can be partly sent.
     in_flight: VecDeque<(Expectation, Encoded)>,
@@ -127,6 +129,7 @@ impl Link {
             exchange: Exchange::new(String::new()),
             responses: VecDeque::new(),
             opening: connector.open(),
+            race: None,
             connector,
             clock: Arc::clone(client.clock()),
             channel: None,
@@ -139,6 +142,26 @@ impl Link {
             last_progress: Duration::ZERO,
             throttled_until: Duration::ZERO,
         }
+    }
+
+    /// Creates a link to whichever bootstrap server responds first. It begins with the one at index `first`,
+    /// whose address is the link's until it has connected.
+    pub fn to_bootstrap_server(
+        client: &Client,
+        first: usize,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let servers = &client.settings.bootstrap_servers;
+        let addresses = Vec::from_iter(servers.iter().cycle().skip(first).take(servers.len()));
+        let mut link = Self::new(client, addresses.first().ok_or(ClientError::NoServers)?, timeout);
+        if addresses.len() > 1 {
+            let connector = |address: &Address| Connector {
+                address: address.clone(),
+                ..link.connector.clone()
+            };
+            link.race = Some(Connector::open_any(addresses.into_iter().map(connector).collect()));
+        }
+        Ok(link)
     }
 
     pub fn address(&self) -> &Address {
@@ -182,6 +205,13 @@ impl Link {
 
     /// Connects, sends and receives as far as possible. Timeouts are only noticed here.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Result<(), ClientError> {
+        if let Some(race) = &mut self.race {
+            let Poll::Ready(result) = race.as_mut().poll(cx) else { return Ok(()) };
+            self.race = None;
+            let (connector, channel, exchange) = result?;
+            self.connector = connector;
+            self.opening = Box::pin(std::future::ready(Ok((channel, exchange))));
+        }
         loop {
             let now = self.clock.monotonic();
             if self.channel.is_none() {

@@ -7,9 +7,13 @@
 use std::cell::{Cell, RefCell};
 
 use ottla_protocol::messages::metadata_response::MetadataResponse;
-use ottla_types::SortedSet;
+use ottla_types::{SortedMap, SortedSet};
 
-use super::{Address, ClientSettings};
+use super::{Address, ClientError, ClientSettings};
+
+/// This sentence ends each error about a connection that reaches the wrong broker.
+pub const SEPARATE_TUNNELS: &str =
+    "Each broker needs a tunnel of its own; check --map-address, or the setting ottla.address.map.";
 
 /// The client calls this function to show a warning to the user.
 pub type Report = Box<dyn FnMut(&str)>;
@@ -21,6 +25,8 @@ pub struct Route {
     pub configured_servers: Vec<Address>,
     /// This is the cluster id that the configured servers reported.
     pub cluster_id: RefCell<Option<String>>,
+    /// These are the advertised addresses of the brokers, by id.
+    pub brokers: RefCell<SortedMap<i32, Address>>,
     /// This flag suppresses warnings while the client calls brokers that it can do without.
     pub is_quiet: Cell<bool>,
     /// This is true if the cluster advertises one of the configured servers, so there is no tunnel.
@@ -36,6 +42,7 @@ impl Route {
         Self {
             configured_servers: settings.bootstrap_servers.clone(),
             cluster_id: RefCell::default(),
+            brokers: RefCell::default(),
             is_quiet: Cell::new(false),
             is_direct: Cell::new(false),
             reached_or_reported: RefCell::default(),
@@ -43,16 +50,63 @@ impl Route {
         }
     }
 
-    /// Records the cluster id, and whether the cluster advertises a configured server. The response must
-    /// come from a bootstrap server, or from a broker whose cluster id has been checked.
+    /// Records the cluster id, the brokers, and whether one of them is a configured server. The response
+    /// must come from a bootstrap server, or from a broker whose cluster id has been checked.
     pub fn note_metadata(&self, metadata: &MetadataResponse) {
         self.cluster_id.replace(metadata.cluster_id.as_ref().map(ToString::to_string));
+        let advertised = metadata.brokers.iter().map(|broker| {
+            (broker.node_id, (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)))
+        });
+        self.brokers.replace(advertised.collect());
         for (host, port) in &self.configured_servers {
             let mut brokers = metadata.brokers.iter();
             if brokers.any(|broker| *broker.host == **host && broker.port == i32::from(*port)) {
                 self.is_direct.set(true);
             }
         }
+    }
+
+    /// Returns the broker that advertises this address, if a connection could reach another one instead.
+    pub fn expected_broker(&self, address: &Address, settings: &ClientSettings) -> Option<i32> {
+        let brokers = self.brokers.borrow();
+        if brokers.len() < 2 || settings.controllers || !settings.address_map.contains_key(address)
+        {
+            return None;
+        }
+        let mut advertisers = brokers.iter().filter(|(_, advertised)| *advertised == address);
+        match (advertisers.next(), advertisers.next()) {
+            (Some((id, _)), None) => Some(*id),
+            _ => None,
+        }
+    }
+
+    /// Fails if the address map leads two brokers to the same place. Each broker lists only its own groups
+    /// and transactions, so a list that is collected from all brokers would silently lack some.
+    pub fn check_separate_tunnels(&self, settings: &ClientSettings) -> Result<(), ClientError> {
+        let brokers = self.brokers.borrow();
+        for (id, address) in brokers.iter() {
+            let Some(target) = settings.address_map.get(address) else { continue };
+            for (other_id, other) in brokers.iter().filter(|(_, other)| *other != address) {
+                // With TLS, a gateway can choose the broker by the host name in the handshake.
+                let is_routed_by_name = settings.security.tls.is_some() && other.0 != address.0;
+                if settings.address_map.get(other).unwrap_or(other) == target && !is_routed_by_name
+                {
+                    return Err(ClientError::WrongBroker(format!(
+                        "Brokers {id} and {other_id} are both mapped to {}. {SEPARATE_TUNNELS}",
+                        address_text(target)
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the broker is mapped to another address, or advertises one on this computer.
+    pub fn may_use_tunnel(&self, broker: i32, settings: &ClientSettings) -> bool {
+        let brokers = self.brokers.borrow();
+        let Some(address) = brokers.get(&broker) else { return false };
+        let is_loopback = ["localhost", "127.0.0.1", "::1"].contains(&address.0.as_str());
+        settings.local.is_none() && (is_loopback || settings.address_map.contains_key(address))
     }
 
     /// Shows a warning to the user.

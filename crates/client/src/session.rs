@@ -7,7 +7,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_types::SortedMap;
 
 use super::lanes::{Call, Lane, Lanes, Waker};
-use super::link::{Reply, decode};
+use super::link::{Link, Reply, decode};
 use super::metadata::Metadata;
 use super::{Address, BACKOFF, Client, ClientError, Connection, metadata_request};
 
@@ -36,7 +36,7 @@ pub struct Session<K> {
     changes_any: bool,
     /// Since when addresses are unreachable; `None` after the report.
     unreachable: SortedMap<Address, Option<Duration>>,
-    /// A failed authentication or another cluster, which ends the session.
+    /// A failed authentication, or a connection to the wrong cluster or broker, which ends the session.
     failure: Option<ClientError>,
 }
 
@@ -62,7 +62,7 @@ impl<K> Session<K> {
         }
         // With TLS and SASL, a new connection takes six round trips.
         let mut lanes = Lanes::new();
-        let mut any = 0;
+        let mut any = client.first_server;
         if let Some(link) = client.first.take().and_then(Connection::into_link) {
             let servers = &client.settings.bootstrap_servers;
             any = servers.iter().position(|it| it == link.address()).unwrap_or(0);
@@ -148,7 +148,14 @@ impl<K> Session<K> {
             (self.any, self.changes_any) = ((self.any + 1) % addresses.len().max(1), false);
         }
         let address = addresses.get(self.any).cloned().unwrap_or_default();
-        let call = Call::new(key, i16::MAX, self.client.settings.request_timeout.min(ANY_TIMEOUT));
+        let timeout = self.client.settings.request_timeout.min(ANY_TIMEOUT);
+        // Before the first response, nothing says which of the bootstrap servers is up.
+        if self.metadata.version == 0
+            && let Ok(link) = Link::to_bootstrap_server(&self.client, self.any, timeout)
+        {
+            self.lanes.open(Lane::Any, link);
+        }
+        let call = Call::new(key, i16::MAX, timeout);
         self.lanes.send(&self.client, Lane::Any, &address, call, build);
     }
 
@@ -166,6 +173,12 @@ impl<K> Session<K> {
     fn address(&self, broker: i32) -> Address {
         let own = self.client.own_addresses.get(&broker);
         own.or_else(|| self.metadata.brokers.get(&broker)).cloned().unwrap_or_default()
+    }
+
+    /// Begins to connect to a leader, so that the handshake shares its round trips with other requests.
+    pub fn connect_to_leader(&mut self, leader: i32, timeout: Duration) {
+        let link = Link::new(&self.client, &self.address(leader), timeout);
+        self.lanes.open(Lane::Leader(leader), link);
     }
 
     /// Sends a request to a broker that the metadata has.
@@ -234,6 +247,11 @@ impl<K> Session<K> {
             Ok(response) if !response.brokers.is_empty() => {
                 self.client.route.note_metadata(&response);
                 self.metadata.update(&response);
+                // Another bootstrap server than the first one may have responded.
+                let responder = self.lanes.address(Lane::Any);
+                if let Some(index) = self.addresses().iter().position(|it| Some(it) == responder) {
+                    self.any = index;
+                }
             }
             Err(error) if !error.may_pass() && self.metadata.version == 0 => return Err(error),
             _ => (self.refresh.is_urgent, self.changes_any) = (true, true),
@@ -242,7 +260,10 @@ impl<K> Session<K> {
     }
 
     fn report(&mut self, error: &ClientError) {
-        if let ClientError::Authentication(_) | ClientError::OtherCluster(_) = error {
+        if let ClientError::Authentication(_)
+        | ClientError::OtherCluster(_)
+        | ClientError::WrongBroker(_) = error
+        {
             self.failure = Some(error.clone());
         }
         let ClientError::Unreachable { host, port, .. } = error else { return };

@@ -118,6 +118,7 @@ pub fn list(
     // If a broker ends, its transactions move to others, so all are asked again.
     client.retry(|client| {
         client.cluster(false)?;
+        client.route.check_separate_tunnels(&client.settings)?;
         let mut all = Vec::new();
         for broker in Vec::from_iter(client.brokers().keys().copied()) {
             let answer: ListTransactionsResponse = client.call_broker(broker, request)?;
