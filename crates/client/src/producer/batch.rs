@@ -61,6 +61,8 @@ pub struct Batch<T> {
     pub request: Option<u64>,
     /// It has been sent, so a broker may have it.
     pub was_sent: bool,
+    /// An attempt has ended without telling whether the broker stored the batch.
+    pub may_be_stored: bool,
     pub last_sent: Duration,
     pub failures: u32,
 }
@@ -77,6 +79,7 @@ impl<T> Batch<T> {
             sequence: None,
             request: None,
             was_sent: false,
+            may_be_stored: false,
             last_sent: created,
             failures: 0,
         }

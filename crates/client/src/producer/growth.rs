@@ -12,8 +12,9 @@ use ottla_protocol::messages::describe_configs_request::{
 };
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 
-/// A batch grows to at most this size, so that two of them fill a request.
-const MAX_BATCH_BYTES: usize = 512 << 10;
+/// A batch grows to at most this size. It fits into a request, and into Kafka's default
+/// `max.message.bytes`, even if compression makes it longer.
+const MAX_BATCH_BYTES: usize = 896 << 10;
 /// This is the resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 /// Brokers reject a batch that is larger than either of these topic configs.

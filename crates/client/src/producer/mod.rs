@@ -157,6 +157,8 @@ pub struct Producer<T> {
     request_id_at: Option<Duration>,
     last_poll: Duration,
     growth: BatchGrowth,
+    /// The producer has begun to connect to these leaders while it waited for its id.
+    early_connections: SortedSet<i32>,
     transaction: Option<Transaction>,
     /// The partitions of the open transaction.
     added: SortedSet<i32>,
@@ -181,6 +183,7 @@ impl<T> Producer<T> {
             request_id_at: Some(Duration::ZERO),
             last_poll: Duration::ZERO,
             growth: BatchGrowth::Decided,
+            early_connections: SortedSet::new(),
             transaction: None,
             added: SortedSet::new(),
             failure: None,
@@ -191,6 +194,16 @@ impl<T> Producer<T> {
     /// without a key still change their partition after `batch.size`.
     pub fn allow_larger_batches(&mut self) {
         self.growth = BatchGrowth::Allowed;
+    }
+
+    /// Begins with the leaders of [`Client::remember_leaders`], which saves a round trip. The caller must
+    /// have looked up the topic just now.
+    pub fn use_known_leaders(&mut self) {
+        let metadata = std::mem::take(&mut self.session.client.leaders);
+        if metadata.partition_count(&self.topic) > 0 {
+            self.sender.update(&metadata);
+            self.session.begin_with(metadata);
+        }
     }
 
     /// Its client, for the clock and the request to stop.
@@ -405,12 +418,26 @@ impl<T> Producer<T> {
                 ..Default::default()
             });
         }
+        if self.sender.needs_producer_id() {
+            for leader in self.sender.leaders_with_records() {
+                if self.early_connections.insert(leader) {
+                    self.session.connect_to_leader(leader, timeout);
+                }
+            }
+        }
         while let Some((sent, request)) = self.sender.next_request(now, is_flushing)? {
             let leader = sent.leader;
             let longest = timeout.max(self.sender.settings().delivery_timeout);
             let timeout = timeout.saturating_mul(sent.patience).min(longest);
             let call = Call { has_response, ..Call::new(Key::Produce(sent), PRODUCE, timeout) };
             self.session.send(Lane::Leader(leader), leader, call, move |_| request);
+        }
+        for (partition, count) in self.sender.take_possible_duplicates() {
+            self.session.client.report(&format!(
+                "Warning: up to {count} records may be duplicated in {}-{partition}. They were not \
+                 acknowledged and are sent again, and the broker cannot tell whether it has them.",
+                self.topic
+            ));
         }
         Ok(())
     }

@@ -8,7 +8,9 @@
 //! - After an error, nothing is sent until all responses are in, and each batch that is sent again
 //!   goes alone. Brokers recognise only the last five, and later ones may have succeeded already.
 //! - A batch keeps its sequence number until the broker says that the number of the first batch is
-//!   out of order. That proves that it has none of them, and all begin again in a new epoch.
+//!   out of order. All batches then begin again in a new epoch. The broker normally has none of them,
+//!   but one that has restarted remembers only the producer's last batch. So if the acknowledgement of
+//!   a batch was lost, its records may be stored twice, and the producer reports that.
 //!
 //! As with Kafka's producer, the last rule assumes that no broker reads a request from a closed
 //! connection after its delivery timeout has passed.
@@ -37,6 +39,9 @@ pub struct Shared<T> {
     /// The memory of all batches.
     pub memory: usize,
     pub outcomes: Vec<Outcome<T>>,
+    /// This many records of each partition were sent again although the broker may have them, and
+    /// cannot recognize them.
+    pub possible_duplicates: SortedMap<i32, usize>,
     /// An error suggests that a leader has changed.
     pub needs_metadata: bool,
 }
@@ -170,10 +175,15 @@ impl<T> Queue<T> {
             self.halve(index, shared);
         }
         let batch = self.batches.get_mut(index).filter(|batch| batch.size() <= room)?;
+        let is_recognizable = batch.sequence.is_some();
         if shared.settings.is_idempotent && batch.sequence.is_none() {
             let sequence = self.next_sequence.or(shared.first_sequence)?;
             batch.sequence = Some(sequence);
             self.next_sequence = Some(sequence.after(batch.tags.len()));
+        }
+        if batch.may_be_stored && !is_recognizable {
+            *shared.possible_duplicates.entry(self.partition).or_default() += batch.tags.len();
+            batch.may_be_stored = false;
         }
         (batch.request, batch.is_closed, batch.was_sent) = (Some(request), true, true);
         batch.last_sent = now;
@@ -205,6 +215,7 @@ impl<T> Queue<T> {
         let Some(index) = self.batches.iter().position(is_in_it) else { return };
         let Some(batch) = self.batches.get_mut(index) else { return };
         batch.request = None;
+        batch.may_be_stored |= leaves_outcome_open(&response, shared.settings.acks);
         let (count, size) = (batch.tags.len(), batch.size());
         let took = now.saturating_sub(batch.last_sent);
         self.in_flight -= 1;
@@ -310,6 +321,27 @@ fn offset(response: &PartitionProduceResponse) -> Result<i64, ClientError> {
         return Ok(-1);
     }
     check(response.error_code, response.error_message.as_ref()).map(|()| response.base_offset)
+}
+
+/// Returns true if the broker may have stored the batch although the attempt has failed.
+fn leaves_outcome_open(
+    response: &Result<&PartitionProduceResponse, ClientError>,
+    acks: i16,
+) -> bool {
+    let response = match response {
+        Ok(response) => response,
+        Err(error) => return matches!(error, ClientError::Io(_)),
+    };
+    match ErrorCode::from_code(response.error_code) {
+        Some(
+            ErrorCode::RequestTimedOut
+            | ErrorCode::NetworkException
+            | ErrorCode::NotEnoughReplicasAfterAppend,
+        ) => true,
+        // A leader can lose its role while it waits for the followers.
+        Some(ErrorCode::NotLeaderOrFollower) => acks == -1,
+        _ => false,
+    }
 }
 
 /// The errors of single records, by their index in the batch.

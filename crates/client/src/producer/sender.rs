@@ -17,6 +17,12 @@ use crate::ClientError;
 use crate::metadata::Metadata;
 use crate::partitioner::partition_of;
 
+/// A request takes no further batch beyond this size, unless `max.request.size` was raised. Azure Event
+/// Hubs rejects requests above 1,046,528 bytes, which is less than the default of that config.
+const USUAL_REQUEST_BYTES: usize = 1_000_000;
+/// A request needs at most this many bytes for each partition, in addition to its batch.
+const PARTITION_OVERHEAD: usize = 16;
+
 /// A request without a response.
 #[derive(Debug)]
 pub struct InFlight {
@@ -63,6 +69,7 @@ impl<T> Sender<T> {
             first_sequence: None,
             memory: 0,
             outcomes: Vec::new(),
+            possible_duplicates: SortedMap::new(),
             needs_metadata: false,
         };
         let (topic, queues, in_flight) = (topic.into(), Vec::new(), SortedMap::new());
@@ -121,6 +128,16 @@ impl<T> Sender<T> {
         std::mem::take(&mut self.shared.needs_metadata)
             || self.queues.is_empty()
             || self.queues.iter().any(waits)
+    }
+
+    /// Returns for each partition how many records may have been stored twice since the last call.
+    pub fn take_possible_duplicates(&mut self) -> SortedMap<i32, usize> {
+        std::mem::take(&mut self.shared.possible_duplicates)
+    }
+
+    /// Returns the leader of each partition that has records waiting.
+    pub fn leaders_with_records(&self) -> impl Iterator<Item = i32> {
+        self.queues.iter().filter(|queue| !queue.is_empty()).filter_map(|queue| queue.leader)
     }
 
     /// True if the batches exceed `buffer.memory`.
@@ -233,7 +250,11 @@ impl<T> Sender<T> {
         let settings = &self.shared.settings;
         let (compression, is_transactional) =
             (settings.compression, settings.transactional_id.is_some());
-        let (id, mut room) = (self.last_request + 1, settings.max_request_size);
+        let id = self.last_request + 1;
+        // The first batch may use all of `max.request.size`, since it can be a single large record.
+        let mut room = settings.max_request_size;
+        let is_raised = room > ProducerSettings::default().max_request_size;
+        let mut usual_room = if is_raised { room } else { room.min(USUAL_REQUEST_BYTES) };
         let (mut leader, mut partition_data) = (None, Vec::new());
         let batch_size = settings.batch_size;
         let mut patience = 1;
@@ -251,7 +272,8 @@ impl<T> Sender<T> {
             if batch.size() > batch_size && batch.tags.len() > 1 {
                 patience = patience.max(1 << batch.failures.min(3));
             }
-            (leader, room) = (Some(to), room - batch.size());
+            usual_room = usual_room.saturating_sub(batch.size() + PARTITION_OVERHEAD);
+            (leader, room) = (Some(to), usual_room);
             partition_data.push(PartitionProduceData {
                 index: i32::try_from(index).unwrap_or(i32::MAX),
                 records: Some(Records::Bytes(records)),

@@ -214,6 +214,55 @@ fn records_that_time_out_do_not_double_or_reorder_others() {
 }
 
 #[test]
+fn a_request_stays_below_a_million_bytes_unless_one_record_is_larger() {
+    let request_sizes = |record_bytes: usize, records: usize| {
+        let settings =
+            ProducerSettings { partitioner: Partitioner::RoundRobin, ..Default::default() };
+        let mut world = World::new(0, settings);
+        world.set_leaders(&[1; 4]);
+        (0..records).for_each(|number| world.append(number, &"x".repeat(record_bytes)));
+        let mut sizes = Vec::new();
+        while let Some((_, request)) = world.sender.next_request(world.now, true).unwrap() {
+            let batches = request.topic_data[0].partition_data.iter();
+            let batches = batches.map(|data| data.records.as_ref().unwrap().bytes().unwrap());
+            sizes.push(batches.map(|batch| batch.len()).sum::<usize>() / 1000);
+        }
+        sizes
+    };
+    assert_eq!(request_sizes(262_000, 4), [786, 262]);
+    assert_eq!(request_sizes(1_040_000, 2), [1040, 1040]);
+}
+
+#[test]
+fn records_are_reported_if_they_are_sent_again_under_new_numbers_after_a_lost_acknowledgement() {
+    let possible_duplicates = |is_idempotent: bool, errors: &[ErrorCode]| {
+        let mut world = World::new(0, ProducerSettings::default());
+        if !is_idempotent {
+            world.sender.set_producer_id(None);
+        }
+        world.set_leaders(&[1]);
+        (0..3).for_each(|number| world.append(number, "1"));
+        for error in errors.iter().chain([&ErrorCode::None]) {
+            world.now += Duration::from_secs(1);
+            let (sent, _) = world.sender.next_request(world.now, true).unwrap().unwrap();
+            let result =
+                PartitionProduceResponse { error_code: error.code(), ..Default::default() };
+            let topic =
+                TopicProduceResponse { partition_responses: vec![result], ..Default::default() };
+            let response = ProduceResponse { responses: vec![topic], ..Default::default() };
+            world.sender.complete(&sent, &Ok(Some(response)), world.now);
+        }
+        world.sender.take_possible_duplicates().values().sum::<usize>()
+    };
+    let (lost, forgotten) = (ErrorCode::RequestTimedOut, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(possible_duplicates(true, &[lost, forgotten]), 3);
+    assert_eq!(possible_duplicates(true, &[lost]), 0);
+    assert_eq!(possible_duplicates(true, &[forgotten]), 0);
+    assert_eq!(possible_duplicates(false, &[lost]), 3);
+    assert_eq!(possible_duplicates(false, &[ErrorCode::NotEnoughReplicas]), 0);
+}
+
+#[test]
 fn records_without_a_key_go_to_partitions_with_a_leader() {
     let partitions = |partitioner| {
         let settings = ProducerSettings { batch_size: 110, partitioner, ..Default::default() };

@@ -221,6 +221,7 @@ impl Options {
         let mut target = CopyTarget::new(topic, is_new, options.json, options.partition);
         target.empty_copy = empty_copy;
         if !is_missing {
+            producer.use_known_leaders();
             target.open(&mut producer)?;
         }
         let sender = RecordSender {

@@ -125,6 +125,7 @@ pub fn look_up(client: &mut Client, name: &str, is_expected: bool) -> Result<Opt
     let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
     loop {
         let found = client.metadata(Some(&[name])).and_then(|mut metadata| {
+            client.remember_leaders(&metadata);
             let topic = metadata.topics.pop().ok_or(ErrorCode::UnknownTopicOrPartition)?;
             check(topic.error_code, None).map(|()| topic.partitions.len())
         });
