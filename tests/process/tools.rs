@@ -481,4 +481,5 @@ fn a_copy_of_a_topic_that_loses_records_meanwhile_fails() {
     let done = reader.wait_with_output().unwrap();
     let errors = String::from_utf8(done.stderr).unwrap();
     assert!(done.status.code() == Some(1) && errors.contains("no exact copy"), "{errors}");
+    assert!(errors.contains("t-0 had records deleted") && errors.contains("and 5989."), "{errors}");
 }

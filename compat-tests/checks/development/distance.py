@@ -43,8 +43,8 @@ COMMANDS = [
     ("groups delete-offsets new --topic wide", 9, "wide", 1),
     ("groups delete --all-groups", 8, "of-topic", 1),
     # Batches grow with the share of the timeout that a response takes, which must not depend on this machine.
-    ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 15, "", 0),
-    ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 15, "", 0),
+    ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 10, "", 0),
+    ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 10, "", 0),
     ("produce wide --json --input {directory}/last/records/wide.jsonl", 12, "", 0),
     ("topics empty --topic topic.*", 8, "Emptied", 1),
     # These ask until the broker shows their change, so their limits have more room.
@@ -84,6 +84,18 @@ def round_trips_do_not_grow_with_the_cluster(binary: Path, directory: Path) -> N
         print(f"      {counts[0]:4} {counts[1]:4}  {command}")
         above += [f"{command}: {max(counts)} > {limit}"] if max(counts) > limit else []
     same(above, [], "the commands with too many round trips")
+
+
+def a_large_export_needs_few_fetches(binary: Path, directory: Path) -> None:
+    """One partition has 51 MB, which would take 50 round trips with Kafka's default limit of 1 MiB for each partition."""
+    software.need_linux("/proc tells whether a command waits")
+    seed = write_topics(directory / "large/seed", {"orders": 1}, 51_000, 1000)
+    with Broker(seed.parent, binary=binary, settings=[f"ottla.seed.dir={seed}"]) as broker, far_link.listen_for(broker) as listener:
+        broker.format().start()
+        command: list[str | Path] = [binary, "export", seed.parent / "out", "--all-records", "-b", far_link.address_of(listener)]
+        count, output = far_link.count_round_trips(listener, broker, command)
+    expect("51000 records", output)
+    require(count <= 12, f"the export takes {count} round trips")
 
 
 def read_with_kcat(address: str, topic: str, settings: dict[str, str], form: str = "%p %o %T %k %s\n") -> list[str]:
@@ -191,19 +203,20 @@ def an_export_notices_a_topic_that_is_replaced(binary: Path, directory: Path) ->
     with serving([binary, "--temporary"], directory / "log") as ready:
         direct = ["-b", ready["bootstrap_servers"]]
 
-        def replace_at_second_fetch(request: bytes) -> None:
-            if request[4:6] == wire.FETCH.to_bytes(2) and next(fetches) == 2:
+        def replace_at_first_fetch(request: bytes) -> None:
+            if request[4:6] == wire.FETCH.to_bytes(2) and next(fetches) == 1:
                 tool(binary, "topics", "delete", "orders", *direct)
                 tool(binary, "produce", "orders", "-i", lines, *direct)
 
         tool(binary, "produce", "orders", "-i", lines, *direct)
-        with tapped(ready["bootstrap_servers"], replace_at_second_fetch) as options:
+        with tapped(ready["bootstrap_servers"], replace_at_first_fetch) as options:
             expect("deleted meanwhile", tool(binary, "export", directory / "mixed", "--all-records", "--partial", *options).stderr)
     require(not (directory / "mixed/records/orders.jsonl").exists(), "the export has records of two topics")
 
 
-STEPS = [round_trips_do_not_grow_with_the_cluster, large_batches_keep_to_the_limit_of_the_topic, an_export_outlasts_a_quota_and_a_restart,
-         batches_stay_small_on_a_slow_link, a_large_batch_gets_through_a_link_that_slows_down, an_export_notices_a_topic_that_is_replaced]
+STEPS = [round_trips_do_not_grow_with_the_cluster, a_large_export_needs_few_fetches, large_batches_keep_to_the_limit_of_the_topic,
+         an_export_outlasts_a_quota_and_a_restart, batches_stay_small_on_a_slow_link, a_large_batch_gets_through_a_link_that_slows_down,
+         an_export_notices_a_topic_that_is_replaced]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

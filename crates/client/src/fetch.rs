@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use ottla_records::batch::{BatchError, BatchView, batches};
+use ottla_records::batch::{BatchError, BatchView, MAGIC_V2, batches};
 use ottla_records::compression::stored_records;
 use ottla_records::control::EndTransactionMarker;
 use ottla_records::old_batches::in_format_2;
@@ -93,6 +93,27 @@ impl Fetched {
             self.end = Position::at(offset);
             self.is_cut = true;
         }
+    }
+
+    /// Returns true if some offset between the position and the end is in no batch, or if one of those
+    /// batches has lost records. Only compaction does that: markers and aborted records keep their offsets.
+    pub fn lacks_offsets(&self) -> bool {
+        let mut expected = self.position.offset;
+        for batch in batches(&self.bytes).map_while(Result::ok) {
+            let header = batch.header();
+            if expected >= self.end.offset {
+                break;
+            }
+            // The header of an older format does not tell which offsets the batch has.
+            if header.magic == MAGIC_V2
+                && (header.base_offset.0 > expected
+                    || header.record_count <= header.last_offset_delta)
+            {
+                return true;
+            }
+            expected = expected.max(header.next_offset().0);
+        }
+        false
     }
 
     /// Passes the records to `take` in order until it returns false or an error, and moves the

@@ -15,6 +15,7 @@ use ottla_protocol::messages::list_offsets_request::{
 use ottla_protocol::messages::list_offsets_response::ListOffsetsResponse;
 use ottla_types::{Sort as _, SortedMap, SortedSet, Timestamp, TopicId, TopicPartition};
 
+use super::losses::{CatchUp, Loss, Losses};
 use super::{FetchSettings, Reset};
 use crate::fetch::{Fetched, Position};
 use crate::metadata::{Leader, Metadata};
@@ -93,8 +94,14 @@ pub struct Fetcher {
     /// Of one Fetch request.
     pub max_partitions: usize,
     pub needs_metadata: bool,
-    /// Records were deleted or replaced while it read.
-    pub has_gap: bool,
+    /// These partitions had records deleted or replaced while they were read.
+    pub losses: Losses,
+    /// These were the log start offsets when the caller began. Records before them do not count as lost.
+    pub starts: SortedMap<TopicPartition, i64>,
+    /// If this is set, an end moves forward where compaction could otherwise hide keys.
+    pub catch_ups: Option<SortedMap<TopicPartition, CatchUp>>,
+    /// The broker no longer has these offsets, and the new positions are being looked up.
+    out_of_range: SortedMap<TopicPartition, i64>,
     /// Messages for the user.
     pub warnings: Vec<String>,
 }
@@ -110,7 +117,10 @@ impl Fetcher {
             failures: None,
             max_partitions: usize::MAX,
             needs_metadata: false,
-            has_gap: false,
+            losses: Losses::new(),
+            starts: SortedMap::new(),
+            catch_ups: None,
+            out_of_range: SortedMap::new(),
             warnings: Vec::new(),
         }
     }
@@ -147,11 +157,13 @@ impl Fetcher {
     /// Drops all partitions but these.
     pub fn retain(&mut self, names: &SortedSet<TopicPartition>) {
         self.partitions.retain(|name, _| names.contains(name));
+        self.out_of_range.retain(|name, _| names.contains(name));
     }
 
     /// Drops a partition and its end.
     pub fn remove(&mut self, name: &TopicPartition) {
         self.partitions.remove(name);
+        self.out_of_range.remove(name);
         if let Some(ends) = &mut self.ends {
             ends.remove(name);
         }
@@ -252,7 +264,7 @@ impl Fetcher {
                     continue;
                 }
                 self.warnings.push(format!("{name} was deleted and created again."));
-                self.has_gap = true;
+                Loss::Recreated.add_to(&mut self.losses, name);
                 (partition.state, partition.ahead) = (State::Earliest, None);
             }
             partition.topic_id = topic_id.filter(|id| !id.is_nil()).or(partition.topic_id);
@@ -356,10 +368,32 @@ impl Fetcher {
                     (State::Latest { since, is_delayed: true }, end) => State::Since { since, end },
                     (_, offset) => State::At(Position::at(offset)),
                 };
+                if let State::At(position) = state
+                    && let Some(missing) = self.out_of_range.remove(&name)
+                {
+                    self.note_jump(&name, missing, position.offset);
+                }
                 self.set(name, state);
             }
         }
         Ok(())
+    }
+
+    /// Records the loss when a reset has moved the position away from an offset that was out of range.
+    fn note_jump(&mut self, name: &TopicPartition, from: i64, to: i64) {
+        if to < from {
+            return Loss::Truncated(to).add_to(&mut self.losses, name);
+        }
+        let start = self.starts.get(name).copied().unwrap_or(0);
+        // The group's offset was out of range from the beginning, and its policy is to skip records.
+        if from < start && self.settings.reset != Reset::Earliest {
+            return;
+        }
+        let end = self.ends.as_ref().and_then(|ends| ends.get(name).copied()).unwrap_or(i64::MAX);
+        let deleted = from.max(start)..to.min(end);
+        if !deleted.is_empty() {
+            Loss::Deleted(deleted).add_to(&mut self.losses, name);
+        }
     }
 
     /// Returns the records of a response.
@@ -390,7 +424,7 @@ impl Fetcher {
                                 "{name} no longer has offset {offset}; auto.offset.reset applies."
                             ));
                         }
-                        self.has_gap = true;
+                        self.out_of_range.insert(name.clone(), position.offset);
                         self.reset(name.clone(), self.settings.reset, wall)
                     }
                     Err(error) => self.retry([&name], error, now),
@@ -416,7 +450,7 @@ impl Fetcher {
         if end >= 0 {
             // After an unclean election, other records take the offsets of those that were lost.
             if end < position.offset {
-                self.has_gap = true;
+                Loss::Truncated(end).add_to(&mut self.losses, &name);
                 self.warnings.push(format!("{name} was truncated; reading continues at {end}."));
             }
             self.seek(name, end.min(position.offset));
@@ -426,8 +460,18 @@ impl Fetcher {
         let Some(partition) = self.partitions.get_mut(&name) else { return Ok(None) };
         let mut fetched = Fetched::new(name, position, data)?;
         if let Some(fetched) = &mut fetched {
-            if let Some(end) = self.ends.as_ref().and_then(|ends| ends.get(&fetched.name)) {
+            if let Some(end) = self.ends.as_mut().and_then(|ends| ends.get_mut(&fetched.name)) {
                 fetched.stop_at(*end);
+                if let Some(catch_ups) = &mut self.catch_ups {
+                    let catch_up = catch_ups.entry(fetched.name.clone()).or_default();
+                    catch_up.note(fetched);
+                    if fetched.end.offset >= *end {
+                        match catch_up.extend(*end) {
+                            Ok(new_end) => *end = new_end,
+                            Err(loss) => loss.add_to(&mut self.losses, &fetched.name),
+                        }
+                    }
+                }
             }
             (partition.ahead, partition.last_served) = (Some(fetched.end), now);
         }

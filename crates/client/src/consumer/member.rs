@@ -176,6 +176,31 @@ impl Member {
             && self.target.is_none()
     }
 
+    /// Returns true if it has no request in flight.
+    pub fn is_idle(&self) -> bool {
+        !self.is_in_flight
+    }
+
+    /// Returns the heartbeat that keeps it in the group, or `None` while it has no session to keep alive.
+    pub fn heartbeat(&self) -> Option<Request> {
+        if !self.sends_heartbeats() && !matches!(self.state, State::FetchingOffsets) {
+            return None;
+        }
+        Some(match self.target {
+            Some(_) => self.group_heartbeat(self.generation),
+            None => Request::Heartbeat(self.heartbeat_request()),
+        })
+    }
+
+    /// Takes over the member epoch that the coordinator has given to a heartbeat of another thread. The
+    /// next heartbeat is sent at once, and its response has the assignment of that epoch.
+    pub fn adopt_epoch(&mut self, epoch: i32) {
+        if self.target.is_some() && self.generation > 0 && epoch > self.generation {
+            self.generation = epoch;
+            self.next_heartbeat = Duration::ZERO;
+        }
+    }
+
     pub fn is_committing(&self) -> bool {
         self.wants_commit || self.committing.is_some()
     }
@@ -275,10 +300,7 @@ impl Member {
             _ if self.coordinator.is_none() => Some(Request::FindCoordinator),
             _ if self.sends_heartbeats() && now >= self.next_heartbeat => {
                 self.next_heartbeat = now.saturating_add(self.settings.heartbeat_interval);
-                Some(match self.target {
-                    Some(_) => self.group_heartbeat(self.generation),
-                    None => Request::Heartbeat(self.heartbeat_request()),
-                })
+                self.heartbeat()
             }
             Some(offsets) => {
                 let request = self.commit_request(&offsets);

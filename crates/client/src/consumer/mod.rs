@@ -6,6 +6,8 @@
 
 mod assignor;
 mod fetcher;
+mod heartbeat_thread;
+mod losses;
 mod member;
 mod ranges;
 mod tails;
@@ -22,6 +24,8 @@ use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
+use self::heartbeat_thread::HeartbeatThread;
+pub use self::losses::{CatchUp, Loss, Losses};
 pub use self::member::Event;
 use self::member::{Member, Request, Response};
 pub use self::ranges::RangeReader;
@@ -38,6 +42,11 @@ const FETCH: i16 = 12;
 /// How long a commit may take, normally and after a request to stop.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_GRACE: Duration = Duration::from_secs(2);
+/// After a long pause of the caller, [`Consumer::keep_alive`] waits this long for the coordinator.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
+/// A reader waits at most this long for a quota. Kafka never returns a batch that is larger than the quota
+/// of a whole window, so the wait could otherwise be endless.
+const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(600);
 
 /// Where to begin without an offset: `auto.offset.reset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,12 +176,26 @@ enum Key {
     Member(fn(Reply) -> Result<Response, ClientError>),
 }
 
-/// A consumer. It works only within calls of its methods, which includes its heartbeats.
+/// `WaitState` says what a reader with a timeout does next, while it gets no records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitState {
+    /// The timeout has not passed, so the reader keeps sending requests.
+    KeepAsking,
+    /// The timeout has passed, but on a slow link a single response can take that long. The reader waits
+    /// for the requests in flight, which fail by themselves if no bytes arrive.
+    AwaitResponses,
+    /// Nothing has arrived, and nothing is on its way.
+    GiveUp { is_throttled: bool },
+}
+
+/// A consumer. It works only within calls of its methods. That includes its heartbeats, unless
+/// [`Self::send_heartbeats_in_background`] was called.
 pub struct Consumer {
     session: Session<Key>,
     source: Source,
     fetcher: Fetcher,
     member: Option<Member>,
+    heartbeat_thread: Option<HeartbeatThread>,
     metadata_version: u64,
     created: Duration,
     /// When the last delay by a quota ends.
@@ -196,6 +219,7 @@ impl Consumer {
             source,
             fetcher: Fetcher::new(settings),
             member: group.map(|group| Member::new(group, &new_member_id())),
+            heartbeat_thread: None,
             metadata_version: 0,
             throttled_until: Duration::ZERO,
         })
@@ -211,9 +235,28 @@ impl Consumer {
         self.fetcher.seek(name, offset);
     }
 
-    /// Reads nothing from these offsets on, and nothing of other partitions.
-    pub fn stop_at(&mut self, ends: SortedMap<TopicPartition, i64>) {
+    /// Reads nothing from `ends` on, and nothing of other partitions. `starts` are the log start offsets
+    /// at the same time; [`Self::losses`] ignores records that were deleted before then.
+    pub fn stop_at(
+        &mut self,
+        starts: SortedMap<TopicPartition, i64>,
+        ends: SortedMap<TopicPartition, i64>,
+    ) {
+        self.fetcher.starts = starts;
         self.fetcher.ends = Some(ends);
+    }
+
+    /// Reads beyond the ends of [`Self::stop_at`] where compaction could otherwise hide keys.
+    pub fn catch_up_with_compaction(&mut self) {
+        self.fetcher.catch_ups = Some(SortedMap::new());
+    }
+
+    /// Keeps the consumer in its group however long the caller blocks, for example on a full pipe.
+    pub fn send_heartbeats_in_background(&mut self) -> Result<(), ClientError> {
+        if let Some(member) = &self.member {
+            self.heartbeat_thread = Some(HeartbeatThread::start(self.client(), &member.settings)?);
+        }
+        Ok(())
     }
 
     /// The number of offsets before those of [`Self::stop_at`], once it knows its partitions.
@@ -256,6 +299,35 @@ impl Consumer {
         Ok(fetched)
     }
 
+    /// Polls like [`Self::poll`], but returns `None` if no records have arrived for the client's API
+    /// timeout since the monotonic time `waiting_since`, and none are on their way.
+    pub fn poll_or_give_up(
+        &mut self,
+        waiting_since: Duration,
+    ) -> Result<Option<Vec<Fetched>>, ClientError> {
+        match self.wait_state(waiting_since, self.client().api_timeout()) {
+            WaitState::KeepAsking => self.poll(Duration::MAX).map(Some),
+            WaitState::AwaitResponses => {
+                self.fetcher.rewind();
+                self.exchange(Duration::MAX).map(Some)
+            }
+            WaitState::GiveUp { .. } => Ok(None),
+        }
+    }
+
+    /// Applies a timeout to the wait for records. The timeout restarts when a quota's delay ends.
+    fn wait_state(&self, waiting_since: Duration, timeout: Duration) -> WaitState {
+        let latest_restart = waiting_since + MAX_THROTTLE_WAIT;
+        let restart = self.throttled_until.clamp(waiting_since, latest_restart);
+        if self.session.now() < restart.saturating_add(timeout) {
+            WaitState::KeepAsking
+        } else if self.fetcher.is_idle() {
+            WaitState::GiveUp { is_throttled: restart == latest_restart }
+        } else {
+            WaitState::AwaitResponses
+        }
+    }
+
     /// Moves the position, which is what commits store, as far as the records were read.
     pub fn advance(&mut self, fetched: &Fetched) {
         self.fetcher.advance(fetched);
@@ -264,7 +336,11 @@ impl Consumer {
     /// Keeps its place in the group while the caller takes long over the records of a poll. Returns
     /// false if a rebalance has begun; the rest of those records must then be dropped.
     pub fn keep_alive(&mut self) -> Result<bool, ClientError> {
-        if self.member.is_some() {
+        let now = self.session.now();
+        if self.heartbeat_thread.as_ref().is_some_and(|thread| thread.has_taken_over(now)) {
+            // The caller may block for long again, so it must learn of a rebalance now, and commit.
+            self.wait_for_member(RESUME_TIMEOUT, |member| !member.is_stable() || member.is_idle())?;
+        } else if self.member.is_some() {
             // Records that arrive meanwhile are fetched again later.
             self.exchange(Duration::ZERO)?;
             self.send_member_request()?;
@@ -311,9 +387,9 @@ impl Consumer {
             .map(|it| format!("Offsets were not committed, so records may be read again: {it}")))
     }
 
-    /// True if records were deleted or replaced while it read without a group.
-    pub fn has_gap(&self) -> bool {
-        self.member.is_none() && self.fetcher.has_gap
+    /// Returns the partitions in which records were deleted or replaced before it read them.
+    pub fn losses(&self) -> &Losses {
+        &self.fetcher.losses
     }
 
     /// Returns false if the time is up. Records that arrive meanwhile are fetched again later.
@@ -374,6 +450,7 @@ impl Consumer {
             }
         }
         self.follow_metadata()?;
+        self.update_heartbeat_thread();
         for warning in std::mem::take(&mut self.fetcher.warnings) {
             self.session.client.report(&warning);
         }
@@ -381,6 +458,12 @@ impl Consumer {
             fetched.clear();
         }
         Ok(fetched)
+    }
+
+    fn update_heartbeat_thread(&mut self) {
+        if let (Some(thread), Some(member)) = (&self.heartbeat_thread, &mut self.member) {
+            thread.update(member, self.session.now());
+        }
     }
 
     fn note_coordinator(&mut self, reply: Reply) -> Result<Response, ClientError> {
@@ -465,6 +548,7 @@ impl Consumer {
     }
 
     fn send_member_request(&mut self) -> Result<(), ClientError> {
+        self.update_heartbeat_thread();
         let Some(member) = self.member.as_mut().filter(|_| self.metadata_version > 0) else {
             return Ok(());
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, TopicPartition};
 
-use super::{Consumer, FetchSettings, Source};
+use super::{Consumer, FetchSettings, Losses, Source, WaitState};
 use crate::fetch::Fetched;
 use crate::{Client, ClientError};
 
@@ -21,9 +21,8 @@ const MAX_ACTIVE_PARTITIONS: usize = 4096;
 const MIN_FETCH_BYTES: i32 = 32 << 10;
 /// A Fetch request lists one partition for each so many bytes that its response may have.
 const FETCH_BYTES_PER_PARTITION: i32 = 1 << 10;
-/// The reader waits at most this long for a quota. Kafka never returns a batch that is larger than
-/// the quota of a whole window, so the wait could otherwise be endless.
-const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(600);
+/// After a quota has throttled the reader, it asks for at most this size.
+const MAX_THROTTLED_FETCH_BYTES: i32 = 4 << 20;
 /// Metadata can be this old, since the reader ignores new partitions and learns of a new leader
 /// from an error.
 const METADATA_MAX_AGE: Duration = Duration::from_secs(30);
@@ -82,9 +81,9 @@ impl RangeReader {
         self.consumer.session.return_connections(client);
     }
 
-    /// Returns true if records of a range were deleted before they were read.
-    pub fn has_gap(&self) -> bool {
-        self.consumer.fetcher.has_gap
+    /// Returns the partitions in which records of a range were deleted before they were read.
+    pub fn losses(&self) -> &Losses {
+        self.consumer.losses()
     }
 
     /// Changes the isolation level for the ranges that are added next.
@@ -117,15 +116,13 @@ impl RangeReader {
             if self.consumer.client().is_stopping() {
                 return Err(ClientError::Stopped);
             }
-            let since = self.consumer.throttled_until.clamp(start, start + MAX_THROTTLE_WAIT);
-            let deadline = since.saturating_add(self.timeout());
-            if self.consumer.session.now() < deadline {
-                self.send();
-            } else if self.consumer.fetcher.is_idle() {
-                // On a slow link, one response can take longer than the timeout. So the reader gives up
-                // only when no request is in flight.
-                self.give_up(since == start + MAX_THROTTLE_WAIT)?;
-                break;
+            match self.consumer.wait_state(start, self.timeout()) {
+                WaitState::KeepAsking => self.send(),
+                WaitState::AwaitResponses => {}
+                WaitState::GiveUp { is_throttled } => {
+                    self.give_up(is_throttled)?;
+                    break;
+                }
             }
             self.receive()?;
             if !self.arrived.is_empty() {
@@ -197,7 +194,7 @@ impl RangeReader {
         let fetch_bytes = self.consumer.fetcher.settings.max_bytes;
         // Kafka empties a response that would exceed the quota, so a smaller one gets through sooner.
         if self.consumer.throttled_until > throttled_until {
-            self.set_fetch_bytes(fetch_bytes / 2);
+            self.set_fetch_bytes((fetch_bytes / 2).min(MAX_THROTTLED_FETCH_BYTES));
         } else if !fetched.is_empty() {
             self.set_fetch_bytes(fetch_bytes.saturating_add(fetch_bytes / 4));
         }

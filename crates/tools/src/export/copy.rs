@@ -14,6 +14,7 @@ use ottla_formats::json_lines;
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
+use super::losses::CompactionWatch;
 use super::plan::PartitionPlan;
 use super::schema_ids::TopicSchemaIds;
 use super::staging::{StagedFile, Staging};
@@ -32,7 +33,7 @@ pub struct TopicCopy {
     sections: Vec<Section>,
     /// This is the lowest partition that has failed, and its error. The file ends with that partition.
     pub failure: Option<(i32, ClientError)>,
-    /// This is true if records that a Kafka Streams application needs were deleted before they were read.
+    /// This is true if records that a Kafka Streams application needs were removed before they were read.
     pub has_lost_state: bool,
     /// These are the schema ids that the written records seem to use.
     pub schema_ids: TopicSchemaIds,
@@ -46,6 +47,8 @@ pub struct PartitionCopy {
     pub records: usize,
     /// This many records of Kafka Connect were left out, because they can contain passwords.
     pub connect_records: usize,
+    /// The watch tells whether compaction during the export can have hidden keys.
+    pub compaction: CompactionWatch,
 }
 
 /// A `Section` is the part of the file that one response supplied for one partition.
@@ -97,6 +100,7 @@ impl TopicCopy {
         let name = &fetched.name.clone();
         let copy = &mut self.partitions[name.partition as usize];
         debug_assert_eq!(copy.plan.name, *name);
+        copy.compaction.note_response(&fetched, copy.plan.range.end);
         let before = copy.records;
         let start = self.sections.last().map_or(0, |last| last.bytes.end);
         let mut section = Section {
@@ -109,6 +113,11 @@ impl TopicCopy {
         let read = fetched.read(|record, _| {
             if !copy.plan.includes(record.offset.0) {
                 return Ok(true);
+            }
+            if let Some(key) = record.key
+                && record.offset.0 < copy.plan.range.end
+            {
+                copy.compaction.note_key(key);
             }
             let contents = NewRecord {
                 key: record.key,
@@ -166,6 +175,11 @@ impl TopicCopy {
 }
 
 impl PartitionCopy {
+    /// Creates the copy of a partition of which nothing has been read yet.
+    pub fn new(plan: PartitionPlan) -> Self {
+        Self { plan, records: 0, connect_records: 0, compaction: CompactionWatch::default() }
+    }
+
     /// Returns a search for older records if the planned range had fewer than `--last` asks for.
     pub fn missing_tail(&self) -> Option<(TopicPartition, TailSearch)> {
         let PartitionPlan { name, log, range, count, .. } = &self.plan;

@@ -12,6 +12,7 @@ mod copy;
 mod decode;
 mod edits;
 mod late;
+mod losses;
 mod offsets;
 mod plan;
 mod records;

@@ -18,6 +18,14 @@ use super::{Export, listed};
 use crate::Failure;
 use crate::records::range::{Offsets, warn_of_open_transaction};
 
+/// The responses of one round trip have at most this size together, and one partition may use all of it.
+/// Their buffers take up to three times as much, and the export is meant to stay below 100 MB of memory.
+const MAX_FETCH_BYTES: usize = 30 << 20;
+/// Each partition of the export needs memory too, so it reduces that size by this much.
+const FETCH_BYTES_LOST_PER_PARTITION: usize = 512;
+/// The size is never reduced below this one.
+const MIN_FETCH_BYTES: usize = 8 << 20;
+
 /// The topics of which any records are wanted.
 pub type Extents = SortedMap<String, Extent>;
 
@@ -106,7 +114,7 @@ impl Export<'_> {
             let mut copy = TopicCopy::new(path);
             let planned = all.partitions_of(topic).map(|name| {
                 let plan = PartitionPlan::new(name, *extent, logs, &by_time);
-                plan.map(|plan| PartitionCopy { plan, records: 0, connect_records: 0 })
+                plan.map(PartitionCopy::new)
             });
             match planned.collect() {
                 Ok(partitions) => copy.partitions = partitions,
@@ -125,19 +133,27 @@ impl Export<'_> {
         moment: &OffsetSnapshot,
         mut copies: Copies,
     ) -> Result<Copies, Failure> {
+        let fetch_bytes = fetch_bytes(&copies);
         // Not from the user's file, which can be an application's. Retention may move a log's start meanwhile.
         let settings = FetchSettings {
             reset: Reset::Earliest,
             read_committed: true,
+            max_bytes: fetch_bytes,
+            partition_max_bytes: fetch_bytes,
             ..FetchSettings::default()
         };
         let topics = copies.keys().cloned().collect();
         let mut reader = RangeReader::new(&mut self.client, topics, settings)?;
+        let state = moment.applications.values().flatten().collect::<SortedSet<_>>();
+        for (_, copy) in copies.iter_mut().filter(|(topic, _)| state.contains(topic)) {
+            for partition in &mut copy.partitions {
+                partition.compaction.has_fixed_end = true;
+            }
+        }
         if !moment.applications.is_empty() {
             self.copy_late(&mut reader, extents, &mut copies)?;
         }
         // State first: an application deletes the repartitioned records that it has read.
-        let state = moment.applications.values().flatten().collect::<SortedSet<_>>();
         let (first, others): (Vec<_>, Vec<_>) = copies.iter().partition(|it| state.contains(it.0));
         for PartitionCopy { plan, .. } in
             first.iter().chain(&others).flat_map(|it| &it.1.partitions)
@@ -158,12 +174,9 @@ impl Export<'_> {
             }
         }
         self.copy_ranges(&mut reader, &mut copies)?;
-        let has_gap = reader.has_gap();
+        let losses = self.catch_up_with_compaction(&mut reader, &mut copies)?;
         reader.close(&mut self.client);
-        if has_gap {
-            self.warn("the cluster deleted some records before they were read, as retention does");
-            self.find_lost_state(all, moment, &mut copies)?;
-        }
+        self.report_losses(losses, moment, &mut copies);
         self.drop_replaced(all, &mut copies)?;
         Ok(copies)
     }
@@ -191,8 +204,11 @@ impl Export<'_> {
         }
         for (name, late) in found {
             let Some(copy) = copies.get_mut(&*name.topic) else { continue };
-            let plan = &mut copy.partitions[name.partition as usize].plan;
+            let PartitionCopy { plan, compaction, .. } =
+                &mut copy.partitions[name.partition as usize];
             plan.add_late(late.finish(), extents[&*name.topic]);
+            // Reading on from the planned end would write the late records a second time.
+            compaction.has_fixed_end |= plan.late_range().is_some();
             reader.add(name, plan.late_range().unwrap_or_default());
         }
         self.copy_ranges(reader, copies)?;
@@ -220,7 +236,8 @@ impl Export<'_> {
         Ok(())
     }
 
-    fn copy_ranges(
+    /// Writes the records of all ranges that the reader has been given.
+    pub(super) fn copy_ranges(
         &mut self,
         reader: &mut RangeReader,
         copies: &mut Copies,
@@ -255,4 +272,10 @@ impl Export<'_> {
             ));
         }
     }
+}
+
+fn fetch_bytes(copies: &Copies) -> i32 {
+    let partitions: usize = copies.values().map(|copy| copy.partitions.len()).sum();
+    let bytes = MAX_FETCH_BYTES.saturating_sub(partitions * FETCH_BYTES_LOST_PER_PARTITION);
+    i32::try_from(bytes.max(MIN_FETCH_BYTES)).unwrap_or(i32::MAX)
 }

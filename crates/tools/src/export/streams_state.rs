@@ -1,7 +1,6 @@
 //! Leaves out the state topics and the group of each Kafka Streams application that an export cannot take
 //! completely. `applications.rs` explains why a part of them is worse than none.
 
-use ottla_client::offsets::log_offsets;
 use ottla_client::sample::Sample;
 use ottla_types::TopicPartition;
 
@@ -12,7 +11,6 @@ use super::records::Extents;
 use super::snapshot::OffsetSnapshot;
 use super::topics::Topics;
 use super::{Export, listed};
-use crate::Failure;
 use crate::records::range::Offsets;
 
 impl Export<'_> {
@@ -104,30 +102,6 @@ impl Export<'_> {
         }
     }
 
-    /// The reader does not tell where records were deleted, so each start that has moved counts.
-    pub(super) fn find_lost_state(
-        &mut self,
-        all: &Topics,
-        snapshot: &OffsetSnapshot,
-        copies: &mut Copies,
-    ) -> Result<(), Failure> {
-        let names = snapshot.applications.values().flatten().flat_map(|it| all.partitions_of(it));
-        let logs = log_offsets(&mut self.client, &names.collect(), false)?;
-        for (group, state) in &snapshot.applications {
-            for (_, copy) in copies.iter_mut().filter(|it| state.contains(it.0)) {
-                copy.has_lost_state =
-                    copy.partitions.iter().any(|PartitionCopy { plan, .. }| {
-                        let needed = first_needed(snapshot.offsets.get(group), &plan.name)
-                            .max(plan.log.start);
-                        let is_kept =
-                            matches!(logs.get(&plan.name), Some(Ok(now)) if now.start <= needed);
-                        needed < plan.log.high_watermark && !is_kept
-                    });
-            }
-        }
-        Ok(())
-    }
-
     /// Returns true if an option names one of these topics exactly, and not just by a pattern.
     fn names_any(&self, state: &[String]) -> bool {
         state.iter().any(|topic| self.selection.names_topic(topic))
@@ -154,6 +128,6 @@ impl Export<'_> {
 
 /// Returns the first offset of a state partition that the application needs. That is the committed offset
 /// in a repartition topic, and 0 in a changelog, which has no committed offset.
-fn first_needed(offsets: Option<&Offsets>, name: &TopicPartition) -> i64 {
+pub fn first_needed(offsets: Option<&Offsets>, name: &TopicPartition) -> i64 {
     offsets.and_then(|it| it.get(name)).copied().unwrap_or(0)
 }

@@ -85,6 +85,7 @@ impl Tool for Options {
         let client = config.client(servers, "console-consumer")?;
         stop_on_signals(&client)?;
         let mut consumer = Consumer::new(client, source, settings, group)?;
+        consumer.send_heartbeats_in_background()?;
         let mut printer = Printer::new(format, self.max_messages, self.skip_message_on_error);
         let done = match self.consume(&mut consumer, &mut printer, console) {
             Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {

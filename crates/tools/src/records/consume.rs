@@ -174,8 +174,11 @@ impl Tool for Options {
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;
-        if self.stop_at_end && consumer.has_gap() {
-            return Err(Failure::told("Records were deleted meanwhile, so this is no exact copy."));
+        if self.stop_at_end && !consumer.losses().is_empty() {
+            for (name, loss) in consumer.losses() {
+                writeln!(console.err, "{}", loss.describe(name))?;
+            }
+            return Err(Failure::told("The output is incomplete, so it is no exact copy."));
         }
         closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))?;
         printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))
@@ -299,8 +302,13 @@ impl Options {
         let mut consumer = Consumer::new(client, source, settings, group)?;
         starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
         if self.stop_at_end {
-            consumer.stop_at(bounds.ends);
+            consumer.stop_at(bounds.starts, bounds.ends);
+            // A bound that the user has named stays where it is.
+            if self.until.is_none() && self.until_offset.is_none() {
+                consumer.catch_up_with_compaction();
+            }
         }
+        consumer.send_heartbeats_in_background()?;
         Ok(consumer)
     }
 
@@ -394,7 +402,11 @@ impl Options {
                     false => Ok(()),
                 };
             }
-            if self.stop_at_end && clock.monotonic().saturating_sub(last_fetched) > timeout {
+            let fetched = match self.stop_at_end {
+                true => consumer.poll_or_give_up(last_fetched)?,
+                false => Some(consumer.poll(Duration::MAX)?),
+            };
+            let Some(fetched) = fetched else {
                 let cause = match consumer.is_joining() {
                     true => "The group has given this member no partitions.",
                     false => "A leader may be down, or the topic deleted.",
@@ -402,8 +414,7 @@ impl Options {
                 return Err(Failure::Told(format!(
                     "The end of the topic was not reached: nothing arrived for {timeout:?}. {cause}"
                 )));
-            }
-            let fetched = consumer.poll(Duration::MAX)?;
+            };
             if !fetched.is_empty() {
                 printer.print_all(fetched, consumer, console)?;
                 last_fetched = clock.monotonic();

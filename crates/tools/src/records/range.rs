@@ -14,7 +14,7 @@ pub type Offsets = SortedMap<TopicPartition, i64>;
 
 /// The offsets that partitions had when the command began.
 pub struct Bounds {
-    starts: Offsets,
+    pub starts: Offsets,
     /// With `read_committed`, an open transaction is the end.
     pub ends: Offsets,
 }
