@@ -1,6 +1,7 @@
 """Links to a broker that is far away: one delays bytes, and one counts a command's round trips."""
 
 import contextlib
+import math
 import queue
 import select
 import socket
@@ -118,18 +119,22 @@ def is_asleep(pid: int) -> bool:
     return False
 
 
-def count_round_trips(listener: socket.socket, broker: Broker, command: Sequence[str | Path]) -> tuple[int, str]:
+def count_round_trips(listener: socket.socket, broker: Broker, command: Sequence[str | Path], max_silence: float = math.inf) -> tuple[int, str]:
     """Runs a command against a broker without TLS; returns its round trips in a row, without those of TCP, and its output.
 
     Responses are held until all have arrived and the command can do nothing more. A process that waits for a processor does not sleep,
-    so the count does not depend on the machine's load."""
+    so the count does not depend on the machine's load. A program that spins while it waits needs `max_silence`: after so many seconds without a byte,
+    it counts as asleep."""
     connections: list[HeldConnection] = []
     count = quiet_polls = 0
+    last_traffic = time.monotonic()
     with tempfile.TemporaryFile("w+") as output, subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
         while process.poll() is None or connections:
-            was_asleep = is_asleep(process.pid)
+            was_asleep = is_asleep(process.pid) or time.monotonic() - last_traffic > max_silence
             readable = select.select([listener, *(end for it in connections for end in (it.client, it.server))], [], [], 0.002)[0]
             connections = [it for it in connections if it.receive(readable)]
+            if readable:
+                last_traffic = time.monotonic()
             if listener in readable:
                 connections.append(HeldConnection(listener.accept()[0], broker))
             # Threads are looked at one after the other, and one may just have woken another.
@@ -138,6 +143,7 @@ def count_round_trips(listener: socket.socket, broker: Broker, command: Sequence
                 count += 1
                 for connection in connections:
                     connection.release()
+                last_traffic = time.monotonic()
         output.seek(0)
         text = output.read()
     require(process.returncode == 0, f"{command[1:]} ended with {process.returncode}: {text[-2000:]}")
