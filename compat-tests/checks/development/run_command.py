@@ -129,14 +129,47 @@ def the_tools_find_a_ready_broker_and_the_output_is_the_commands(binary: Path) -
         same(user.run(script, *flags, text="book\n"), ("book\n", "own\n"))
 
 
-def the_tools_do_not_inherit_the_settings_for_another_cluster(binary: Path) -> None:
+def the_settings_for_another_cluster_apply_only_to_commands_that_name_it(binary: Path) -> None:
+    # The outer run plays the team's cluster. Its variables name a file with credentials, and a registry that needs them.
+    outer = """set -e; export TEAM=$OTTLA_BOOTSTRAP_SERVER TEAM_REGISTRY=$OTTLA_SCHEMA_REGISTRY
+               ottla run --port=0 --override=ottla.create.topics=mine -- sh -e ../inner"""
+    inner = """ottla topics list
+               ottla topics --list --bootstrap-server localhost:${OTTLA_BOOTSTRAP_SERVER##*:}
+               ottla topics list -b $TEAM | grep -x team
+               ottla topics --list --bootstrap-server $TEAM --command-config "$OTTLA_COMMAND_CONFIG" | grep -x team
+               OTTLA_BOOTSTRAP_SERVER=$TEAM ottla topics list | grep -x team
+               ottla consume team --stop-at-end -X bootstrap.servers=$TEAM
+               ottla schemas register mine-value ../int.avsc --schema-registry $TEAM_REGISTRY > /dev/null
+               echo 7 | ottla produce mine --schema-registry $TEAM_REGISTRY
+               ottla consume mine --stop-at-end --decode --schema-registry $TEAM_REGISTRY
+               ottla schemas list 2>&1 | grep -o "has no schema registry"
+               ottla export ../mine; ottla export ../team -b $TEAM"""
     with new_user(binary) as user:
-        file = user.home / "team.properties"
-        file.write_text("security.protocol=SASL_SSL\nsasl.mechanisms=PLAIN\nsasl.username=team\nsasl.password=secret\n")
-        user.variables.update(OTTLA_COMMAND_CONFIG=str(file), OTTLA_SCHEMA_REGISTRY="the team's registry")
-        same(user.run(f"{ROUND_TRIP}; echo ${{OTTLA_COMMAND_CONFIG-unset}} ${{OTTLA_SCHEMA_REGISTRY-unset}}"), ("book\nunset unset\n", ""))
-        # The file that --sasl-ssl writes has the credentials for the broker and for its registry.
-        same(user.run(f"ottla schemas list --json && {ROUND_TRIP}", "--sasl-ssl=app:secret", "--schema-registry")[0], "[]\nbook\n")
+        (user.home / "inner").write_text(inner)
+        (user.home / "int.avsc").write_text('"int"')
+        output, _ = user.run(outer, "--sasl-ssl=app:secret", "--schema-registry", "--override=ottla.create.topics=team")
+        same(output.splitlines(), ["mine", "mine", "team", "team", "team", "7", "has no schema registry"])
+
+
+def only_the_credentials_in_a_file_apply_to_a_listener_that_needs_them(binary: Path) -> None:
+    with new_user(binary) as user:
+        (port,) = free_ports(1)
+        file = user.home / "client.properties"
+        credentials = "security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=PLAIN\nsasl.username=app\nsasl.password=secret\n"
+        file.write_text(f"{credentials}ottla.address.map=127.0.0.1:{port}=127.0.0.1:1\nschema.registry.url=http://127.0.0.1:1\n")
+        user.variables.update(OTTLA_COMMAND_CONFIG=str(file))
+        login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=app password=secret user_app=secret;"
+        overrides = [
+            f"listeners=SASL_PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0",
+            "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "security.inter.broker.protocol=SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            f"listener.name.sasl_plaintext.plain.sasl.jaas.config={login}",
+        ]
+        script = f"{ROUND_TRIP} && ottla schemas list 2>&1 | grep -o 'has no schema registry'"
+        output, _ = user.call("ottla", "run", *(f"--override={setting}" for setting in overrides), "--", "sh", "-c", script)
+        same(output, "book\nhas no schema registry\n")
 
 
 def only_options_configure_the_broker(binary: Path) -> None:
@@ -448,7 +481,8 @@ def spring_boot_can_still_pass_them_by_itself(binary: Path) -> None:
 
 QUICK_STEPS = [
     the_tools_find_a_ready_broker_and_the_output_is_the_commands,
-    the_tools_do_not_inherit_the_settings_for_another_cluster,
+    the_settings_for_another_cluster_apply_only_to_commands_that_name_it,
+    only_the_credentials_in_a_file_apply_to_a_listener_that_needs_them,
     only_options_configure_the_broker,
     the_exit_code_is_the_commands_and_a_failure_has_the_report,
     a_broker_that_was_not_used_is_named,

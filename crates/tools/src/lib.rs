@@ -11,6 +11,7 @@ mod client_config;
 mod cluster;
 mod console;
 mod dates;
+pub mod enclosing_run;
 mod everyday;
 mod export;
 mod groups;
@@ -170,6 +171,8 @@ pub fn commands() -> impl Iterator<Item = Command> {
 trait Tool: Parser {
     /// How its arguments are read.
     const SYNTAX: Syntax = Syntax::Options("");
+    /// True if the tool calls only a schema registry, and never a broker.
+    const IS_ONLY_FOR_REGISTRY: bool = false;
 
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure>;
 }

@@ -129,7 +129,10 @@ pub const fn entry<T: Tool>(name: &'static str) -> Entry {
         name,
         command: T::command,
         syntax: T::SYNTAX,
-        start: |given, console| Ok(T::from_arg_matches(given.matches)?.run(given, console)),
+        start: |given, console| {
+            crate::enclosing_run::record_target(given.matches, T::IS_ONLY_FOR_REGISTRY);
+            Ok(T::from_arg_matches(given.matches)?.run(given, console))
+        },
     }
 }
 

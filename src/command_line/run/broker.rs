@@ -35,7 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The line of `--json`.
 #[derive(Deserialize)]
 pub struct Ready {
-    bootstrap_servers: String,
+    pub bootstrap_servers: String,
     pub schema_registry: Option<String>,
     pub sasl_ssl: Option<SaslSsl>,
     pub warnings: Vec<String>,

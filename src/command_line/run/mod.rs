@@ -92,9 +92,6 @@ fn run_with_broker(
     }
     let http = ready.http().map(|address| format!("{}://{address}", options.http_scheme()));
     let mut command = foreground::command(program);
-    for name in variables::NOT_INHERITED {
-        command.env_remove(name);
-    }
     command.args(arguments).envs(variables::for_command(options, &ready, http.as_deref())?);
     let result = foreground.run(&mut command);
     let status = match result {

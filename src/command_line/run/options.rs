@@ -67,6 +67,11 @@ fn variable_name(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
+/// Returns the ports in a list of listeners or addresses.
+fn ports(listeners: &str) -> impl Iterator<Item = u16> {
+    listeners.split(',').filter_map(|listener| listener.rsplit_once(':')?.1.trim().parse().ok())
+}
+
 impl Options {
     fn given(&self, key: &str) -> Option<&str> {
         self.overrides.iter().rfind(|it| it.0 == key).map(|it| it.1.trim())
@@ -109,9 +114,7 @@ impl Options {
                 REGISTRY => format!("--override {key}=localhost:PORT"),
                 _ => continue,
             };
-            let mut ports =
-                value.split(',').filter_map(|it| it.rsplit_once(':')?.1.trim().parse().ok());
-            if let Some(port) = ports.find(|port| taken_on(*port).is_some()) {
+            if let Some(port) = ports(&value).find(|port| taken_on(*port).is_some()) {
                 return Err(CommandError::Refused(format!(
                     "Port {port} is in use. Stop the program that has it, or choose another port \
                      with {option}."
@@ -142,6 +145,19 @@ impl Options {
             all.push(format!("--override={key}={value}").into());
         }
         all
+    }
+
+    /// Returns the ports that the user has chosen with `listeners` or `--docker-port`.
+    pub fn chosen_ports(&self) -> impl Iterator<Item = u16> {
+        let all = ports(self.given(LISTENERS).unwrap_or_default());
+        all.chain(self.listeners.docker_port).filter(|port| *port != 0)
+    }
+
+    /// Returns true if the overrides give the broker a listener with TLS or SASL.
+    pub fn has_custom_security(&self) -> bool {
+        let values = [LISTENERS, "listener.security.protocol.map"].map(|key| self.given(key));
+        let text = values.map(Option::unwrap_or_default).concat().to_ascii_uppercase();
+        text.contains("SSL") || text.contains("SASL")
     }
 
     pub fn http_scheme(&self) -> &'static str {

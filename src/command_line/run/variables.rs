@@ -3,6 +3,7 @@
 use std::{fs, io};
 
 use ottla_config::explanation;
+use ottla_tools::enclosing_run::TemporaryBroker;
 
 use super::broker::Ready;
 use super::options::Options;
@@ -24,10 +25,6 @@ const REGISTRY: [&str; 3] = [
     // Quarkus.
     "MP_MESSAGING_CONNECTOR_SMALLRYE_KAFKA_SCHEMA_REGISTRY_URL",
 ];
-
-/// The command must not inherit these, because they would lead Ottla's commands to another cluster.
-/// [`for_command`] sets them again if the temporary broker needs them.
-pub const NOT_INHERITED: [&str; 2] = ["OTTLA_COMMAND_CONFIG", "OTTLA_SCHEMA_REGISTRY"];
 
 const HTTP: &str = "OTTLA_FAULTS_URL";
 
@@ -52,6 +49,14 @@ pub fn for_command(
         }
     }
     all.extend(options.variables.iter().map(|name| (name.clone(), ready.servers().to_owned())));
+    let mut servers = vec![ready.bootstrap_servers.clone(), ready.servers().to_owned()];
+    servers.extend(options.chosen_ports().map(|port| format!("localhost:{port}")));
+    let broker = TemporaryBroker {
+        servers: servers.join(","),
+        registry: ready.schema_registry.clone(),
+        has_custom_security: options.has_custom_security(),
+    };
+    all.push(broker.variable()?);
     Ok(all)
 }
 

@@ -93,6 +93,11 @@ fn invalid(key: &str, value: &str, reason: &str) -> Failure {
     Failure::Told(format!("Invalid value {value} for configuration {key}: {reason}"))
 }
 
+/// Returns true for a setting of the connection to a schema registry.
+pub fn is_for_registry(key: &str) -> bool {
+    ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|start| key.starts_with(start))
+}
+
 /// The name of a Java class without its package.
 pub fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or_default().java_trim()
@@ -603,7 +608,7 @@ fn reset(text: &str) -> Result<Reset, Failure> {
 }
 
 /// Reads `HOST:PORT,...`. Each can have the name of a listener in front, which means nothing.
-fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
+pub fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
     // A comma can be part of a password.
     let has_secret = unless_secret(servers) != servers;
     let servers = servers.split(is_server_separator);

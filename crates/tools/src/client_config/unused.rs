@@ -6,7 +6,7 @@
 //! or if it concerns security.
 
 use super::property::Source;
-use super::{ClientConfig, spring, unless_secret};
+use super::{ClientConfig, is_for_registry, spring, unless_secret};
 use crate::variables;
 
 /// Kafka Streams and Kafka Connect put these prefixes before the keys for one of their clients.
@@ -18,11 +18,6 @@ fn is_harmless(key: &str) -> bool {
     let key = CLIENT_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix)).unwrap_or(key);
     let lines = include_str!("known_keys.txt").lines().filter(|line| !line.starts_with('#'));
     lines.flat_map(str::split_whitespace).any(|known| known == key)
-}
-
-/// Returns true for a setting of the connection to a schema registry.
-fn is_for_registry(key: &str) -> bool {
-    ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|start| key.starts_with(start))
 }
 
 impl ClientConfig {

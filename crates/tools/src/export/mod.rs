@@ -100,7 +100,7 @@ impl Tool for Options {
         // The registry of this computer or shell says nothing about a cluster that is named otherwise.
         let is_registry_named = config.text(variables::REGISTRY_SETTING).is_some()
             || self.registry.is_given()
-            || variables::registry().is_some()
+            || variables::registry(None).is_some()
                 && (cluster.variable.is_some() || cluster.is_default());
         let registry =
             (!selection.no_schemas).then(|| self.registry.client(&mut config)).transpose()?;

@@ -81,7 +81,7 @@ impl ClusterOptions {
     pub fn name(&self, config: &ClientConfig) -> Result<ClusterName, Failure> {
         const KEY: &str = "bootstrap.servers";
         let uses_config_variable =
-            self.settings.command_config.is_none() && variables::has_config();
+            self.settings.command_config.is_none() && variables::uses_config();
         let is_property = lookup(&pairs(&self.settings.command_property), KEY).is_some();
         let (servers, variable) = match (self.bootstrap_server.as_deref(), config.text(KEY)) {
             (None, Some(servers)) if uses_config_variable && !is_property => {

@@ -218,6 +218,7 @@ fn needs_type() -> Failure {
 
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
+    const IS_ONLY_FOR_REGISTRY: bool = true;
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         // As a global option, an `-X` after the action would silently replace those before it.

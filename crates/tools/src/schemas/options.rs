@@ -18,6 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// For a look-up that the user has not asked for.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
+const NO_REGISTRY_IN_RUN: &str = "the temporary broker has no schema registry. Start it with \
+                                  `ottla run --schema-registry`.";
+
 pub type Registry = RegistryClient<'static>;
 
 #[derive(Debug, Default, Args)]
@@ -35,18 +38,34 @@ impl RegistryOption {
 
     fn urls(&self, config: &ClientConfig) -> Option<String> {
         let setting = config.text(variables::REGISTRY_SETTING).map(str::to_owned);
-        self.schema_registry.clone().or(setting).or_else(variables::registry)
+        self.schema_registry.clone().or(setting).or_else(|| variables::registry(servers(config)))
     }
 
     pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
-        let urls = self.urls(config).unwrap_or_else(|| DEFAULT_URL.into());
+        let Some(urls) = self.urls(config).or_else(|| default_url(config)) else {
+            // Only a call fails, because `consume --decode` and `export` may never need a schema.
+            return Ok(Registry::new(Box::new(|_, _, _| Err(NO_REGISTRY_IN_RUN.into()))));
+        };
         Ok(Registry::remote(remote_registry(&urls, config)?, TIMEOUT))
     }
 }
 
+fn servers(config: &ClientConfig) -> Option<&str> {
+    config.text("bootstrap.servers")
+}
+
+/// Returns `None` if the user's shell names a registry that `ottla run` keeps from this command.
+/// Whatever listens on the default port then belongs to someone else, and may be that very registry.
+fn default_url(config: &ClientConfig) -> Option<String> {
+    (!variables::has_hidden_registry(servers(config))).then(|| DEFAULT_URL.into())
+}
+
 impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
-        let hint = match error {
+        let hint = match &error {
+            RegistryError::Unavailable(reason) if reason == NO_REGISTRY_IN_RUN => {
+                "\nTo use the registry outside the run, name it with --schema-registry URL."
+            }
             RegistryError::Unavailable(_) => {
                 "\nStart a registry with `ottla --schema-registry`, or name one with \
                  --schema-registry URL or OTTLA_SCHEMA_REGISTRY."
@@ -156,8 +175,13 @@ impl EncodingOptions {
     /// The registry to ask whether plain values are a mistake. That of this machine says nothing
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
-        let urls = self.registry.urls(config).or_else(|| is_local.then(|| DEFAULT_URL.into()))?;
-        Some(Registry::remote(remote_registry(&urls, config).ok()?, WARNING_TIMEOUT))
+        let urls =
+            self.registry.urls(config).or_else(|| is_local.then(|| default_url(config))?)?;
+        // The user has not asked for this look-up, so warnings about it would only confuse.
+        let earlier_warnings = config.warnings.len();
+        let registry = remote_registry(&urls, config);
+        config.warnings.truncate(earlier_warnings);
+        Some(Registry::remote(registry.ok()?, WARNING_TIMEOUT))
     }
 
     /// `None` if the records get no schema ids.
