@@ -105,6 +105,9 @@ fn the_credentials_in_a_file_go_only_to_the_registry_that_it_names() {
             assert_eq!(with_file(&mut list_schemas(options), &file, "").err, "");
             assert_eq!(team.authorization(), header);
         }
+        let without_scheme = format!("schema.registry.url={}\n{credentials}", team.address);
+        assert_eq!(with_file(&mut list_schemas(&same_server), &without_scheme, "").err, "");
+        assert_eq!(team.authorization(), header);
         let typed = format!("{option} -X basic.auth.user.info=me:mine");
         with_file(&mut list_schemas(&typed), &file, "").ok();
         assert_eq!(other.authorization(), "Basic bWU6bWluZQ==");
@@ -112,6 +115,15 @@ fn the_credentials_in_a_file_go_only_to_the_registry_that_it_names() {
         assert_eq!(with_file(&mut list_schemas(&option), credentials, "").err, "");
         assert_eq!(other.authorization(), header);
     }
+}
+
+#[test]
+fn plain_records_get_no_warning_about_the_credentials_for_a_registry() {
+    let (tools, other) = (Tools::with_topic(), MockRegistry::start());
+    let file = "schema.registry.url=https://team.example\nbasic.auth.user.info=app:secret";
+    let mut command = tools.command("produce t");
+    assert_eq!(with_file(command.env("OTTLA_SCHEMA_REGISTRY", &other.url), file, "a\n").err, "");
+    assert_eq!(other.authorization(), "none");
 }
 
 #[test]

@@ -100,11 +100,13 @@ impl ClientConfig {
                 overrides.push(format!("{option} {key}={safe_value}"));
             }
         }
-        if let (Some(file), false) = (source.file(), found.is_empty()) {
-            let verb = if found.len() == 1 { "makes" } else { "make" };
+        if let (Some(file), Some((last, others))) = (source.file(), found.split_last()) {
+            let (settings, verb) = match others {
+                [] => (last.clone(), "makes"),
+                _ => (format!("{} and {last}", others.join(", ")), "make"),
+            };
             self.warnings.push(format!(
-                "{} in {file} {verb} this command {}. To override the file, add {}.",
-                found.join(" and "),
+                "{settings} in {file} {verb} this command {}. To override the file, add {}.",
                 risk.consequence,
                 overrides.join(" ")
             ));

@@ -55,8 +55,12 @@ pub(super) fn remote_registry(
 /// the settings when the command is about to call any other server.
 fn withhold_credentials_of_other_registry(servers: &[Server], config: &mut ClientConfig) {
     let Some(urls) = &config.registry_of_file else { return };
-    let trusted =
-        Vec::from_iter(urls.split(',').filter_map(Server::parse).map(|server| server.origin()));
+    // A URL without a scheme still names a host and a port.
+    let spellings = urls.split(',').flat_map(|url| {
+        let schemes: &[&str] = if url.contains("://") { &[""] } else { &["http://", "https://"] };
+        schemes.iter().map(move |scheme| format!("{scheme}{}", url.trim()))
+    });
+    let trusted = Vec::from_iter(spellings.filter_map(|url| Some(Server::parse(&url)?.origin())));
     if let Some(other) = servers.iter().map(Server::origin).find(|origin| !trusted.contains(origin))
         && let Some(file) = config.remove_from_file(is_credential)
     {
