@@ -25,8 +25,8 @@ WHOLE = ""
 SEEDED_AT = 1_600_000_000_000
 LINES = {"plain": ":2", "single": ":1", "table": ":1 cleanup.policy=compact", "stamped": ":1 message.timestamp.type=LogAppendTime", "encoded": ":1",
          "untimed": ":1"}
-# The records of this topic have no timestamps in the folder.
-UNTIMED = "untimed"
+# Its records get the time of each load.
+ALWAYS = {"untimed"}
 WRITES = ["produce", "produce_idempotently", "leave_a_transaction_open", "delete_records", "change_a_setting", "add_a_partition", "create_it_again"]
 READS = ["consume", "consume_as_the_seeded_group"]
 COMMITS = ["move_the_seeded_group", "leave_a_commit_open"]
@@ -36,7 +36,7 @@ SETTLING_SECONDS = 0.1
 
 
 def records(topic: str, count: int = 6) -> str:
-    time_field = {} if topic == UNTIMED else {"timestamp": SEEDED_AT}
+    time_field = {} if topic in ALWAYS else {"timestamp": SEEDED_AT}
     return "".join(json.dumps({"key": f"k{it % 4}", "value": f"seeded {it}", **time_field}) + "\n" for it in range(count))
 
 
@@ -96,15 +96,14 @@ class Seeded(ResettableCluster):
 
     def seen_after_reset(self, kind: str) -> tuple[set[str], dict[str, Any]]:
         """The topics that it has written, and what clients see. Where offsets go on, they count from the start of the log."""
+        begun = time.time() * 1000
         written = self.written_by_reset(kind)
         seen = json.loads(self.client("snapshot"))
         bases = {name: 0 if kind == WHOLE else start for name, (start, _) in seen["ends"].items()}
         seen["ends"] = {name: [it - bases[name] for it in ends] for name, ends in seen["ends"].items()}
         seen["groups"] = {group: {name: it - bases[name] for name, it in own.items()} for group, own in seen["groups"].items()}
         for name, own in seen["records"].items():
-            # A reset that keeps topics gives its own time to the untimed records that it loads.
-            ignores_time = name == f"{UNTIMED}-0" and kind == KEEP_TOPICS
-            own[:] = [[offset - bases[name], None if ignores_time else at, *rest] for offset, at, *rest in own]
+            own[:] = [[offset - bases[name], "now" if at >= begun else at, *rest] for offset, at, *rest in own]
         seen["all groups"] = self.tool("groups list --json")
         seen["transactions"] = sorted(self.tool("transactions list").splitlines())
         return written, seen
@@ -127,12 +126,12 @@ def each_action_costs_only_its_topic(directory: Path, binary: Path, _: argparse.
     with Seeded(directory, binary, 1) as cluster:
         cluster.start()
         for kind in (WHOLE, KEEP_TOPICS):
-            same(cluster.written_by_reset(kind), set(), "the topics written after no test")
+            same(cluster.written_by_reset(kind), ALWAYS, "the topics written after no test")
             for action in [*WRITES, *READS, *COMMITS, *OTHERS]:
                 topic = "table" if action == "run-compaction" else "plain"
                 is_spared = action in [*COMMITS, "move-leader", *(READS if kind == WHOLE else [])]
                 cluster.act(action, topic)
-                same(compare_with_a_full_load(cluster, kind, [action]), set() if is_spared else {topic}, f"the topics written after {action}")
+                same(compare_with_a_full_load(cluster, kind, [action]), ALWAYS | (set() if is_spared else {topic}), f"the topics written after {action}")
                 # The comparison has read all topics.
                 cluster.reset(kind)
             # A whole reset has spared them, so they still count as read.
@@ -143,17 +142,18 @@ def each_action_costs_only_its_topic(directory: Path, binary: Path, _: argparse.
         cluster.expect_no_errors()
 
 
-def records_without_timestamps_are_loaded_only_if_a_test_changed_them(directory: Path, binary: Path, _: argparse.Namespace) -> None:
+def stable_timestamps_spare_topics_that_no_test_has_changed(directory: Path, binary: Path, _: argparse.Namespace) -> None:
     def timestamps() -> set[int]:
-        return {at for _, at, *_ in json.loads(cluster.client("snapshot"))["records"][f"{UNTIMED}-0"]}
+        return {at for _, at, *_ in json.loads(cluster.client("snapshot"))["records"]["untimed-0"]}
 
     with Seeded(directory, binary, 1) as cluster:
+        cluster.nodes[0].configure("ottla.seed.stable.timestamps.enable=true")
         cluster.start()
         for kind in (KEEP_TOPICS, WHOLE):
             same(cluster.written_by_reset(kind), set(), "the topics written after no test")
         first = timestamps()
-        cluster.act("produce", UNTIMED)
-        same(cluster.written_by_reset(WHOLE), {UNTIMED}, "the topics written after a test")
+        cluster.act("produce", "untimed")
+        same(cluster.written_by_reset(WHOLE), {"untimed"}, "the topics written after a test")
         same(timestamps(), first, "the timestamps, which must stay equal to those of spared topics")
         cluster.reset(KEEP_TOPICS)
         require(min(timestamps()) > max(first), "a running application gets records that are older than its last ones")
@@ -204,7 +204,7 @@ def idle_consumers_get_the_records_again(directory: Path, binary: Path, _: argpa
                 same(process.stdout.readline(), "ready\n", "its first line")
                 process.send_signal(signal.SIGSTOP)
                 try:
-                    same(cluster.written_by_reset(KEEP_TOPICS), {"single"}, f"the topics written for {action}")
+                    same(cluster.written_by_reset(KEEP_TOPICS), ALWAYS | {"single"}, f"the topics written for {action}")
                     cluster.reset(KEEP_TOPICS)
                 finally:
                     process.send_signal(signal.SIGCONT)
@@ -222,9 +222,9 @@ def waits_ignore_the_records_of_a_spared_topic(directory: Path, binary: Path, _:
                 cluster.reset(kind)
                 written = cluster.written_by_reset(kind)
                 # A follower may drop its emptied segment only after a load. The next reset then loads the topic again.
-                if kind == KEEP_TOPICS and written == {"plain"}:
+                if kind == KEEP_TOPICS and written == ALWAYS | {"plain"}:
                     written = cluster.written_by_reset(kind)
-                same(written, set(), "the topics written")
+                same(written, ALWAYS, "the topics written")
                 tool(binary, "wait", "records", "plain", 1, "--after", mark, "--timeout=0", url, code=1)
 
 
@@ -238,7 +238,7 @@ def failures_and_restarts_leave_nothing_stale(directory: Path, binary: Path, _: 
             tool(binary, "faults", "reset", *kind.split(), f"--url=127.0.0.1:{cluster.http_ports[cluster.active_controller() - 1]}", code=1)
             write_folder(cluster.folder, {"records/single.jsonl": records("single")})
             time.sleep(SETTLING_SECONDS)
-            same(compare_with_a_full_load(cluster, kind, ["a failed reset"]), {"plain", "single"}, "the topics written")
+            same(compare_with_a_full_load(cluster, kind, ["a failed reset"]), ALWAYS | {"plain", "single"}, "the topics written")
             cluster.reset(kind)
             # The node forgets who has read.
             node = cluster.nodes[cluster.active_controller() % nodes]
@@ -248,7 +248,7 @@ def failures_and_restarts_leave_nothing_stale(directory: Path, binary: Path, _: 
             same(compare_with_a_full_load(cluster, kind, ["a restart"]), cluster.topics, "the topics written after a restart")
 
 
-STEPS = [each_action_costs_only_its_topic, records_without_timestamps_are_loaded_only_if_a_test_changed_them,
+STEPS = [each_action_costs_only_its_topic, stable_timestamps_spare_topics_that_no_test_has_changed,
          random_histories_end_as_with_a_full_load, connected_consumers_get_the_records_again,
          idle_consumers_get_the_records_again, waits_ignore_the_records_of_a_spared_topic, failures_and_restarts_leave_nothing_stale]
 

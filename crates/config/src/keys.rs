@@ -298,6 +298,7 @@ keys! {
     OTTLA_SEED_DIR: Option<String> = "ottla.seed.dir",
     OTTLA_SEED_PARTIAL_ENABLE: bool = "ottla.seed.partial.enable",
     OTTLA_SEED_RELOAD_ENABLE: bool = "ottla.seed.reload.enable",
+    OTTLA_SEED_STABLE_TIMESTAMPS_ENABLE: bool = "ottla.seed.stable.timestamps.enable",
     OTTLA_SSL_RELOAD_INTERVAL_MS: i64 = "ottla.ssl.reload.interval.ms",
     OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = "ottla.unclean.recovery.timeout.ms",
     PRINCIPAL_BUILDER_CLASS: String = "principal.builder.class",

@@ -83,7 +83,8 @@ pub async fn fill_as_planned(
     let mut written =
         SortedMap::from_iter(targets.keys().map(|it| (it.clone(), WrittenRecords::default())));
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-    let time = default_timestamp(parts, plan);
+    let is_stable = config.get(keys::OTTLA_SEED_STABLE_TIMESTAMPS_ENABLE);
+    let time = if is_stable { stable_timestamp(parts, plan) } else { parts.clock.wall() };
     let source = Arc::clone(folder);
     let reading = on_thread(move || {
         let sink =
@@ -95,10 +96,12 @@ pub async fn fill_as_planned(
         Ok(warnings)
     });
     let mut total = 0;
-    while let Some(Chunk { name, batches, records, groups }) = chunks.recv().await {
+    while let Some(Chunk { name, batches, records, newest, groups }) = chunks.recv().await {
         let first = writer.append(&name, batches).await?;
         let Some(topic) = written.get_mut(&*name.topic) else { continue };
         topic.add(name.partition, first, records);
+        // A record without a timestamp got `time`, and by default must get the time of each reset.
+        topic.is_unrepeatable |= !is_stable && newest >= Some(time);
         let commit = |(group, read)| (group, name.partition, first + read);
         topic.commits.extend(groups.into_iter().map(commit));
         total += records as usize;
@@ -114,12 +117,13 @@ pub async fn fill_as_planned(
     Ok(LoadSummary { summary, warnings })
 }
 
-/// Returns the timestamp for records that have none in the folder.
+/// Returns the timestamp for records that have none in the folder, if the user has asked for
+/// stable timestamps.
 ///
 /// A full reset repeats the time of the first load. The topics that it loads then equal those that it
 /// spares, so a join between them does not depend on which tests ran before. A reset that keeps topics
 /// uses the present time, because a running application would drop older records as late.
-fn default_timestamp(parts: &BrokerParts, plan: &LoadPlan) -> Timestamp {
+fn stable_timestamp(parts: &BrokerParts, plan: &LoadPlan) -> Timestamp {
     let now = parts.clock.wall();
     if plan.are_new { *parts.seeded.first_load.get_or_init(|| now) } else { now }
 }

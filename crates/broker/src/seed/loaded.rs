@@ -105,8 +105,8 @@ pub struct WrittenRecords {
     pub partitions: SortedMap<i32, Range<i64>>,
     /// The committed offsets, each with its group and partition.
     pub commits: Vec<(String, i32, i64)>,
-    /// True if a client has written between the records of the load.
-    pub has_other_records: bool,
+    /// True if another load would write different records, or a client has written in between.
+    pub is_unrepeatable: bool,
 }
 
 /// A topic as a load has left it.
@@ -125,7 +125,7 @@ impl WrittenRecords {
     /// Notes that `records` were appended from the offset `first` on.
     pub fn add(&mut self, partition: i32, first: i64, records: i64) {
         let offsets = self.partitions.entry(partition).or_insert(first..first);
-        self.has_other_records |= offsets.end != first;
+        self.is_unrepeatable |= offsets.end != first;
         offsets.end = first + records;
     }
 
@@ -186,7 +186,7 @@ impl ClusterReport {
         written: WrittenRecords,
     ) -> Option<LoadedTopic> {
         let state = self.state(&definition.name)?;
-        let is_exact = !written.has_other_records
+        let is_exact = !written.is_unrepeatable
             && before.topic(&definition.name) == Some(&state.topic)
             && state.replicas.iter().all(|it| written.matches(it))
             && has_only_settings_of(definition, &state.settings);

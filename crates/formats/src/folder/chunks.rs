@@ -33,6 +33,8 @@ pub struct Chunk {
     pub name: TopicPartition,
     pub batches: Bytes,
     pub records: i64,
+    /// The largest timestamp of the partition so far.
+    pub newest: Option<Timestamp>,
     /// The groups that go on within or right after them, and how many of them each has read.
     pub groups: Vec<(String, i64)>,
 }
@@ -49,6 +51,7 @@ struct Partition {
     batches: Vec<u8>,
     open: Option<(Batch<()>, Timestamp)>,
     records: i64,
+    newest: Option<Timestamp>,
     groups: Vec<(String, i64)>,
     /// In the source, the offset after the last record.
     next_offset: i64,
@@ -133,6 +136,7 @@ impl<'t> Chunker<'t> {
             (),
         );
         partition.records += 1;
+        partition.newest = partition.newest.max(Some(time));
         self.bytes += partition.size();
         if self.bytes < BUFFER_BYTES { Vec::new() } else { self.flush() }
     }
@@ -154,6 +158,7 @@ impl<'t> Chunker<'t> {
                 name: TopicPartition::new(self.topic, index),
                 batches: std::mem::take(&mut partition.batches).into(),
                 records: std::mem::take(&mut partition.records),
+                newest: partition.newest,
                 groups: std::mem::take(&mut partition.groups),
             }
         });
