@@ -292,7 +292,18 @@ def a_schema_that_records_use_and_the_export_lacks_is_a_gap(source: Source) -> N
     expect("Warning: the values of binary seem to have schema ids .*: 900", export("binary", {"value": with_id(900)}))
 
 
+def binary_data_in_other_topics_hides_no_unlisted_schema(source: Source) -> None:
+    for topic in range(7):
+        ids = range(1_000_000 + 16 * topic, 1_000_016 + 16 * topic, 2)
+        source.produce(f"binary{topic}", *({"key": with_id(it), "value": with_id(it + 1)} for it in ids))
+    hidden = [source.register(f"other{it}", record_of(f"R{it}")) for it in range(9)]
+    source.produce("t", *({"value": with_id(it)} for it in hidden))
+    with apicurio_3(source) as gateway:
+        expect(f"on their own: {', '.join(map(str, hidden))}", source.ottla(f"{source.export_line} --all-records", gateway.url))
+
+
 STEPS = [schemas_that_no_subject_lists_are_copied_by_id, a_schema_that_records_use_and_the_export_lacks_is_a_gap,
+         binary_data_in_other_topics_hides_no_unlisted_schema,
          reads_are_retried_within_limits, a_signal_ends_a_throttled_export, requests_pass_a_proxy, tokens_come_with_cluster_and_pool,
          what_karapace_has_rewritten_is_named, a_refused_version_is_the_only_gap, round_trips_hardly_grow, lists_that_are_cut_are_completed,
          everyday_commands_need_few_round_trips]

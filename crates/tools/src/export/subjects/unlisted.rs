@@ -31,6 +31,9 @@ use crate::export::{Export, listed};
 /// The number of ids that are requested together. If the registry has none of them, the search ends,
 /// because a topic of binary data can seem to use thousands of ids.
 const IDS_AT_ONCE: usize = 100;
+/// The number of ids that are always requested for the keys, and for the values, of each topic. They are
+/// the lowest, because a registry counts from 1, and binary data mostly looks like a large id.
+const IDS_ALWAYS_REQUESTED: usize = 10;
 
 /// The response for each id that was requested.
 type Lookups = SortedMap<i32, Result<Line, RegistryError>>;
@@ -90,6 +93,11 @@ impl<'u> Usage<'u> {
         all
     }
 
+    /// Returns the numeric ids that no exported subject has, in ascending order.
+    fn unlisted(&self, exported: &Listed) -> impl Iterator<Item = i32> {
+        self.ids.numbers.iter().copied().filter(|id| !exported.ids.contains(id))
+    }
+
     fn describe(&self) -> String {
         format!("the {}s of {}", self.part.name(), self.topic)
     }
@@ -134,35 +142,48 @@ impl Export<'_> {
         usages: &[Usage<'_>],
         exported: &Listed,
     ) -> Result<Lookups, Failure> {
-        let mut used = usages.iter().flat_map(|usage| usage.ids.numbers.iter().copied());
         let mut lookups = Lookups::new();
+        let lowest = usages.iter().flat_map(|it| it.unlisted(exported).take(IDS_ALWAYS_REQUESTED));
+        let lowest = Vec::from_iter(SortedSet::from_iter(lowest));
+        for ids in lowest.chunks(IDS_AT_ONCE) {
+            self.request_ids(listing, ids, exported, &mut lookups)?;
+        }
+        let mut used = usages.iter().flat_map(|usage| usage.unlisted(exported));
         loop {
             let mut ids = Vec::new();
             while ids.len() < IDS_AT_ONCE
                 && let Some(id) = used.next()
             {
-                if !exported.ids.contains(&id) && !lookups.contains_key(&id) && !ids.contains(&id) {
+                if !lookups.contains_key(&id) && !ids.contains(&id) {
                     ids.push(id);
                 }
             }
-            if ids.is_empty() {
-                return Ok(lookups);
-            }
-            let paths = Vec::from_iter(ids.iter().map(|id| format!("/schemas/ids/{id}")));
-            let responses = listing.get_each(&paths);
-            self.check_signal()?;
-            let has_any = responses.iter().any(Result::is_ok);
-            for (id, response) in ids.into_iter().zip(responses) {
-                if let Err(error @ RegistryError::Unavailable(_)) = &response {
-                    self.or_gap(&format!("schema {id}"), Err(error.clone()))?;
-                }
-                let line = response.and_then(|found| unlisted_version(id, &found));
-                lookups.insert(id, line.and_then(|line| exported.check_references(line)));
-            }
-            if !has_any {
+            if ids.is_empty() || !self.request_ids(listing, &ids, exported, &mut lookups)? {
                 return Ok(lookups);
             }
         }
+    }
+
+    /// Adds the responses for these ids to `lookups`. Returns true if the registry has any of them.
+    fn request_ids(
+        &mut self,
+        listing: &Listing<'_>,
+        ids: &[i32],
+        exported: &Listed,
+        lookups: &mut Lookups,
+    ) -> Result<bool, Failure> {
+        let paths = Vec::from_iter(ids.iter().map(|id| format!("/schemas/ids/{id}")));
+        let responses = listing.get_each(&paths);
+        self.check_signal()?;
+        let has_any = responses.iter().any(Result::is_ok);
+        for (&id, response) in ids.iter().zip(responses) {
+            if let Err(error @ RegistryError::Unavailable(_)) = &response {
+                self.or_gap(&format!("schema {id}"), Err(error.clone()))?;
+            }
+            let line = response.and_then(|found| unlisted_version(id, &found));
+            lookups.insert(id, line.and_then(|line| exported.check_references(line)));
+        }
+        Ok(has_any)
     }
 
     /// Applies the table at the top of this file.
@@ -173,8 +194,8 @@ impl Export<'_> {
         let mut unknown = Vec::new();
         let mut refused = Vec::new();
         let mut refusal = None;
-        for id in usage.ids.numbers.iter().filter(|id| !exported.ids.contains(*id)) {
-            match lookups.get(id) {
+        for id in usage.unlisted(exported) {
+            match lookups.get(&id) {
                 Some(Ok(_)) => {}
                 Some(Err(error)) if !is_not_found(error) => {
                     refused.push(id.to_string());
