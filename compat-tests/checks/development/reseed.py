@@ -75,6 +75,10 @@ def spawn_with_a_pipe_as_the_last_file(cluster: Seeded) -> list[Path]:
     return pipes
 
 
+def metadata_line(group: str, topic: str, partition: int, length: int) -> str:
+    return json.dumps({"group": group, "topic": topic, "partition": partition, "metadata": "m" * length}) + "\n"
+
+
 def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: Path) -> None:
     def start(folder: Path, *flags: str) -> str:
         with serving([binary, "--data-dir", directory / "data", "--seed", folder, *flags], directory / "node.log") as ready:
@@ -157,6 +161,8 @@ def a_mistake_leaves_all_as_it_was(directory: Path, binary: Path) -> None:
             ("topics.txt, line 6: ", {"topics.txt": "x min.compaction.lag.ms=9 max.compaction.lag.ms=1"}),
             ("topics.txt, line 6: ", {"topics.txt": "x:1:3"}),
             ("topics.txt, line 6: ", {"topics.txt": "x ottla.seed.retention.ms=1"}),
+            ("offset.metadata.max.bytes is 4096", {"offsets.csv": "long,events,0,0", "offset-metadata.jsonl": metadata_line("long", "events", 0, 4097)}),
+            ("x.old: expected a file with the name TOPIC.jsonl", {"topics.txt": "x.old", "records/x.old": '{"value": 1}'}),
             ("ottla.max.partitions", {"topics.txt": "x:99"}),
             ("segment.bytes", {"topics.txt": "x segment.bytes=1048576", "records/x.jsonl": large}),
         ]:
@@ -168,6 +174,14 @@ def a_mistake_leaves_all_as_it_was(directory: Path, binary: Path) -> None:
         expect("delete.topic.enable", tool(binary, node.properties, "--override=delete.topic.enable=false", code=1).stdout)
         node.configure("ottla.seed.reload.enable=false").start()
         expect_local_data(cluster)
+
+
+def a_group_whose_offsets_exceed_one_batch_is_loaded(directory: Path, binary: Path) -> None:
+    folder = write_folder(directory / "wide", {"topics.txt": "wide:12\n", "offsets.csv": "".join(f"g,wide,{it},0\n" for it in range(12)),
+                                               "offset-metadata.jsonl": "".join(metadata_line("g", "wide", it, 4096) for it in range(12))})
+    with serving([binary, "--temporary", "--seed", folder, "--override=message.max.bytes=21000"], directory / "wide.log") as ready:
+        tool(binary, "export", directory / "wide-copy", "--groups", "-b", ready["bootstrap_servers"])
+    same((directory / "wide-copy/offsets.csv").read_text(), (folder / "offsets.csv").read_text(), "the committed offsets")
 
 
 def data_that_no_seed_has_filled_is_refused(directory: Path, binary: Path) -> None:
@@ -317,7 +331,7 @@ def apache_kafka_opens_the_directory_and_keeps_the_memory(directory: Path, binar
 
 STEPS = [a_start_names_what_differs_and_the_option_loads_it, a_reload_equals_a_first_load, a_mistake_leaves_all_as_it_was,
          a_reload_prints_three_lines_and_says_to_restart_clients, a_reload_frees_the_old_data_before_it_writes_the_new,
-         data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true,
+         a_group_whose_offsets_exceed_one_batch_is_loaded, data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true,
          a_reset_is_no_load, a_killed_reload_begins_again, kills_at_any_moment_end_in_the_new_folder,
          only_all_brokers_together_reload, the_commands_take_the_flag, thousands_of_topics_are_remembered,
          apache_kafka_opens_the_directory_and_keeps_the_memory]

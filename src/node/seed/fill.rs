@@ -83,6 +83,8 @@ pub async fn fill_as_planned(
     let mut written =
         SortedMap::from_iter(targets.keys().map(|it| (it.clone(), WrittenRecords::default())));
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let metadata_limit = config.get(keys::OFFSET_METADATA_MAX_BYTES);
+    folder.check_offset_metadata(metadata_limit).map_err(StepError::Failed)?;
     let is_stable = config.get(keys::OTTLA_SEED_STABLE_TIMESTAMPS_ENABLE);
     let time = if is_stable { stable_timestamp(parts, plan) } else { parts.clock.wall() };
     let source = Arc::clone(folder);

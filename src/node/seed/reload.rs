@@ -85,6 +85,7 @@ async fn rehearse(
 ) -> Result<(), String> {
     let controller = &parts.controller;
     let config = parts.config.current();
+    folder.check_offset_metadata(config.get(keys::OFFSET_METADATA_MAX_BYTES))?;
     wait_for_brokers(controller, &config, topics).await;
     let command = RehearseSeed { topics: topics.iter().map(CreateTopic::from).collect() };
     let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);

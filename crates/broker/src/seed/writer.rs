@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_config::keys;
 use ottla_coordinator::{GROUP_TOPIC, shard_of};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_network::client::NodeClients;
@@ -14,6 +15,10 @@ use super::loaded::ClusterReport;
 use super::orders::{GroupOffset, Order, SEED_TAG, Step, TIMEOUT, carry_out, failed};
 use crate::BrokerParts;
 use crate::steps::{self, StepError, StepResult, applied, keeps_leaders};
+
+/// An upper bound for what a committed offset takes in the offsets topic besides its group, topic
+/// and metadata. It includes the header of a batch.
+const COMMIT_OVERHEAD_BYTES: usize = 160;
 
 /// Writes a seed to the cluster, in one attempt. After [`StepError::Retry`] it is unknown what was
 /// stored, so the caller must empty the topics and start over with a new writer.
@@ -52,7 +57,17 @@ impl<'p> SeedWriter<'p> {
     pub async fn commit(&self, group: &str, offsets: Vec<GroupOffset>) -> StepResult {
         let shards = self.image.topic(GROUP_TOPIC).map_or(0, |it| it.partitions.len());
         let leader = self.leader(GROUP_TOPIC, shard_of(group, shards).ok_or(StepError::Retry)?)?;
-        self.send(leader, Step::Commit(group.to_owned(), offsets), Bytes::new()).await.map(drop)
+        // The coordinator writes each commit as one batch, so a large one has to be split.
+        let limit = self.parts.config.current().get(keys::MESSAGE_MAX_BYTES);
+        let limit = usize::try_from(limit).unwrap_or(0);
+        let size = |GroupOffset(topic, _, _, metadata): &GroupOffset| {
+            group.len() + topic.len() + metadata.len() + COMMIT_OVERHEAD_BYTES
+        };
+        let largest = offsets.iter().map(size).max().unwrap_or(1);
+        for chunk in offsets.chunks((limit / largest).max(1)) {
+            self.send(leader, Step::Commit(group.to_owned(), chunk.to_vec()), Bytes::new()).await?;
+        }
+        Ok(())
     }
 
     /// Waits until consumers can read all appended records, and every replica has them on disk.

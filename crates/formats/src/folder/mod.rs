@@ -57,6 +57,8 @@ pub const MAX_LINE_BYTES: usize = 96 << 20;
 const LEFTOVER_ENDINGS: [&str; 8] =
     ["~", ".bak", ".old", ".orig", ".rej", ".swp", ".tmp", "zone.identifier"];
 
+const NOT_A_RECORD_FILE: &str = "expected a file with the name TOPIC.jsonl";
+
 /// An error is a sentence that begins with file and line.
 type Result<T, E = String> = std::result::Result<T, E>;
 
@@ -109,11 +111,18 @@ impl Folder {
         for (name, path) in entries(&self.path.join(RECORDS))? {
             check_reachable(&path)?;
             let Some((stem, "jsonl" | "ndjson" | "json")) = name.rsplit_once('.') else {
-                return Err(in_file(&path, "expected a file with the name TOPIC.jsonl"));
+                return Err(in_file(&path, NOT_A_RECORD_FILE));
             };
             let topic = self.topic(&names::decoded(stem)).map_err(|it| in_file(&path, it))?;
             if let Some(other) = topic.records.replace(path.clone()) {
                 return Err(in_file(&path, format!("{} is for the same topic", other.display())));
+            }
+        }
+        // If there is a topic `orders.old`, a file of that name is no leftover: it lacks its extension.
+        for (name, topic) in &self.topics {
+            let path = self.path.join(RECORDS).join(name);
+            if topic.records.is_none() && is_leftover(name) && path.exists() {
+                return Err(in_file(&path, NOT_A_RECORD_FILE));
             }
         }
         Ok(())
@@ -191,9 +200,8 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     for entry in listed {
         let entry = entry.map_err(|error| in_file(directory, error))?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let lower_case = name.to_ascii_lowercase();
         let is_other = name.starts_with(['.', '#'])
-            || LEFTOVER_ENDINGS.iter().any(|ending| lower_case.ends_with(ending))
+            || is_leftover(&name)
             || name.ends_with(".md")
             || ["README", "README.txt", "Thumbs.db", "desktop.ini"].contains(&&*name);
         if !is_other {
@@ -202,6 +210,11 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     }
     all.order();
     Ok(all)
+}
+
+fn is_leftover(name: &str) -> bool {
+    let lower_case = name.to_ascii_lowercase();
+    LEFTOVER_ENDINGS.iter().any(|ending| lower_case.ends_with(ending))
 }
 
 /// Fails if an entry of a directory leads nowhere. Otherwise a link to a directory that a container has

@@ -7,7 +7,9 @@
 use ottla_types::SortedSet;
 use serde::{Deserialize, Serialize};
 
-use super::{Folder, OFFSET_METADATA, OFFSETS, Result, Topic, at_line, parse_object, read_objects};
+use super::{
+    Folder, OFFSET_METADATA, OFFSETS, Result, Topic, at_line, in_file, parse_object, read_objects,
+};
 
 /// One line of `offset-metadata.jsonl`.
 #[derive(Debug, Deserialize, Serialize)]
@@ -38,6 +40,24 @@ impl Topic {
 }
 
 impl Folder {
+    /// Fails if a broker would refuse the metadata of an offset. `limit` is the broker's
+    /// `offset.metadata.max.bytes`, which Kafka compares with the number of UTF-16 units.
+    pub fn check_offset_metadata(&self, limit: i32) -> Result<()> {
+        for (name, topic) in &self.topics {
+            for ((group, partition), metadata) in &topic.offset_metadata {
+                let len = metadata.encode_utf16().count();
+                if len > usize::try_from(limit).unwrap_or(0) {
+                    let reason = format!(
+                        "the metadata of group {group:?} for {name}-{partition} has {len} \
+                         characters, but the broker's offset.metadata.max.bytes is {limit}"
+                    );
+                    return Err(in_file(&self.path.join(OFFSET_METADATA), reason));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the file, if it exists. The offsets must have been read before.
     pub(super) fn read_offset_metadata(&mut self) -> Result<()> {
         let path = &self.path.join(OFFSET_METADATA);
