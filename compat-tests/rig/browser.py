@@ -15,7 +15,7 @@ from rig.broker import free_ports
 from rig.values import same
 
 PATIENCE = 20
-SIZES = {"desktop": (1280, 800, False), "phone": (390, 844, True)}
+SIZES = {"desktop": (1280, 800, False), "narrow": (960, 800, False), "phone": (390, 844, True)}
 MARKUP = "<img src=x onerror=alert(1)>"
 BACKSPACE, TAB, ENTER, CONTROL, ESCAPE, HOME, DOWN = "\ue003", "\ue004", "\ue007", "\ue009", "\ue00c", "\ue011", "\ue015"
 # More than any page of the checks has places for the focus.

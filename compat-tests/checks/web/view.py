@@ -46,9 +46,9 @@ class Visit(Page):
         self.expect(".records .value", ["null", "c/d", "a & b", "a & b c/d"])
         self.expect(".records td:nth-child(2)", ["1"] * 4)
         self.check_layout()
-        self.go("topics/notes/settings?filter=segment.ms", "604800000")
-        self.act("Change", "604800000 → 7654321", value="7654321")
-        self.see("7654321 topic")
+        self.go("topics/notes/settings?filter=segment.ms", "7 days 604800000")
+        self.act("Edit", "7 days (604800000) → 90 minutes (5400000)", value="1h 30m")
+        self.see("90 minutes 5400000 topic")
         self.act("Delete", "Up to 4 records in 2 partitions")
         wait("the topics without notes", lambda: "orders" in (names := self.texts("td a")) and "notes" not in names)
 
@@ -56,7 +56,7 @@ class Visit(Page):
         """Marks of records that are not committed, and a reset of the group that has read them."""
         self.go("topics/refunds?from=oldest", "3 records")
         self.expect(".records .value", ["refund 0", "abortedrefund 1", "openrefund 2"])
-        self.use("Send all again")
+        self.use("Resend all")
         self.see("1 record will be written", "Left out: 2 records")
         for target, lag in (("earliest", "5"), ("latest", "0")):
             self.go("groups/audit")
@@ -134,10 +134,10 @@ class Visit(Page):
         self.go("topics/orders/settings?filter=retention.ms", "604800000", "default")
         self.go("topics/orders")
         self.use("Live tail")
-        self.see("End live tail")
+        self.see("Stop live tail")
         same(self.browser.run("location.hash"), "#/topics/orders?from=end")
         wait("new records", lambda: len(self.texts(".records .value")) > 20)
-        self.use("End live tail")
+        self.use("Stop live tail")
         wait("the newest records", lambda: self.browser.run("location.hash") == "#/topics/orders")
         self.go("groups/billing/members", "Stable", "billing-1", "billing-2")
         self.go("groups/billing/rebalances", "Preparing to rebalance", "Stabilized")
@@ -145,10 +145,39 @@ class Visit(Page):
         self.go("brokers/1?filter=log.dirs", "static")
         self.go("topics/none", "There is no topic none.")
 
+    def the_value_gets_the_room(self):
+        """Long keys and the time must not squeeze the values in a small window."""
+        for size, least in (("narrow", 350), ("phone", 190)):
+            self.browser.show_as(size, "light")
+            self.go("topics/long-keys", "1 record")
+            self.check_layout()
+            if (width := self.browser.run("document.querySelector('.records .value').offsetWidth")) < least:
+                raise RuntimeError(f"in a {size} window, the value is only {width} pixels wide")
+
+    def durations_and_sizes(self):
+        self.go("topics", "orders")
+
+        def call(function, key, text):
+            arguments = json.dumps([key, text])
+            return self.browser.run(f"import('/units.js').then(units => units.{function}(...{arguments}) ?? null).catch(() => 'refused')")
+
+        for key, value, text in [("retention.ms", "604800000", "7 days"), ("retention.ms", "-1", "unlimited"), ("segment.ms", "1500", "1.5 seconds"),
+                                 ("log.retention.hours", "168", "7 days"), ("flush.ms", str(2**63 - 1), "unlimited"),
+                                 ("segment.bytes", str(2**30), "1 GiB"), ("retention.bytes", "5000000", "5 MB")]:
+            same([call("readable", key, value), call("plainValue", key, text)], [text, value])
+        for key, value, text in [("max.message.bytes", "1048588", "about 1 MiB"), ("local.retention.ms", "-2", None), ("flush.messages", "1000", None)]:
+            same([call("readable", key, value), call("editableValue", key, value)], [text, value])
+        for key, text, value in [("retention.ms", "2W 1d", "1296000000"), ("retention.ms", "9007199254740993 ms", "9007199254740993"),
+                                 ("retention.ms", "7 dyas", "refused"), ("retention.ms", "1h 30", "refused"), ("retention.ms", "1,5 days", "refused"),
+                                 ("segment.bytes", "1g", "refused"), ("log.retention.hours", "90 min", "refused"), ("cleanup.policy", "7d", "7d")]:
+            same([text, call("plainValue", key, text)], [text, value])
+        self.act("Create topic", name="sized", settings="max.message.bytes=2 MiB\nretention.ms=36 hours")
+        self.go("topics/sized/settings?filter=max.message", "Retention 36 hours", "2 MiB 2097152 topic")
+
     def fits(self):
         """No page is wider than the screen."""
         for path, text in [("topics", "orders"), ("topics/orders", "Newest"), ("topics/orders/partitions", "Topic id"), ("groups/billing/members", "billing-1"),
-                           ("flow", "billing"), ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Origin"), ("brokers", "PLAINTEXT"), ("brokers/1", "Origin")]:
+                           ("flow", "billing"), ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Source"), ("brokers", "PLAINTEXT"), ("brokers/1", "Source")]:
             self.go(path, text)
             self.check_layout()
 
@@ -178,6 +207,16 @@ class Schemas:
         visit.go("topics/mixed", "not decoded", "of another registry")
         visit.open_record()
         visit.see("schema 999")
+
+    def the_registrys_topic_is_internal(self) -> None:
+        visit = self.visit
+        visit.go("topics", "shipments")
+        same("_schemas" in visit.texts("td a"), False)
+        # Scripts that call the route get the same list as before.
+        same(visit.browser.run("import('/api.js').then(api => api.getOnce('topics', { filter: '_schemas' })).then(list => list.total)"), 1)
+        visit.go("topics?internal=true", "_schemas", "__consumer_offsets")
+        visit.use("_schemas")
+        visit.expect("main > header button:disabled", ["Produce", "Upload", "Add partitions", "Empty", "Delete"])
 
     def encoded_records(self) -> None:
         for topic, message in (("shipments", ""), ("invoices", "Invoice"), ("reviews", "")):
@@ -218,7 +257,7 @@ def rights(visit: Visit, directory: Path | None) -> None:
     for tab, label, fields, row in [
         ("ACLs", "Add ACL", {"principal": f"User:{MARKUP}", "pattern": "PREFIXED", "name": "orders"}, [f"User:{MARKUP}", "Allow read", "Topic prefix orders"]),
         ("users", "Add user", {"name": MARKUP, "password": "secret"}, [MARKUP, "SCRAM-SHA-256", "4,096"]),
-        ("quotas", "Set quota", {"user": "<default>", "client": MARKUP, "value": "1000"}, [f"User <default>, Client id {MARKUP}", "producer_byte_rate", "1,000 bytes/s"]),
+        ("quotas", "Set quota", {"user": "<default>", "client": MARKUP, "value": "2 MB"}, [f"User <default>, Client id {MARKUP}", "producer_byte_rate", "2 MB/s2,000,000 bytes/s"]),
     ]:
         visit.browser.run(f"location.hash = '#/security/{tab.lower()}'")
         visit.see(f"No {tab}.")
@@ -252,7 +291,7 @@ def pictures(visit, directory):
         for scheme in ("light", "dark"):
             visit.browser.show_as(size, scheme)
             for name, path, text in [("topics", "topics", "orders"), ("records", "topics/orders", "Newest"), ("partitions", "topics/orders/partitions", "Topic id"),
-                                     ("group", "groups/billing", "Committed"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Origin"),
+                                     ("group", "groups/billing", "Committed"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Source"),
                                      ("brokers", "brokers", "PLAINTEXT"), ("decoded", "topics/shipments", "Utrecht"), ("subjects", "schemas", "Avro"),
                                      ("flow", "flow", "billing"), ("subject", "schemas/invoices-value", "proto3"),
                                      ("differences", "schemas/shipments-value/differences", "added")]:
@@ -298,13 +337,13 @@ def login(browser, directory, binary, picture_directory):
 def recent_requests(visit, directory, binary):
     """Another broker, with failures on demand: the page says so, and shows rules and requests as they come."""
     visit.go("topics", "orders")
-    if re.search("Failures on demand|can only read", visit.browser.text()):
+    if re.search("Fault injection is enabled|is read-only", visit.browser.text()):
         raise RuntimeError("the page has a notice that does not apply")
     http, *ports = free_ports(3)
     settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.faults.enable=true"]
     with Broker(tempfile.mkdtemp(dir=directory), binary=binary, ports=ports, settings=settings).format().start() as broker:
         visit = Visit(visit.browser, f"http://localhost:{http}")
-        visit.go("faults", "Failures on demand are on", "No rules.", "No requests.", "This page can only read.")
+        visit.go("faults", "Fault injection is enabled", "No rules.", "No requests.", "The web UI is read-only.")
         visit.use("Topics")
         visit.expect("button[disabled][title*='ottla.http.view.write.enable']", ["Create topic"] * 2)
         visit.use("Faults")
@@ -358,6 +397,8 @@ def run(arguments):
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
             add_groups(broker)
+            subprocess.run([broker.binary, "produce", "long-keys", "-b", broker.address, "--key", "customer-" * 5], input="value " * 50, text=True,
+                           capture_output=True, check=True)
             schemas = Schemas(visit, broker, f"http://127.0.0.1:{registry}", directory)
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
                      for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes,
@@ -369,7 +410,8 @@ def run(arguments):
             def failures_on_demand():
                 recent_requests(visit, directory, arguments.binary)
 
-            steps += [("desktop", "light", visit.a_link_to_a_time_holds_in_each_zone)]
+            steps += [("desktop", "light", step) for step in (visit.a_link_to_a_time_holds_in_each_zone, visit.the_value_gets_the_room,
+                                                              visit.durations_and_sizes, schemas.the_registrys_topic_is_internal)]
             steps += [("desktop", "light", schemas.encoded_records), ("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
             tasks = Tasks(browser, arguments.binary)
             steps += [("desktop", "light", step) for step in (login_and_logout, *RecordTasks(tasks, Path(directory), arguments.pictures).steps(), *tasks.steps())]

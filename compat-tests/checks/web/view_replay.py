@@ -43,7 +43,7 @@ def make_dead_letters(broker: LocalBroker) -> None:
 
 def open_replay(visit: Visit, topic: str, **query: str) -> None:
     visit.go(f"topics/{topic}?{urllib.parse.urlencode(query)}", "Offset")
-    visit.use("Send all again")
+    visit.use("Resend all")
 
 
 def dead_letters_return_to_their_topic_and_partition(visit: Visit) -> None:
@@ -66,7 +66,7 @@ def several_origins_are_named_and_none_is_proposed(visit: Visit) -> None:
 
 def one_dead_letter_returns_to_its_partition(visit: Visit) -> None:
     visit.go("topics/failed/record/0/0")
-    visit.act("Send again", "It returns to partition 1.", name="payments")
+    visit.act("Resend", "It returns to partition 1.", name="payments")
     same(count(visit.broker, "payments -p 1"), 2)
 
 

@@ -22,6 +22,9 @@ pub struct ListQuery {
     reverse: bool,
     /// Whether to include the topics of Kafka itself.
     pub internal: bool,
+    /// Whether to leave out the topic in which the schema registry stores its schemas.
+    #[serde(rename = "hide-schemas")]
+    pub hides_schemas: bool,
 }
 
 #[derive(Serialize)]

@@ -91,6 +91,7 @@ const FILES: &[(&str, &str)] = &files!(
     "settings.js",
     "tables.js",
     "topics.js",
+    "units.js",
     "upload.js",
     "values.js"
 );
@@ -254,7 +255,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "overview" => json(&overview::overview(source)),
         // GET /api/history [topic] [group] [flows]: rates, lag, rebalances and hints of the last minutes, from all brokers; with `flows=true` who writes and reads each topic
         "history" => json(&history::describe(source, &parsed(query)?)?),
-        // GET /api/topics [filter] [internal] [skip] [sort] [reverse]: a page of the list of topics; each list can be sorted by a field of its rows
+        // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: a page of the list of topics; `hide-schemas=true` leaves out the schema registry's topic; each list can be sorted by a field of its rows
         "topics" => json(&topics::list(source, &parsed(query)?)?),
         // GET /api/topic name: the partitions and settings of a topic
         "topic" => json(&topics::describe(source, &parsed(query)?)?),

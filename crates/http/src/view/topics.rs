@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_client::ClientError;
 use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
+use ottla_config::keys;
 use ottla_metadata::cluster::{PartitionRegistration, ResourceType, Topic};
 use ottla_security::acl::Operation;
 use ottla_types::{BrokerId, SortedMap, TopicPartition, uuid_text};
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::brokers::{Setting, settings, sizes};
+use super::changes::is_internal;
 use super::list::{ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::overview::is_under_replicated;
 use super::tiers::{self, Tiers};
@@ -41,8 +43,10 @@ struct Row {
 /// Topics, a page at a time.
 pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal> {
     let image = Arc::clone(&source.image);
+    let schemas = source.broker.parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let is_wanted = |topic: &&Topic| {
         (query.internal || !topic.name.starts_with("__"))
+            && !(query.hides_schemas && *topic.name == *schemas)
             && query.is_part_of(&topic.name)
             && source.may_describe_topic(&topic.name)
     };
@@ -159,6 +163,8 @@ pub struct Description {
     id: String,
     partitions: Vec<Partition>,
     settings: Vec<Setting>,
+    /// True if the web UI refuses to change this topic.
+    internal: bool,
 }
 
 #[derive(Serialize)]
@@ -197,5 +203,6 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
         size: sizes.get(&name).copied(),
         tiers: tiers.next(),
     });
-    Ok(Description { id: uuid_text(topic.id), partitions: described.collect(), settings })
+    let internal = is_internal(source, &topic.name);
+    Ok(Description { id: uuid_text(topic.id), partitions: described.collect(), settings, internal })
 }

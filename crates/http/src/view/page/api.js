@@ -37,7 +37,11 @@ async function ask(path, options) {
 }
 
 /** @type {(error: Error) => string} */
-export const explain = error => error instanceof TypeError || error.name === 'TimeoutError' ? 'The broker does not answer.' : error.message;
+export const explain = error => error instanceof TypeError || error.name === 'TimeoutError' ? 'The broker is not responding.' : error.message;
+
+// The topics that a form suggests.
+/** @type {() => Promise<string[]>} */
+export const topicNames = async () => (await getOnce('topics', { 'hide-schemas': true })).topics.map(one => one.name);
 
 // Without the right to describe the cluster there is none.
 /** @type {(query?: Query) => Promise<Minutes> | undefined} */

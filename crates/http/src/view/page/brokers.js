@@ -14,8 +14,8 @@ export async function brokers() {
     facts(['Topics', number(topics)], ['Partitions', number(partitions)], ['Version', `Ottla ${version}`], ['Cluster id', clusterId]),
     table('brokers', [
       ['Broker', 'id', '', one => [anchor(link('brokers', one.id), `Broker ${one.id}`), one.id === controllerId && badge('active controller')]],
-      ['State', 'fenced', '', one => one.fenced ? badge('does not serve clients', 'alert') : badge('running', 'good')],
-      ['Partitions led', 'leads', 'number'],
+      ['State', 'fenced', '', one => one.fenced ? badge('fenced', 'alert') : badge('running', 'good')],
+      ['Leader partitions', 'leads', 'number'],
       ['Listeners', 'listeners', '', one => one.listeners.join(' ')],
       all.some(one => one.rack) && ['Rack', 'rack', 'wide'],
     ], all),

@@ -3,7 +3,7 @@ import { redraw } from './address.js';
 import { explain, session } from './api.js';
 import { bar, button, element, problem, quiet, valuesOf, visible } from './elements.js';
 
-const READ_ONLY = 'This page can only read. Set ottla.http.view.write.enable=true.';
+const READ_ONLY = 'The web UI is read-only. Set ottla.http.view.write.enable=true.';
 const TYPING = 200; // milliseconds without input before a preview is asked for
 
 /** @type {number} */

@@ -22,9 +22,9 @@ export async function faults(_, { filter }) {
         one.effect === 'error_after' ? `carry out, then ${one.error}` : one.error ?? EFFECTS[one.effect] ?? `delay by ${number(one.delay_ms)} ms`, given(one, ['skip', 'probability']),
       ]],
       ['Hits', 'hits', 'number', one => one.times ? `${number(one.hits)} of ${number(one.times)}` : number(one.hits)],
-    ], rules, empty('No rules.', [element('code', {}, 'ottla faults --help'), ' tells how to add one.'])),
+    ], rules, empty('No rules.', [element('code', {}, 'ottla faults --help'), ' explains how to add one.'])),
     element('h2', {}, 'Recent requests'),
-    bar(search('Find API, client, topic, group or error', filter)),
+    bar(search('Search by API, client, topic, group or error', filter)),
     table('requests', [
       [`Time in ${ZONE}`, 'time_ms', 'wide', one => time(one.time_ms).slice(11)],
       ['Client', 'client_id', 'short', one => [one.client_id, small(one.address)]],

@@ -72,7 +72,7 @@ export function whole(field, as) {
 /** @type {(field: Field, as: string) => string} */
 export function copyText(field, as) {
   const part = shown(field, as);
-  if (bytesOf(part).length < part.size) throw new Error('It is not loaded whole. Use ottla consume.');
+  if (bytesOf(part).length < part.size) throw new Error('The record is too large to copy here. Use ottla consume.');
   const text = as === 'hex' ? undefined : exactText(part);
   return text === undefined ? hex(bytesOf(part)) : as !== 'text' && indented(text) || text;
 }

@@ -27,7 +27,7 @@ const ruler = document.createElement('canvas').getContext('2d');
 /** @type {Page} */
 export async function flow(_, query) {
   const history = await getHistory({ flows: true });
-  if (!history) return [heading('Flow'), empty('This needs the right Describe on the cluster.')];
+  if (!history) return [heading('Flow'), empty('This requires the Describe permission on the cluster.')];
   const { filter = '' } = query;
   const selection = selectionOf(query);
   const all = merged(history.flows);
@@ -37,9 +37,9 @@ export async function flow(_, query) {
       selection.kind !== 'client' && anchor(link(`${selection.kind}s`, selection.name), `Open the ${selection.kind}`),
       button('Show all', () => location.assign(link('flow'))),
     ] }),
-    bar(search('Find clients, topics or groups', filter), small('Records a second, in the last 30 s. Click a box for its neighbours.',
+    bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s. Click a box for its neighbours.',
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
-    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'Nothing flows here yet.',
+    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No traffic yet.',
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
     hints(history, Infinity),
     ...flowTable(edges, query),

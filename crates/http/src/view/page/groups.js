@@ -1,6 +1,6 @@
 // The list of groups, the page of one, and the reset of its offsets.
 import { link } from './address.js';
-import { get, getHistory, getOnce, post } from './api.js';
+import { get, getHistory, getOnce, post, topicNames } from './api.js';
 import { charts, hints, lagSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
@@ -96,9 +96,9 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
     ['Topic', 'topic', '', one => anchor(next(one), one.topic)],
     ['Partition', 'index', 'number'],
     [type === 'Share' ? 'Start offset' : 'Committed', 'committed', 'number'],
-    ['End', 'end', 'number wide'],
+    ['End offset', 'end', 'number wide'],
     ['Lag', 'lag', 'number', partitionLag],
-    obstacle ? ['Read by', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
+    obstacle ? ['Consumer', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
   ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
   empty('No offsets yet.', 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'));
 }
@@ -106,7 +106,7 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
 /** @type {(group: Group) => Content} */
 const memberTable = ({ type, epochs, members }) => table('members', [
   ['Client', 'client', '', one => [one.client, small(one.id), one.process && small(`process ${one.process}`), one.classic && small('classic protocol')]],
-  members.some(one => one.instance) && ['Static id', 'instance', 'wide'],
+  members.some(one => one.instance) && ['Instance id', 'instance', 'wide'],
   ['Host', 'host', 'wide', one => one.host.replace('/', '')],
   epochs && ['Epoch', 'epoch', 'number'],
   [type === 'Streams' ? 'Tasks' : 'Partitions', 'partitions', '', one => [
@@ -115,13 +115,13 @@ const memberTable = ({ type, epochs, members }) => table('members', [
 ], members, empty('No members.', 'No consumer of this group is running.'));
 
 /** @type {(history: Minutes) => Content} */
-const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'line', one => time(one.at)], ['What happened', 'text', 'long']],
+const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'line', one => time(one.at)], ['Event', 'text', 'long']],
   history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
-  history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This needs the right Describe on the cluster.'));
+  history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'));
 
 /** @type {(name: string, partitions: Position[]) => void} */
 const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
-  preview: () => `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be deleted for ever.`,
+  preview: () => `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be permanently deleted.`,
   confirm: 'Delete group',
   isDestructive: true,
   send: async () => {
@@ -135,7 +135,7 @@ const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
 async function reset(name, partitions, chosen) {
   const topics = topicsOf(partitions);
   // A group that has stopped before its first commit in a topic has left no trace of that topic.
-  const { topics: existing } = await getOnce('topics');
+  const existing = await topicNames();
   /** @type {(values: Values) => boolean} */
   const isOther = ({ topic = OTHER_TOPIC }) => topic === OTHER_TOPIC;
   /** @type {(values: Values) => Query} */
@@ -152,13 +152,13 @@ async function reset(name, partitions, chosen) {
   dialog(`Reset the offsets of ${name}`, {
     fields: [
       topics.length > 0 && select('topic', 'Topic', [...(topics.length > 1 ? [['', 'All topics']] : []), ...topics, [OTHER_TOPIC, 'Another topic']], { value: chosen?.topic }),
-      input('other', 'Name of the topic', { list: 'existing-topics', when: isOther }),
-      suggestions('existing-topics', existing.map(one => one.name)),
+      input('other', 'Topic name', { list: 'existing-topics', when: isOther }),
+      suggestions('existing-topics', existing),
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'all', value: chosen?.index, when: ({ topic }) => topic !== '' }),
-      select('to', 'Move', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To an offset'], ['time', 'To a time'], ['shift', 'By a number of offsets']]),
+      select('to', 'Reset to', [['earliest', 'Earliest'], ['latest', 'Latest'], ['offset', 'Offset'], ['time', 'Timestamp'], ['shift', 'Shift by']]),
       input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
       input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
-      input('shift', 'Offsets; below 0 goes back', { type: 'number', placeholder: '-10', ...only('shift') }),
+      input('shift', 'Shift by (negative goes back)', { type: 'number', placeholder: '-10', ...only('shift') }),
     ],
     preview: async (values, shown) => {
       const { partitions: moves } = await getOnce('reset-offsets', asked(values));
@@ -172,7 +172,7 @@ async function reset(name, partitions, chosen) {
           first > 0 && `The group has no offset yet in ${count(first, 'partition')}.`),
         table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
           ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
-        moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'further partition')}`),
+        moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'more partition')}`),
       ];
     },
     confirm: 'Reset offsets',

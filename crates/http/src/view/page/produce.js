@@ -1,5 +1,5 @@
 // The dialogs that write records: new ones, and one again.
-import { explain, getOnce, ifMissing, post, session } from './api.js';
+import { explain, getOnce, ifMissing, post, session, topicNames } from './api.js';
 import { dialog } from './dialogs.js';
 import { area, button, element, input, problem, select, small, suggestions, valuesOf, visible } from './elements.js';
 import { jsonHeaders } from './export.js';
@@ -11,7 +11,7 @@ import { count } from './values.js';
 
 const MAX_BYTES = 1e6; // of the records in a form
 const FILE_FIELDS = [['key', 'key-schema'], ['value', 'schema']];
-const HEADERS = 'name=value, one on each line';
+const HEADERS = 'name=value, one per line';
 // In place of a message. With several to choose from, the broker then asks, and does not take the first.
 const OUTERMOST = '*';
 
@@ -23,9 +23,9 @@ const drafts = new Map();
 
 /** @type {(values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
 const subjectFields = (values, isUsed) => [
-  input('key-subject', 'Subject of the key', { value: values['key-subject'], placeholder: 'none: plain text', when: all => isUsed(all, 'key') }),
-  input('key-message', 'Type in the key’s schema', { value: values['key-message'], placeholder: 'the outermost', when: all => isUsed(all, 'key') && all['key-subject'] }),
-  ...[['subject', 'Subject of the value', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Type in the schema', 'the outermost']].map(([name, label, placeholder]) =>
+  input('key-subject', 'Key subject', { value: values['key-subject'], placeholder: 'none: plain text', when: all => isUsed(all, 'key') }),
+  input('key-message', 'Key message type', { value: values['key-message'], placeholder: 'top-level type', when: all => isUsed(all, 'key') && all['key-subject'] }),
+  ...[['subject', 'Value subject', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Message type', 'top-level type']].map(([name, label, placeholder]) =>
     input(name, label, { value: values[name], placeholder, when: all => isUsed(all, 'value') && (name === 'subject' || all.subject) })),
 ];
 
@@ -42,7 +42,7 @@ export const usedFiles = (topic, values, isUsed) => ({
 export function schemaFields(topic, values, isUsed) {
   const withFile = FILE_FIELDS.filter(([, name]) => schemaFiles(topic)[name]);
   return [
-    withFile.map(([part, name]) => input(null, `Schema of the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
+    withFile.map(([part, name]) => input(null, `Schema file for the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
     withFile.some(([part]) => values[part === 'key' ? 'key-subject' : 'subject'])
       && problem('The registry has a schema for this topic, but a schema file writes no schema id, so consumers may fail.'),
     values.mixed && !withFile.length && problem(`The topic has several messages: ${values.mixed}. Check which one you write.`),
@@ -112,7 +112,7 @@ export async function produce(name, partitions) {
       input('key', 'Key', { placeholder: 'null', value: draft.key, wide: true }),
       area('value', 'Value', { rows: 7, required: true, autofocus: true, value: draft.value, when: hasValue }),
       area('headers', 'Headers', { rows: 2, placeholder: HEADERS, value: draft.headers }),
-      select('mode', 'Write', [['one', 'One record'], ['lines', 'A record for each line'], ['tombstone', 'A tombstone']]),
+      select('mode', 'Mode', [['one', 'One record'], ['lines', 'One record per line'], ['tombstone', 'Tombstone']]),
       select('partition', 'Partition', [['', 'By key'], ...partitions.map(one => one.index)], { value: draft.partition }),
       schemaFields(name, draft, isUsed), sampleButton(name),
       failure && problem(failure),
@@ -146,8 +146,8 @@ function headerLines(text) {
 // What is not edited is sent as the same bytes.
 /** @type {(topic: string, record: TopicRecord) => Promise<void>} */
 export async function sendAgain(topic, record) {
-  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be edited here. “Send all again” can send it, if the topic takes it uncompressed.');
-  const { topics } = await getOnce('topics');
+  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be edited here. “Resend all” can send it, if the topic takes it uncompressed.');
+  const topics = await topicNames();
   /** @type {(header: [Field, Field]) => unknown} */
   const isPlain = ([name, value]) => editable(name)?.includes('=') === false && editable(value);
   const others = record.headers.filter(one => !isPlain(one));
@@ -173,9 +173,9 @@ export async function sendAgain(topic, record) {
     if (origin) return origin.partition;
     return target.partitions.length === source.partitions.length ? record.partition : undefined;
   }
-  dialog('Send this record again', {
+  dialog('Resend this record', {
     fields: [
-      input('name', 'To topic', { value: originsOf(record)[0]?.topic ?? topic, required: true, list: 'topics' }), suggestions('topics', topics.map(one => one.name)),
+      input('name', 'Target topic', { value: originsOf(record)[0]?.topic ?? topic, required: true, list: 'topics' }), suggestions('topics', topics),
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'automatic' }),
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),

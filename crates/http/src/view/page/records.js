@@ -10,7 +10,7 @@ import { sendAllAgain } from './resend.js';
 import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { formatName, versionLink } from './schemas.js';
 import { headings, sorted } from './tables.js';
-import { ZONE, count, millisOf, number, time } from './values.js';
+import { ZONE, count, millisOf, number, shortTime, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
 const MOST = 1000; // records that stay on the page while new ones arrive
@@ -64,7 +64,11 @@ const changed = ({ target: { name, type, value } }) =>
   setQuery({ [name]: type === 'datetime-local' && value ? millisOf(value) : value, ...(name === 'from' && { at: '' }) });
 
 /** @type {(query: Values) => Content} */
-const readings = query => [['key-as', 'Keys as'], ['as', 'Values as']].map(([name, label]) => select(name, label, READINGS, { value: query[name], onchange: changed }));
+const readings = query => [['key-as', 'Key format'], ['as', 'Value format']].map(([name, label]) => select(name, label, READINGS, { value: query[name], onchange: changed }));
+
+// Text that is shown only in a wide window. In a narrower one, the value needs the room.
+/** @type {(text: string) => HTMLElement} */
+const roomy = text => element('span', { class: 'roomy' }, text);
 
 /** @type {(topic: string) => HTMLElement} */
 const schemaButton = topic => button('Schema file', () => chooseSchemaFile(topic));
@@ -80,18 +84,18 @@ export function records(topic, partitions, query) {
     oninput: event => event.target.value || changed(event) });
   update(section, [
     element('div', { class: 'bar filters' },
-      filter('text', 'Search', 'in keys, values and headers'), filter('key', 'Key is', 'the whole key'), filter('header', 'Header', 'name or name=value'),
+      filter('text', 'Search', 'in keys, values and headers'), filter('key', 'Key', 'exact key'), filter('header', 'Header', 'name or name=value'),
       filter('field', 'JSON field', 'city=Oslo or total>100')),
     bar(select('from', 'Show', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'Live tail'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
       from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
       from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
       select('partition', 'Partition', [['', partitions.length > MAX_PARTITIONS ? `The first ${MAX_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
       readings(query), schemaButton(topic),
-      element('div', { class: 'bar last' }, button(list.isLive ? 'End live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' })),
+      element('div', { class: 'bar last' }, button(list.isLive ? 'Stop live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' })),
         button('Refresh', reloadRecords), opener('Columns', () => chooseColumns(list)),
         opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)),
-        action('Send all again', () => sendAllAgain(topic, { ...list.form, ...list.asked }),
-          { obstacle: list.isLive && 'End the live tail first.' }))),
+        action('Resend all', () => sendAllAgain(topic, { ...list.form, ...list.asked }),
+          { obstacle: list.isLive && 'Stop the live tail first.' }))),
     partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),
     list.node,
   ]);
@@ -181,7 +185,7 @@ class RecordList {
     const { more, left = 0, offline = [], condition, header_note: headerNote, field_note: fieldNote } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const isFiltered = FILTERS.some(name => this.asked[name]);
-    const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing yet' : isFiltered ? 'No record matches' : 'No records';
+    const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
     const onclick = () => {
       if (isBusy) this.stop();
@@ -189,15 +193,15 @@ class RecordList {
       this.report();
     };
     update(this.status, [
-      (isBusy || more || this.isLive) && button(isBusy ? 'Stop' : isFiltered || this.isLive ? 'Go on' : 'More', onclick),
+      (isBusy || more || this.isLive) && button(this.isLive ? isBusy ? 'Pause' : 'Resume' : isBusy ? 'Stop' : 'Load more', onclick),
       isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
-        this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
+        this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' Click “Produce” to write one.'),
       !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
       fieldNote && problem(fieldNote),
       !isBusy && !this.rows.length && headerNote && quiet(headerNote),
-      this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),
+      this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'Show records from this offset'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
       this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),
       this.failure && problem(this.failure),
@@ -233,7 +237,7 @@ class RecordList {
     const before = this.query;
     this.query = query;
     /** @type {Column<never>[]} */
-    const columns = [['Offset', 'offset', 'number'], ['Partition', 'partition', 'number wide'], [`Time in ${ZONE}`, 'time', 'wide'], ['Key', 'key'],
+    const columns = [['Offset', 'offset', 'number'], ['Partition', 'partition', 'number wide'], [['Time', roomy(` in ${ZONE}`)], 'time', 'wide'], ['Key', 'key'],
       ...this.columns.map(/** @returns {Column<never>} */ path => [path, `.${path}`]), ['Value', 'value']];
     update(this.head, [...headings(columns, 'sort').childNodes]);
     if (before.as !== query.as || before['key-as'] !== query['key-as']) this.rows.forEach(row => this.draw(row));
@@ -269,8 +273,9 @@ class RecordList {
     update(row.node, [
       element('tr', { onclick: () => getSelection().isCollapsed && this.toggle(row) },
         cell('number', button(offset, event => { event.stopPropagation(); this.toggle(row); }, { 'aria-expanded': String(row.isOpen), 'aria-label': `Offset ${offset} of partition ${partition}` })),
-        cell('number wide', partition), cell('quiet wide', time(at)), cell('key', !error && brief(key, this.query['key-as'])),
-        this.columns.map((_, index) => cell('key', columns[index] && line(columns[index], 'text'))),
+        cell('number wide', partition), cell('quiet wide', roomy(time(at)), element('span', { class: 'tight', title: time(at) }, shortTime(at))),
+        cell('key', !error && brief(key, this.query['key-as'])),
+        this.columns.map((_, index) => cell('field', columns[index] && line(columns[index], 'text'))),
         cell('value', MARKS[transaction] && badge(MARKS[transaction], 'alert'), error ? badge(`This batch cannot be read: ${error}`, 'alert') : brief(value, this.query.as))),
       row.isOpen && !error && element('tr', {}, element('td', { class: 'record', colspan: 5 + this.columns.length }, this.details(row))),
     ]);
@@ -289,11 +294,11 @@ class RecordList {
     ];
     return [
       bar(quiet(`Partition ${partition} · ${time(at)}`), anchor(link('topics', topic, 'record', partition, offset), 'Link to this record'),
-        action('Send again', async () => sendAgain(topic, await this.complete(row)))),
+        action('Resend', async () => sendAgain(topic, await this.complete(row)))),
       row.failure && problem(row.failure),
       part('Key', key, this.query['key-as']), part('Value', value, this.query.as),
       headers.map(([name, field]) => part(['Header ', line(name, 'text')], field, this.query.as === 'hex' ? 'hex' : '', timeNote(name, field))),
-      headers.length < all && problem(`${count(all - headers.length, 'further header')} are not shown.`),
+      headers.length < all && problem(`${count(all - headers.length, 'more header')} are not shown.`),
     ];
   }
 }

@@ -1,5 +1,5 @@
 // Sends all records that the filters match again, as when a dead-letter topic is replayed.
-import { explain, get, getOnce, post } from './api.js';
+import { explain, get, getOnce, post, topicNames } from './api.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, select, suggestions } from './elements.js';
 import { MAX_PARTITIONS as LISTED_PARTITIONS, reloadRecords } from './records.js';
@@ -117,18 +117,18 @@ function describeHomes(homes) {
 
 /** @type {(topic: string, query: Query) => Promise<void>} */
 export async function sendAllAgain(topic, query) {
-  const { topics } = await getOnce('topics');
+  const topics = await topicNames();
   const { partitions } = await getOnce('topic', { name: topic });
   const ranges = rangesOf(partitions, query);
-  const label = input('name', 'To topic', { required: true, list: 'topics', wide: true });
+  const label = input('name', 'Target topic', { required: true, list: 'topics', wide: true });
   const field = label.querySelector('input');
   /** @type {Matches} */
   let matches;
-  dialog('Send all matching records again', {
+  dialog('Resend all matching records', {
     fields: [
       label,
-      suggestions('topics', topics.map(one => one.name)),
-      select('placing', 'Partition', [['', 'Automatic'], ['same', 'The same number'], ['key', 'By key']]),
+      suggestions('topics', topics),
+      select('placing', 'Partition', [['', 'Automatic'], ['same', 'Same partition'], ['key', 'By key']]),
     ],
     preview: async ({ placing }, shown, task) => {
       const isFirst = !matches;

@@ -37,7 +37,7 @@ function schemasIn(files) {
 // The fields that choose files or a folder, and a type in them. The broker reads the files.
 /** @type {() => { fields: Content[], isUsed: () => boolean, isJson: () => boolean, read: (values: Values) => Promise<string> }} */
 export function schemaPicker() {
-  const pickers = [['files', 'Schema files, or a descriptor set'], ['folder', 'Or their folder']].map(([name, label], at) =>
+  const pickers = [['files', 'Schema files, or a descriptor set'], ['folder', 'Or a folder']].map(([name, label], at) =>
     input(name, label, { type: 'file', multiple: true, wide: true, oninput: () => {
       (at ? files : folder).value = '';
     } }));
@@ -48,7 +48,7 @@ export function schemaPicker() {
   const isUsed = () => files.files.length + folder.files.length > 0;
   const picked = () => [...files.files, ...schemasIn([...folder.files])];
   return {
-    fields: [pickers, input('message', 'Message or type', { placeholder: 'the outermost', list: types.id, when: isUsed }), types],
+    fields: [pickers, input('message', 'Message type', { placeholder: 'top-level type', list: types.id, when: isUsed }), types],
     isUsed,
     isJson: () => picked().every(file => /\.json$/i.test(file.name)),
     read: async ({ message, format }) => {
@@ -66,7 +66,7 @@ export function chooseSchemaFile(topic) {
   const picker = schemaPicker();
   dialog(`Schema file for ${topic}`, {
     fields: [
-      picker.fields, select('part', 'For', [['schema', 'Values'], ['key-schema', 'Keys']]),
+      picker.fields, select('part', 'Use for', [['schema', 'Values'], ['key-schema', 'Keys']]),
       small('Records are read and written with it until you reload the page.'),
     ],
     preview: async (values, shown) => {

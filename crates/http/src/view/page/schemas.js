@@ -46,7 +46,7 @@ export async function subject([name, tab], query) {
   return [
     heading(name, { above: [link('schemas'), 'Schemas'], actions: [
       action('New version', () => edit('Register', name, shown), { kind: 'primary' }),
-      opener('Check a schema', () => edit('Check', name, shown)),
+      opener('Check compatibility', () => edit('Check', name, shown)),
       action('Delete', () => remove(name, versions, shown.version), { kind: 'danger' }),
     ] }),
     facts(['Format', formatName(shown.schemaType)], ['Versions', versions.length], ['Compatibility', compatibility], ['Schema id', shown.id], ['GUID', shown.guid]),
@@ -79,15 +79,15 @@ function edit(verb, subjectName, from) {
     if (!fields.name) return null;
     /** @type {{ problems?: string[], subjects?: string[], warnings?: string[] }} */
     const { problems, subjects: all = [], warnings = [] } = await post('check-schema', fields);
-    if (problems) throw new Error(['The subject would refuse this schema.', ...problems].join('\n'));
-    return ['The subject would take this schema.', all.length > 1 && ` Its references have the subjects ${all.slice(0, -1).join(', ')}.`, warnings.map(one => problem(one))];
+    if (problems) throw new Error(['The schema is not compatible.', ...problems].join('\n'));
+    return ['The schema is compatible.', all.length > 1 && ` Its references have the subjects ${all.slice(0, -1).join(', ')}.`, warnings.map(one => problem(one))];
   };
   dialog(subjectName ? `${verb} a schema for ${subjectName}` : 'Register a schema', {
     fields: [
       !subjectName && input('name', 'Subject', { required: true, placeholder: 'orders-value' }),
       select('format', 'Format', Object.entries(FORMATS), { value: from?.schemaType, when: picker.isJson }),
       area('schema', 'Schema', { when: isTyped, rows: 12, required: true, autofocus: Boolean(from), value: from && schemaText(from) }),
-      area('references', 'References', { when: isTyped, rows: 1, placeholder: 'name=subject:version, one on each line', value: from?.references?.map(one => `${one.name}=${one.subject}:${one.version}`).join('\n') }),
+      area('references', 'References', { when: isTyped, rows: 1, placeholder: 'name=subject:version, one per line', value: from?.references?.map(one => `${one.name}=${one.subject}:${one.version}`).join('\n') }),
       picker.fields,
     ],
     preview: check,

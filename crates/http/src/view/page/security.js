@@ -4,6 +4,7 @@ import { post, session } from './api.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, empty, heading, input, quiet, select, small, suggestions, tabs } from './elements.js';
 import { list } from './tables.js';
+import { plainValue, readable } from './units.js';
 
 const RESOURCES = ['TOPIC', 'GROUP', 'CLUSTER', 'TRANSACTIONAL_ID', 'DELEGATION_TOKEN', 'USER'];
 const OPERATIONS = ['READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION',
@@ -36,7 +37,7 @@ export async function security([tab = 'acls']) {
   // The tabs need different rights, so they stay if one is refused.
   const content = await page().catch(error => {
     if (error.status !== 403) throw error;
-    return [empty(`This needs the right ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} on the cluster.`)];
+    return [empty(`This requires the ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} permission on the cluster.`)];
   });
   const obstacle = tab === 'acls' && !session.overview.authorizer && 'This broker has no authorizer.';
   return [
@@ -85,13 +86,20 @@ const addUser = () => dialog('Add a user', {
   send: values => post('set-user', values).then(() => `Saved ${values.name}.`),
 });
 
+/** @type {(quota: Values) => Content} */
+function quotaLimit({ key, value }) {
+  const exact = `${Number(value).toLocaleString('en', { maximumFractionDigits: 20 })} ${QUOTA_UNITS[key] ?? ''}`;
+  const size = Number(value) >= 1000 && readable(key, String(value));
+  return size ? [`${size}/s`, small(exact)] : exact;
+}
+
 async function quotas() {
   /** @type {(quota: Values) => string} */
   const entity = one => ENTITY_TYPES.filter(([type]) => one[type] !== null).map(([type, title]) => `${title} ${one[type] || DEFAULT_ENTITY}`).join(', ');
   return [...await list('quotas', [
     ['Applies to', 'entity', '', entity],
     ['Quota', 'key'],
-    ['Limit', 'value', 'number', one => [Number(one.value).toLocaleString('en', { maximumFractionDigits: 20 }), quiet(` ${QUOTA_UNITS[one.key] ?? ''}`)]],
+    ['Limit', 'value', 'number', quotaLimit],
     removal('set-quota', one => `${one.key} of ${entity(one)}`, one => ({ ...one, value: null })),
   ], empty('No quotas.')), small(`A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`)];
 }
@@ -100,12 +108,15 @@ const setQuota = () => dialog('Set a quota', {
   fields: [
     ENTITY_TYPES.map(([type, title]) => input(type, title, { list: 'default' })), suggestions('default', [DEFAULT_ENTITY]),
     select('key', 'Quota', Object.entries(QUOTA_UNITS).map(([key, unit]) => [key, `${key}, ${unit}`])),
-    input('value', 'Limit', { type: 'number', min: 0, step: 'any', required: true }),
+    input('value', 'Limit', { required: true, placeholder: 'a number, or a size such as 10 MB' }),
   ],
   confirm: 'Set',
   send: async values => {
     if (!ENTITY_TYPES.some(([type]) => values[type])) throw new Error(`Enter a user, a client id or an IP address, or ${DEFAULT_ENTITY} in one of these.`);
-    await post('set-quota', Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value === DEFAULT_ENTITY ? '' : value || null])), true);
+    const limit = plainValue(values.key, values.value.replace(/\/s\s*$/, '')).trim();
+    // An empty limit would remove the quota.
+    if (!limit || !(Number(limit) >= 0)) throw new Error('Enter the limit as a number. A byte rate can also be a size such as 10 MB.');
+    await post('set-quota', Object.fromEntries(Object.entries({ ...values, value: limit }).map(([name, value]) => [name, value === DEFAULT_ENTITY ? '' : value || null])), true);
     return 'Set the quota.';
   },
 });

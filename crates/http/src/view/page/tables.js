@@ -69,7 +69,7 @@ export async function list(name, columns, ifEmpty, { more, controls } = {}) {
   const nothing = error ? empty(error, button('Sort by name', () => setQuery({ sort: '', skip: '' })))
     : total ? empty('The list ends before this page.', step('First page', 0, true)) : filter ? empty(`No ${name} match “${filter}”.`) : ifEmpty;
   return [
-    bar(search(`Find ${name}`, filter), controls, rows.length > 0 && rows.length < total && element('div', { class: 'bar last' },
+    bar(search(`Search ${name}`, filter), controls, rows.length > 0 && rows.length < total && element('div', { class: 'bar last' },
       quiet(`${number(first + 1)} to ${number(first + rows.length)} of ${number(total)}`),
       step('Previous', Math.max(0, first - (name === 'groups' ? 50 : 100)), first > 0), step('Next', first + rows.length, first + rows.length < total))),
     rows.length ? draw(columns, rows, 'sort', columns[0][1]) : nothing,

@@ -9,14 +9,15 @@ import { produce } from './produce.js';
 import { oneRecord, records, reloadRecords } from './records.js';
 import { settingsTable } from './settings.js';
 import { list, table } from './tables.js';
+import { plainLines, readable } from './units.js';
 import { upload } from './upload.js';
 import { count, number, size, sum } from './values.js';
 
 const MAX_PARTITIONS = 5000; // that the broker describes
 const HOUR = 3600000;
 const DEFAULT = "the broker's default";
-const CLEANUPS = [['', DEFAULT], ['delete', 'Delete old records'], ['compact', 'Compact: keep the last of each key'], ['compact,delete', 'Compact and delete']];
-const RETENTIONS = [['', DEFAULT], [HOUR, '1 hour'], [24 * HOUR, '1 day'], [7 * 24 * HOUR, '7 days'], [30 * 24 * HOUR, '30 days'], [-1, 'For ever']];
+const CLEANUPS = [['', DEFAULT], ['delete', 'Delete old records'], ['compact', 'Compact: keep the latest value per key'], ['compact,delete', 'Compact and delete']];
+const RETENTIONS = [['', DEFAULT], [HOUR, '1 hour'], [24 * HOUR, '1 day'], [7 * 24 * HOUR, '7 days'], [30 * 24 * HOUR, '30 days'], [-1, 'Forever']];
 
 /** @type {Page} */
 export async function topics(_, { internal }) {
@@ -28,30 +29,30 @@ export async function topics(_, { internal }) {
     ['Records', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
     ['Size', 'size', 'number', one => partialSum(one.size, one.unknownSizes, size)],
   ]), empty('No topics yet.', ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
-    more: { internal },
+    more: { internal, 'hide-schemas': !internal },
     controls: element('label', { class: 'check' }, element('input', {
       type: 'checkbox', checked: Boolean(internal), onchange: event => setQuery({ internal: event.target.checked ? 'true' : '', skip: '' }),
-    }), 'Internal topics'),
+    }), 'Show internal topics'),
   })]);
   return [heading('Topics', { actions: create() }), charts(history, 'recordsIn', 'bytesIn', 'bytesOut', 'requests'), hints(history), ...rows];
 }
 
 /** @type {(topic: Pick<TopicRow, 'offline' | 'underReplicated'>) => Content} */
 const health = ({ offline, underReplicated }) => offline > 0 ? badge(`${number(offline)} offline`, 'alert')
-  : underReplicated > 0 && badge(`${number(underReplicated)} out of sync`, 'warning');
+  : underReplicated > 0 && badge(`${number(underReplicated)} under-replicated`, 'warning');
 
 const createTopic = () => dialog('Create a topic', {
   fields: [
     input('name', 'Name', { required: true, wide: true }),
     input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: DEFAULT }),
-    input('replicas', `Replicas; the cluster has ${count(session.overview.brokers.length, 'broker')}`, { type: 'number', min: 1, placeholder: DEFAULT }),
+    input('replicas', `Replication factor (${count(session.overview.brokers.length, 'broker')} available)`, { type: 'number', min: 1, placeholder: DEFAULT }),
     select('cleanup', 'Cleanup policy', CLEANUPS),
     select('retention', 'Retention', RETENTIONS, { when: ({ cleanup }) => cleanup !== 'compact' }),
-    area('settings', 'Other settings, one on each line', { rows: 3, placeholder: 'max.message.bytes=5000000' }),
+    area('settings', 'Other settings, one per line', { rows: 3, placeholder: 'max.message.bytes=5 MB\nsegment.ms=12 hours' }),
   ],
   confirm: 'Create',
   send: async ({ cleanup, retention, settings, ...values }) => {
-    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, settings];
+    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, plainLines(settings)];
     await post('create-topic', { ...values, settings: lines.filter(Boolean).join('\n') });
     return `Created ${values.name}.`;
   },
@@ -59,7 +60,7 @@ const createTopic = () => dialog('Create a topic', {
 
 /** @type {Page} */
 export async function topic([name, tab, partition, offset], query) {
-  const [{ id, partitions, settings }, history, readers] = await Promise.all([
+  const [{ id, partitions, settings, internal }, history, readers] = await Promise.all([
     get('topic', { name }), getHistory({ topic: name }), tab === 'consumers' && get('consumers', { name }),
   ]);
   /** @type {Record<string, () => Content[]>} */
@@ -69,12 +70,13 @@ export async function topic([name, tab, partition, offset], query) {
     partitions: () => [partitionTable(name, partitions), ...tiers(partitions.filter(one => one.tiers)), small(`Topic id ${id}`)],
     consumers: () => [
       table('groups', groupColumns, readers.groups, empty('No group reads this topic.', 'A group appears here when it has joined or committed an offset.')),
-      readers.unsearched > 0 && problem(`Not searched: ${count(readers.unsearched, 'further group')}.`),
+      readers.unsearched > 0 && problem(`Not searched: ${count(readers.unsearched, 'more group')}.`),
     ],
     settings: () => settingsTable('topic', name, settings, query),
   };
   if (!Object.hasOwn(pages, tab)) throw new Error('There is no such page.');
-  const obstacle = name.startsWith('__') && 'Internal topics cannot be changed.';
+  const obstacle = internal && 'Internal topics cannot be changed.';
+  const [cleanup, retention] = ['cleanup.policy', 'retention.ms'].map(key => settings.find(one => one.name === key)?.value);
   const offline = partitions.filter(one => one.leader === null).length;
   return [
     heading([name, health({ offline, underReplicated: partitions.filter(one => one.isr.length < one.replicas.length).length })], {
@@ -89,7 +91,8 @@ export async function topic([name, tab, partition, offset], query) {
     }),
     facts(['Records', partialSum(recordsIn(partitions), sum(partitions, one => !hasOffsets(one)))],
       ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), sum(partitions, one => one.size == null), size)],
-      ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', settings.find(one => one.name === 'cleanup.policy')?.value]),
+      ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', cleanup],
+      ['Retention', cleanup?.includes('delete') ? readable('retention.ms', retention) : null]),
     charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
     hints(history),
     tabs('Topic', [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']]
@@ -110,8 +113,8 @@ const partitionTable = (name, partitions) => table('partitions', [
   ['Leader', 'leader', '', one => one.leader ?? badge('none', 'alert')],
   ['Replicas', 'replicas', 'wide', one => one.replicas.join(', ')],
   ['In sync', 'isr', '', one => one.isr.length < one.replicas.length ? badge(one.isr.join(', ') || 'none', 'warning') : one.isr.join(', ')],
-  ['First offset', 'start', 'number wide'],
-  ['Next offset', 'end', 'number'],
+  ['Start offset', 'start', 'number wide'],
+  ['End offset', 'end', 'number'],
   ['Size', 'size', 'number', one => size(one.size)],
 ], partitions);
 
@@ -121,15 +124,15 @@ function tiers(partitions) {
   const range = (first, last) => first != null && last != null && first <= last ? `${number(first)} to ${number(last)}` : '–';
   return !partitions.length ? [] : [element('h2', {}, 'Tiered storage'), table('tiers', [
     ['Partition', 'index', '', one => [one.index, element('small', { class: 'alert' }, one.error)]],
-    ['Offsets in the store', 'last_remote', 'number', one => range(one.start, one.last_remote)],
-    ['Size in the store', 'remote_size', 'number', one => size(one.remote_size)],
-    ["Offsets on the leader's disk", 'first_local', 'number', one => range(one.first_local, one.end - 1)],
+    ['Remote offsets', 'last_remote', 'number', one => range(one.start, one.last_remote)],
+    ['Remote size', 'remote_size', 'number', one => size(one.remote_size)],
+    ['Local offsets', 'first_local', 'number', one => range(one.first_local, one.end - 1)],
   ], partitions.map(one => ({ ...one, ...one.tiers })))];
 }
 
 /** @type {(name: string, old: number) => void} */
 const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
-  fields: [input('partitions', 'Partitions in all', { type: 'number', min: old + 1, value: old + 1, required: true })],
+  fields: [input('partitions', 'Total partitions', { type: 'number', min: old + 1, value: old + 1, required: true })],
   preview: ({ partitions }) => {
     if (!(Number(partitions) > old)) throw new Error(`The topic has ${count(old, 'partition')}. Enter a higher number.`);
     return `${number(old)} → ${number(Number(partitions))} partitions. This cannot be undone. New records can then go to another partition than earlier ones with their key.`;
@@ -151,7 +154,7 @@ const emptyTopic = name => dialog(`Empty ${name}`, {
     if (partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions for this page. Use ottla topics empty.');
     if (settings.some(one => one.name === 'cleanup.policy' && one.value === 'compact')) throw new Error('Its records can be deleted only with cleanup.policy=compact,delete.');
     Object.assign(shown, { id, before: partitions.map(one => `${one.index}:${one.end}`).join() });
-    return `${loss(partitions)} will be deleted for ever. Those that are written from now on stay, and so do the topic and its settings.`;
+    return `${loss(partitions)} will be permanently deleted. The topic, its settings and newer records are kept.`;
   },
   confirm: 'Delete records',
   isDestructive: true,
@@ -163,7 +166,7 @@ const deleteTopic = name => dialog(`Delete ${name}`, {
   preview: async (_, shown) => {
     const { id, partitions } = await getOnce('topic', { name });
     shown.id = id;
-    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be deleted for ever, with the offsets that groups have in the topic.`;
+    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be permanently deleted, along with the committed offsets for this topic.`;
   },
   confirm: 'Delete topic',
   isDestructive: true,

@@ -5,7 +5,7 @@ type Attributes = Record<string, string | number | boolean | ((event: Event & { 
 type Values = Record<string, string>;
 type Query = Record<string, string | number | boolean>;
 type Page = (path: string[], query: Values) => Promise<Content[]>;
-type Column<Row> = [title: string, field: string | null, kind?: string, content?: (row: Row) => Content];
+type Column<Row> = [title: Content, field: string | null, kind?: string, content?: (row: Row) => Content];
 type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly', Attributes[string]>>
   & { when?: (values: Values) => unknown; wide?: boolean };
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
@@ -61,7 +61,7 @@ type Responses = {
   overview: Overview;
   history: Minutes;
   topics: { topics: TopicRow[] };
-  topic: { id: string; partitions: Partition[]; settings: Setting[] };
+  topic: { id: string; partitions: Partition[]; settings: Setting[]; internal: boolean };
   consumers: { groups: GroupRow[]; unsearched: number };
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };

@@ -13,8 +13,8 @@ const LARGE_PIECE_BYTES = 600000;
 // The start of a file from which the broker suggests a format. It has the first record, if that can be written at all.
 const START_BYTES = 3e6;
 const MAX_WARNINGS = 3;
-const FORMATS = [['records', 'Exported records'], ['decoded', 'Records to encode'], ['lines', 'A value on each line'], ['documents', 'JSON values'],
-  ['array', 'An array of values'], ['avro', 'An Avro container'], ['whole', 'One value, byte for byte']];
+const FORMATS = [['records', 'Exported records'], ['decoded', 'Records to encode'], ['lines', 'One value per line'], ['documents', 'JSON values'],
+  ['array', 'JSON array'], ['avro', 'Avro container file'], ['whole', 'Whole file as one value']];
 const RECORD_FORMATS = ['records', 'decoded'];
 
 // In the alphabet that a form need not escape.
@@ -42,7 +42,7 @@ async function sendPieces(file, fields, signal, took) {
 /** @type {(name: string) => Promise<void>} */
 export async function upload(name) {
   const { failure, ...subjects } = await ownSubjects(name);
-  const format = select('format', 'It has', FORMATS, { value: 'lines' });
+  const format = select('format', 'File format', FORMATS, { value: 'lines' });
   /** @type {(file: File) => Promise<void>} */
   async function suggestFormat(file) {
     const suggested = (await post('upload', { name, file: file.name, data: await base64(file.slice(0, START_BYTES)) })).format;
@@ -69,7 +69,7 @@ export async function upload(name) {
     fields: [
       picker, format, select('repartition', 'Partition', [['false', 'As in the file'], ['true', 'By key']], { when: values => RECORD_FORMATS.includes(values.format) }),
       schemaFields(name, subjects, isEncoded),
-      select('avro-json', 'Avro decimals are', [['false', 'Numbers'], ['true', 'Bytes (--avro-json)']], { when: values => hasSchema(values) && values.format !== 'avro' }),
+      select('avro-json', 'Avro decimals', [['false', 'Numbers'], ['true', 'Bytes (--avro-json)']], { when: values => hasSchema(values) && values.format !== 'avro' }),
       failure && problem(failure),
     ],
     preview: async (values, shown, { signal, progress }) => {

@@ -33,3 +33,11 @@ export function time(millis) {
   const local = new Date(millis - new Date(millis).getTimezoneOffset() * 60000);
   return isNaN(local.getTime()) ? String(millis) : local.toISOString().slice(0, -1).replace('T', ' ');
 }
+
+// The time of day for today, and the date for any other day.
+/** @type {(millis: number) => string} */
+export function shortTime(millis) {
+  const [, day, clock] = time(millis).match(/^(\S+) (\d\d:\d\d:\d\d)/) ?? [];
+  if (!day) return time(millis);
+  return time(Date.now()).startsWith(day) ? clock : day;
+}

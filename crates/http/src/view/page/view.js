@@ -38,9 +38,9 @@ async function watch() {
     byId('read-only').hidden = overview.writable;
     trouble = [
       overview.controllerId === null && 'No active controller: this page may be out of date.',
-      ...all.filter(one => one.fenced).map(one => `Broker ${one.id} does not serve clients.`),
+      ...all.filter(one => one.fenced).map(one => `Broker ${one.id} is fenced and does not serve clients.`),
       offline > 0 && `${count(offline, 'partition has', 'partitions have')} no leader.`,
-      underReplicated > 0 && `${count(underReplicated, 'partition has', 'partitions have')} replicas out of sync.`,
+      underReplicated > 0 && `${count(underReplicated, 'partition is', 'partitions are')} under-replicated.`,
     ];
   } catch (error) {
     if (error.status !== 401) trouble = [explain(error)];
