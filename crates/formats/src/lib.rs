@@ -6,6 +6,7 @@
 //! | To do this | use |
 //! |---|---|
 //! | call a schema registry, and turn Avro, Protobuf or JSON Schema records into JSON and back | [`schemas`] |
+//! | choose records by key, header or JSON field | [`filter`] |
 //! | read a file of records: lines, JSON documents or an Avro container | [`reader`] |
 //! | write records as lines of JSON, as `ottla consume --json` does | [`json_lines`] |
 //! | read the seed folder that `ottla export` writes | [`folder`] |
@@ -18,6 +19,7 @@
 //! and `ottla_schemas` has the schema languages themselves.
 
 pub mod escape;
+pub mod filter;
 pub mod folder;
 pub mod internal_records;
 pub mod json_lines;

@@ -1,9 +1,8 @@
 //! Where dead letters come from. Only this reads their headers: the page gets them cut. `[P]`
 
+use ottla_formats::filter::numbers::header_number;
 use ottla_records::record::Record;
 use serde::Serialize;
-
-use super::row::header_number;
 
 /// The headers of Spring's recoverer, of its retry topics and of Kafka Connect begin so, and end in
 /// `topic` and `partition`.

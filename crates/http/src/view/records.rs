@@ -13,6 +13,7 @@ use std::time::Duration;
 use ottla_client::ClientError;
 use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
 use ottla_client::fetch::Fetched;
+use ottla_formats::filter::{Filter, FilterQuery};
 use ottla_formats::schemas::Decoder;
 use ottla_protocol::ErrorCode;
 use ottla_records::batch::{BatchView, batches};
@@ -24,7 +25,6 @@ use ottla_security::acl::Operation;
 use ottla_types::{SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::filter::{Filter, FilterQuery};
 use super::row::{Row, RowMaker, RowQuery};
 use super::topics::{Ends, offsets, partitions};
 use super::transactions::{Status, statuses};
@@ -272,11 +272,12 @@ impl<'r, 's> Reader<'r, 's> {
     pub fn new(
         source: &'r mut Source<'s>,
         topic: &'r str,
-        filter: &'r FilterQuery,
+        filter: &FilterQuery,
         query: &'r RowQuery,
         room: usize,
     ) -> Result<Self, Refusal> {
-        let filter = Filter::new(filter)?;
+        let filter = Filter::new(filter.clone())
+            .map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, reason))?;
         query.check()?;
         let files = query.files()?;
         let settings = FetchSettings {

@@ -139,7 +139,8 @@ fn scan(
     let name = TopicPartition::new(range.topic.as_str(), range.partition);
     let (start, end) = bounds(source, &name, &range)?;
     let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
-    reader.rows.filter.check_unambiguous()?;
+    let checked = reader.rows.filter.check_unambiguous();
+    checked.map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, reason))?;
     if start >= end {
         return Ok(Step { next: range.end, ..Step::default() });
     }

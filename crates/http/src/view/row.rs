@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_formats::filter::numbers::{float, guess_integer, header_number, integer};
+use ottla_formats::filter::{Filter, MAX_QUERY_BYTES, fields};
 use ottla_formats::internal_records::Decoder as InternalDecoder;
 use ottla_formats::schemas::{Decoded, Decoder, Part, SchemaFile};
 use ottla_records::batch::BatchHeader;
@@ -13,7 +15,6 @@ use ottla_schemas::Notation;
 use ottla_system::sys::clock::Clock;
 use serde::{Deserialize, Serialize};
 
-use super::filter::{Filter, MAX_QUERY_BYTES, fields};
 use super::origins::{Origin, origins};
 use super::schemas::parse_files;
 use super::transactions::Status;
@@ -65,27 +66,12 @@ enum Reading {
 impl Reading {
     /// The name of the type, and the number, as Java's serializers write them.
     fn number(self, bytes: &[u8]) -> Option<(&'static str, String)> {
-        let is_integer = self == Self::Integer || matches!(bytes, [0 | 255, _, _, _, ..]);
-        Some(match (self, bytes.len()) {
-            (Self::Float, 4) => ("float", f32::from_be_bytes(*bytes.first_chunk()?).to_string()),
-            (Self::Float, 8) => ("double", f64::from_be_bytes(*bytes.first_chunk()?).to_string()),
-            _ if self == Self::Float || !is_integer => return None,
-            (_, 2) => ("int16", i16::from_be_bytes(*bytes.first_chunk()?).to_string()),
-            (_, 4) => ("int32", i32::from_be_bytes(*bytes.first_chunk()?).to_string()),
-            (_, 8) => ("int64", i64::from_be_bytes(*bytes.first_chunk()?).to_string()),
-            _ => return None,
-        })
+        match self {
+            Self::Auto => guess_integer(bytes),
+            Self::Integer => integer(bytes),
+            Self::Float => float(bytes),
+        }
     }
-}
-
-/// The type and the text of a header that is a binary number, as in Spring's dead letters.
-pub fn header_number(name: &[u8], bytes: &[u8]) -> Option<(&'static str, String)> {
-    // Spring's retry topics write numbers with as few bytes as they need.
-    if name.starts_with(b"retry_topic-") && bytes.len() <= 8 && matches!(bytes, [0..32, ..]) {
-        let number = bytes.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte));
-        return Some(("integer", number.to_string()));
-    }
-    Reading::Auto.number(bytes).filter(|_| !name.ends_with(b"_schema_id"))
 }
 
 #[derive(Default, Serialize)]
@@ -184,7 +170,7 @@ impl Content {
 /// Makes the rows of the records that pass a filter.
 pub struct RowMaker<'q, 's> {
     pub query: &'q RowQuery,
-    pub filter: Filter<'q>,
+    pub filter: Filter,
     pub topic: &'q str,
     /// `None` without a registry.
     pub decoder: Option<Decoder<'s>>,

@@ -1,16 +1,22 @@
 //! Chooses records by their key, a header, or a field of their JSON value. `[P]`
+//!
+//! The web UI and `ottla consume` share these filters, so they have the same syntax.
+
+mod condition;
+pub mod numbers;
+mod readings;
+mod search;
 
 use ottla_records::record::Record;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::condition::{Condition, Doubt, take_quoted};
-use super::readings::Readings;
-use super::row::header_number;
-use super::search::SearchText;
-use super::{Refusal, StatusCode};
+use self::condition::{Condition, Doubt, take_quoted};
+use self::numbers::header_number;
+use self::readings::Readings;
+use self::search::SearchText;
 
-/// Of each filter, and of the columns: as much as an address can have.
+/// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
 pub const MAX_QUERY_BYTES: usize = 16 << 10;
 /// Levels of objects and lists in which a field is looked for.
 const MAX_DEPTH: usize = 32;
@@ -18,21 +24,22 @@ const MAX_DEPTH: usize = 32;
 const AVRO_TYPES: [&str; 7] = ["string", "int", "long", "float", "double", "boolean", "bytes"];
 
 /// A record must meet all of these that are given.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct FilterQuery {
     /// Part of the key, the value or a header, in any case.
-    text: String,
+    pub text: String,
     /// The whole key.
-    key: Option<String>,
+    pub key: Option<String>,
     /// `NAME`, `NAME=VALUE`, or conditions.
-    header: Option<String>,
+    pub header: Option<String>,
     /// Conditions, in the language of `condition.rs`.
-    field: Option<String>,
+    pub field: Option<String>,
 }
 
-pub struct Filter<'q> {
-    query: &'q FilterQuery,
+/// A parsed [`FilterQuery`], which also remembers the fields that it has not found in any record.
+pub struct Filter {
+    query: FilterQuery,
     text: SearchText,
     header: Option<Readings>,
     field: Option<Readings>,
@@ -42,23 +49,25 @@ pub struct Filter<'q> {
     pub unseen: Vec<String>,
 }
 
-impl<'q> Filter<'q> {
-    pub fn new(query: &'q FilterQuery) -> Result<Self, Refusal> {
+impl Filter {
+    /// Parses a query. The error is a message for the user.
+    pub fn new(query: FilterQuery) -> Result<Self, String> {
         let texts = [&query.key, &query.header, &query.field].into_iter().flatten();
         if texts.chain([&query.text]).any(|text| text.len() > MAX_QUERY_BYTES) {
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, "A filter has more than 16 KiB."));
+            return Err("A filter has more than 16 KiB.".into());
         }
         let field =
             query.field.as_deref().map(Readings::or_literal).transpose().map_err(|reason| {
                 let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-                Refusal::new(StatusCode::BAD_REQUEST, format!("{reason}. {advice}"))
+                format!("{reason}. {advice}")
             })?;
         // Any other text can still be the name and the value of a header.
         let header = query.header.as_deref().and_then(|text| Readings::new(text).ok());
         let conditions = field.iter().flat_map(|it| it.main.conditions());
         let unseen = conditions.map(|condition| condition.path.clone()).collect();
         let condition = field.as_ref().map(|it| it.main.to_string());
-        Ok(Self { query, text: SearchText::new(&query.text), header, field, condition, unseen })
+        let text = SearchText::new(&query.text);
+        Ok(Self { query, text, header, field, condition, unseen })
     }
 
     fn doubts(&self) -> impl Iterator<Item = &Doubt> {
@@ -72,9 +81,9 @@ impl<'q> Filter<'q> {
     }
 
     /// For a replay, which must not write the many records that a misread comparison can match.
-    pub fn check_unambiguous(&self) -> Result<(), Refusal> {
+    pub fn check_unambiguous(&self) -> Result<(), String> {
         match self.doubts().find(|it| it.matches_too_many) {
-            Some(doubt) => Err(Refusal::new(StatusCode::BAD_REQUEST, doubt.text.clone())),
+            Some(doubt) => Err(doubt.text.clone()),
             None => Ok(()),
         }
     }
@@ -93,8 +102,9 @@ impl<'q> Filter<'q> {
         })
     }
 
+    /// True if the filter accepts every record.
     pub fn is_empty(&self) -> bool {
-        let FilterQuery { key, header, field, .. } = self.query;
+        let FilterQuery { key, header, field, .. } = &self.query;
         self.text.is_empty() && key.is_none() && header.is_none() && field.is_none()
     }
 

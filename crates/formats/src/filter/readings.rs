@@ -2,7 +2,7 @@
 //!
 //! The grammar of `condition.rs` decides. Besides, `=` matches a record that has the very text which
 //! the grammar has split, as in `title=War and Peace`: no record has that by chance. A text outside of
-//! the grammar is one condition. The page shows each [`Doubt`].
+//! the grammar is one condition. The user is shown each [`Doubt`].
 
 use super::condition::{Condition, Doubt, Expression, Parser};
 
@@ -31,7 +31,7 @@ impl Readings {
     pub fn or_literal(text: &str) -> Result<Self, &'static str> {
         Self::new(text).or_else(|reason| {
             let main = Expression::literal(text).ok_or(reason)?;
-            let text = format!("“Field” was taken as one condition. {reason}.");
+            let text = format!("The filter was taken as one condition. {reason}.");
             let doubts = vec![Doubt { text, matches_too_many: !main.is_equality() }];
             Ok(Self { main, others: Vec::new(), doubts })
         })

@@ -112,7 +112,7 @@ impl Parser {
         let taken = if operator == "=" { "both ways" } else { "the first way" };
         let text = format!(
             "“{path}{operator}{long}” can mean {path}{operator}{}{names}, or {path}{operator}{}. \
-             The list reads it {taken}. Add the quotes to choose.",
+             It is read {taken}. Add the quotes to choose.",
             serde_json::Value::from(value),
             serde_json::Value::from(long.as_str()),
         );
