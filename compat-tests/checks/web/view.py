@@ -46,9 +46,9 @@ class Visit(Page):
         self.expect(".records .value", ["null", "c/d", "a & b", "a & b c/d"])
         self.expect(".records td:nth-child(2)", ["1"] * 4)
         self.check_layout()
-        self.go("topics/notes/settings?filter=segment.ms", "7 days 604800000")
+        self.go("topics/notes/settings?filter=segment.ms", "7 days")
         self.act("Edit", "7 days (604800000) → 90 minutes (5400000)", value="1h 30m")
-        self.see("90 minutes 5400000 topic")
+        self.expect("td.short", ["90 minutes5400000"])
         self.act("Delete", "Up to 4 records in 2 partitions")
         wait("the topics without notes", lambda: "orders" in (names := self.texts("td a")) and "notes" not in names)
 
@@ -131,7 +131,7 @@ class Visit(Page):
         wait("a chart", lambda: self.browser.run("document.querySelector('figure .fill').getBBox().height") > 30)
         self.go("flow", "rdkafka writes orders", "billing reads payments")
         self.go("topics/orders/partitions", "Topic id", "Partition", "In sync")
-        self.go("topics/orders/settings?filter=retention.ms", "604800000", "default")
+        self.go("topics/orders/settings?filter=retention.ms", "7 days", "default")
         self.go("topics/orders")
         self.use("Live tail")
         self.see("Stop live tail")
@@ -214,6 +214,11 @@ class Schemas:
         same("_schemas" in visit.texts("td a"), False)
         # Scripts that call the route get the same list as before.
         same(visit.browser.run("import('/api.js').then(api => api.getOnce('topics', { filter: '_schemas' })).then(list => list.total)"), 1)
+        # The flow shows only recent traffic. The registry writes first, so it would appear no later than the other topic.
+        for command in (f"schemas register words - -t avro --schema-registry {self.url}", f"produce schema-notes -b {self.broker.address}"):
+            subprocess.run([self.broker.binary, *command.split()], input='"string"', text=True, capture_output=True, check=True)
+        visit.go("flow?filter=schema", "schema-notes")
+        same("_schemas" in visit.browser.text(), False)
         visit.go("topics?internal=true", "_schemas", "__consumer_offsets")
         visit.use("_schemas")
         visit.expect("main > header button:disabled", ["Produce", "Upload", "Add partitions", "Empty", "Delete"])

@@ -35,6 +35,8 @@ pub struct Overview {
     faults: bool,
     /// The page has a schema registry.
     schemas: bool,
+    /// The name of the topic in which a schema registry stores its schemas.
+    schemas_topic: String,
     /// ACLs are enforced.
     authorizer: bool,
 }
@@ -93,6 +95,7 @@ pub fn overview(source: &Source<'_>) -> Overview {
         writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),
         faults: parts.faults.is_some(),
         schemas: source.has_registry(),
+        schemas_topic: parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC),
         authorizer: source.has_authorizer(),
     }
 }

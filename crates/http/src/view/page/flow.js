@@ -1,6 +1,6 @@
 // Who talks to whom: clients, the topics that they write, and the groups that read them.
 import { encoded, link, setQuery } from './address.js';
-import { getHistory } from './api.js';
+import { getHistory, session } from './api.js';
 import { hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
 import { shortened } from './names.js';
@@ -30,7 +30,7 @@ export async function flow(_, query) {
   if (!history) return [heading('Flow'), empty('This requires the Describe permission on the cluster.')];
   const { filter = '' } = query;
   const selection = selectionOf(query);
-  const all = merged(history.flows);
+  const all = merged(history.flows.filter(one => one.topic !== session.overview.schemasTopic));
   const edges = (selection ? neighbours(all, selection) : all).filter(one => `${one.name} ${one.topic}`.toLowerCase().includes(filter.toLowerCase()));
   return [
     heading('Flow', { actions: selection && [
@@ -60,7 +60,7 @@ function flowTable(edges, query) {
   return [
     table('flows', [
       ['Client or group', 'name', 'short', one => one.reads ? anchor(link('groups', one.name), one.name) : one.name],
-      ['Does', 'reads', '', one => one.reads ? 'reads' : 'writes'],
+      ['Action', 'reads', '', one => one.reads ? 'reads' : 'writes'],
       ['Topic', 'topic', '', one => anchor(link('topics', one.topic), one.topic)],
       ['Records / s', 'rate', 'number wide', one => rate(one.rate)],
       ['Lag', 'lag', 'number', one => one.reads && lagOf([one])],

@@ -13,7 +13,7 @@ const bothForms = (key, value) => readable(key, value) ? `${readable(key, value)
 function valueCell({ name, value, secret }) {
   if (secret) return quiet('hidden');
   const text = readable(name, value);
-  return text ? [text, !text.startsWith(`${value} `) && small(value)] : value;
+  return text ? [text, !text.startsWith(`${value} `) && element('small', { class: 'wide' }, value)] : value;
 }
 
 /** @type {(kind: string, name: string, settings: Setting[], query: Values) => Content[]} */

@@ -21,7 +21,7 @@ interface Error { status?: number }
 type Overview = {
   clusterId: string; version: string; nodeId: number; state: string; controllerId: number; topics: number; partitions: number; offline: number;
   underReplicated: number; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
-  brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
+  schemasTopic: string; brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
 };
 type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean };
 type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean };
