@@ -15,6 +15,7 @@ mod client_settings;
 mod cluster;
 mod console_schemas;
 mod every_command;
+mod filters;
 mod input;
 mod records;
 mod registry;
@@ -23,6 +24,8 @@ mod schemas;
 #[cfg(unix)]
 mod signals;
 mod single_node;
+mod status;
+mod streams_reset;
 mod test_broker;
 mod tools;
 mod zookeeper;

@@ -76,6 +76,49 @@ fn schemas_are_registered_checked_listed_and_shown() {
 }
 
 #[test]
+fn subjects_and_versions_are_deleted_softly_unless_permanent() {
+    let registry = Registry::start();
+    let newer = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
+    for schema in [AVRO, &newer] {
+        registry.run("schemas register a/ü - -t avro", schema).ok();
+    }
+    registry.run("produce t --subject a/ü", ZOE).ok();
+    assert_eq!(
+        registry.out("schemas delete a/ü --version 2"),
+        "Deleted version 2 of subject a/ü.\n"
+    );
+    assert_eq!(registry.json("schemas list")[0]["version"], 1);
+    registry.run("schemas delete a/ü --version 2", "").fails(1, "404");
+    assert_eq!(registry.out("schemas delete a/ü"), "Deleted subject a/ü.\n");
+    assert_eq!(registry.json("schemas list"), json!([]));
+    assert!(registry.out("consume t -e --decode").contains(r#""age":0"#));
+    assert_eq!(
+        registry.out("schemas delete a/ü --permanent"),
+        "Permanently deleted subject a/ü.\n"
+    );
+    registry.run("schemas show --id 2", "").fails(1, "404");
+    for flags in ["", "--permanent"] {
+        registry.run(&format!("schemas delete typo {flags}"), "").fails(1, "404");
+        assert_eq!(registry.out(&format!("schemas delete typo --if-exists {flags}")), "");
+    }
+    registry.run("schemas register used - -t avro", AVRO).ok();
+    let user = r#"{"type":"record","name":"U","fields":[{"name":"p","type":"P"}]}"#;
+    registry.run("schemas register user - -t avro -r P=used:1", user).ok();
+    registry.run("schemas delete used --if-exists --permanent", "").fails(1, "422");
+    registry.out("schemas delete user");
+    registry.run("schemas delete used --permanent", "").fails(1, "but not permanently");
+}
+
+#[test]
+fn the_help_of_each_verb_has_an_example() {
+    for verb in ["list", "show", "register", "check", "compatibility", "delete"] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let help = finish(command.args(["schemas", verb, "--help"]), "").ok();
+        assert!(help.contains(&format!("\n  ottla schemas {verb} ")), "{help}");
+    }
+}
+
+#[test]
 fn each_format_has_the_bytes_of_its_serializer_and_is_decoded_only_on_request() {
     let registry = Registry::start();
     for (format, schema, bytes) in [

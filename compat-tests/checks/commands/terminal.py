@@ -47,6 +47,15 @@ def each_verb_has_a_short_help_of_its_own(binary: Path) -> None:
         expect(r"\A.+\nUsage: kafka-", done.stderr)
 
 
+def raw_records_with_a_schema_get_one_hint(binary: Path) -> None:
+    with local_broker(binary) as broker:
+        broker.run("produce plain", "text")
+        broker.run("produce avro --json", '{"value": {"base64": "AAAAAAEGQm9i"}}\n' * 2)
+        expect(r"\AHint: [^\n]*--decode[^\n]*\n(\\x00\S+Bob\n){2}\Z", broker.show("consume avro -e"))
+        same(broker.show("consume plain -e"), "text\n")
+        same(broker.run("consume avro -e").stderr, "")
+
+
 def a_cluster_has_the_banner(binary: Path) -> None:
     with closing(Terminal(binary, "cluster", "--temporary", "--port=0", "--nodes=2")) as terminal:
         found = terminal.see(r"\A(?:node .*\n){2}Press Ctrl-C.*\nAll nodes are ready.\n\nOttla \S+ is ready\n\n"
@@ -270,7 +279,7 @@ STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_o
          names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
          each_verb_has_a_short_help_of_its_own, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses,
          a_word_acts_only_on_the_topic_that_it_names, lists_are_tables_on_a_terminal, lists_do_without_leaders_that_cannot_be_reached,
-         each_tool_has_a_description_on_a_terminal]
+         each_tool_has_a_description_on_a_terminal, raw_records_with_a_schema_get_one_hint]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

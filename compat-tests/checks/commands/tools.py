@@ -48,6 +48,7 @@ CLASSES = {
     "reassign-partitions": TOOLS + "reassign.ReassignPartitionsCommand",
     "share-groups": TOOLS + "consumer.group.ShareGroupCommand",
     "storage": "kafka.tools.StorageTool",
+    "streams-application-reset": TOOLS + "StreamsResetter",
     "streams-groups": TOOLS + "streams.StreamsGroupCommand",
     "topics": TOOLS + "TopicCommand",
     "transactions": TOOLS + "TransactionsCommand",

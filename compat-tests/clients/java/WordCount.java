@@ -21,7 +21,8 @@ public class WordCount {
         settings.putAll(Map.of("bootstrap.servers", address, "application.id", output, "state.dir", state, "processing.guarantee", "exactly_once_v2",
             "statestore.cache.max.bytes", 0, "commit.interval.ms", 200, "auto.offset.reset", "earliest",
             "producer.transaction.timeout.ms", 10_000, "group.protocol", protocol));
-        if (protocol.equals("classic")) settings.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 500));
+        if (protocol.equals("classic")) settings.putAll(Map.of("consumer.session.timeout.ms", Integer.getInteger("session.ms", 6000),
+            "consumer.heartbeat.interval.ms", 500));
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
         // The check starts the program again.
         streams.setUncaughtExceptionHandler(error -> {

@@ -10,6 +10,8 @@ use ottla_protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_protocol::messages::describe_groups_response::{
     DescribeGroupsResponse, DescribedGroupMember,
 };
+use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_protocol::messages::leave_group_response::LeaveGroupResponse;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -370,6 +372,34 @@ fn classic_group(
         members: described.members.iter().map(member).collect::<Result<_, ClientError>>()?,
         epochs: None,
     })
+}
+
+/// Removes members from a classic or consumer group, without waiting for their sessions to expire.
+/// It is no error if one of them has already left.
+pub fn remove_members(
+    client: &mut Client,
+    group: &str,
+    members: &[GroupMember],
+) -> Result<(), ClientError> {
+    let identity = |member: &GroupMember| MemberIdentity {
+        // A static member is identified by its instance id alone.
+        member_id: if member.instance_id.is_some() { "" } else { &*member.id }.into(),
+        group_instance_id: member.instance_id.as_deref().map(Str::from),
+        ..Default::default()
+    };
+    let members = members.iter().map(identity).collect();
+    let request = LeaveGroupRequest { group_id: group.into(), members, ..Default::default() };
+    only(client.ask_coordinators(
+        &[group],
+        &|_, exchange| encode_up_to(exchange, i16::MAX, &request),
+        &|_, _, reply| {
+            let response: LeaveGroupResponse = decode(reply)?;
+            check(response.error_code, None)?;
+            let codes = response.members.iter().map(|member| member.error_code);
+            let mut codes = codes.filter(|code| *code != ErrorCode::UnknownMemberId.code());
+            codes.try_for_each(|code| check(code, None))
+        },
+    ))
 }
 
 /// Deletes a group.

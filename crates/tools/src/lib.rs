@@ -85,6 +85,7 @@ const TOOLS: &[Entry] = &[
     entry::<topics::reassign_partitions::Options>("reassign-partitions"),
     entry::<groups::share_groups::Options>("share-groups"),
     entry::<storage::directories::Options>("storage"),
+    entry::<groups::streams_reset::Options>("streams-application-reset"),
     entry::<groups::streams_groups::Options>("streams-groups"),
     entry::<topics::manage::Options>("topics"),
     entry::<cluster::transactions::Options>("transactions"),
@@ -98,6 +99,7 @@ const NATIVE_TOOLS: &[Entry] = &[
     entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),
     entry::<schemas::command::Options>("schemas"),
+    entry::<cluster::status::Options>("status"),
 ];
 
 /// Runs the tool for the program's name or the first argument; returns its exit code.

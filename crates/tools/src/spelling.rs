@@ -12,8 +12,9 @@ use crate::client_config::UNNAMED_SERVERS;
 use crate::variables::UNNAMED_CONFIG;
 
 /// Names of options before Kafka 4.0, for tools that do not use them for something else.
-const OLD_NAMES: [(&str, &str); 3] = [
+const OLD_NAMES: [(&str, &str); 4] = [
     ("broker-list", "bootstrap-server"),
+    ("bootstrap-servers", "bootstrap-server"),
     ("whitelist", "include"),
     // An abbreviation in Kafka, which has no `--if-exists` for groups.
     ("i", "input-topic"),

@@ -227,8 +227,18 @@ impl<'t> RegistryClient<'t> {
 
     /// Deletes a version, or all. Records can still be read with their schemas.
     pub fn delete(&self, subject: &str, version: Option<i32>) -> Result<(), RegistryError> {
-        let version = version.map_or(String::new(), |it| format!("/versions/{it}"));
-        self.call("DELETE", &format!("/subjects/{}{version}", segment(subject)?), &[]).map(drop)
+        self.call("DELETE", &deletion_path(subject, version)?, &[]).map(drop)
+    }
+
+    /// Removes a version or subject that is already [deleted](Self::delete). Records that were
+    /// written with its schemas may then be impossible to decode.
+    pub fn delete_permanently(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+    ) -> Result<(), RegistryError> {
+        let path = deletion_path(subject, version)? + "?permanent=true";
+        self.call("DELETE", &path, &[]).map(drop)
     }
 
     /// Why the subject's level would refuse this schema; `None` if it would not.
@@ -358,6 +368,11 @@ impl<'t> RegistryClient<'t> {
             Transport::Remote { registry, timeout } => registry.send(method, path, body, *timeout),
         })
     }
+}
+
+fn deletion_path(subject: &str, version: Option<i32>) -> Result<String, RegistryError> {
+    let version = version.map_or(String::new(), |it| format!("/versions/{it}"));
+    Ok(format!("/subjects/{}{version}", segment(subject)?))
 }
 
 fn body_of(response: RawResponse) -> Result<Vec<u8>, RegistryError> {

@@ -11,7 +11,7 @@ use ottla_system::sys::clock::Clock;
 use ottla_types::SortedMap;
 
 use super::client::invalid;
-use super::{Part, RegistryClient, RegistryError, SchemaId, wire};
+use super::{Part, RegistryClient, RegistryError, SchemaId};
 
 /// The cache keeps so many ids, unknown ones included, and schemas with so much text.
 pub const MAX_CACHED_IDS: usize = 1000;
@@ -87,6 +87,11 @@ impl<'t> Decoder<'t> {
         Self { notation, ..self }
     }
 
+    /// Changes the notation of the following records, and keeps the cached schemas.
+    pub fn set_notation(&mut self, notation: Notation) {
+        self.notation = notation;
+    }
+
     /// Forgets the schemas of another topic, whose ids may count in another context.
     pub fn set_topic(&mut self, topic: &str) {
         if self.topic != topic {
@@ -97,9 +102,7 @@ impl<'t> Decoder<'t> {
 
     /// `None` if that part is null or names no schema.
     pub fn decode(&mut self, record: &Record<'_>, part: Part) -> Option<Decoded> {
-        let bytes = if part == Part::Key { record.key } else { record.value };
-        let header = record.headers.iter().filter(|(name, _)| *name == part.header()).last();
-        let (id, payload) = wire::split(bytes?, header.and_then(|(_, value)| value))?;
+        let (id, payload) = part.split_stored(record)?;
         let schema = self.schema(part, id);
         let json = schema.clone().and_then(|writer| {
             writer.schema.check_message(&payload)?;

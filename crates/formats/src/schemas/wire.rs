@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use ottla_client::producer::NewRecord;
+use ottla_records::record::Record;
 use uuid::Uuid;
 
 /// The first byte says which kind of id follows.
@@ -39,6 +40,13 @@ impl Part {
     /// [`split`] for this part of a record.
     pub fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         split(self.of(record)?, self.id_header(record))
+    }
+
+    /// [`split`] for this part of a record that was read from a topic.
+    pub fn split_stored<'r>(self, record: &Record<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+        let bytes = if self == Self::Key { record.key } else { record.value };
+        let header = record.headers.iter().filter(|(name, _)| *name == self.header()).last();
+        split(bytes?, header.and_then(|(_, value)| value))
     }
 
     pub fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {

@@ -272,22 +272,25 @@ struct Quorum {
     nodes: Vec<Node>,
 }
 
+/// Asks once for the state of the metadata log, and for the endpoints of its voters.
+pub fn describe_quorum(client: &mut Client) -> Result<(PartitionData, Vec<Node>), ClientError> {
+    let topic = TopicData {
+        topic_name: "__cluster_metadata".into(),
+        partitions: vec![Asked::default()],
+        ..Default::default()
+    };
+    let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+    let mut answer: DescribeQuorumResponse = client.call(&request)?;
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let log = answer.topics.pop().and_then(|mut topic| topic.partitions.pop());
+    let log = log.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    check(log.error_code, log.error_message.as_ref())?;
+    Ok((log, answer.nodes))
+}
+
 impl Quorum {
     fn ask(client: &mut Client) -> Result<Self, Failure> {
-        let topic = TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![Asked::default()],
-            ..Default::default()
-        };
-        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let (log, nodes) = client.retry(|client| {
-            let mut answer: DescribeQuorumResponse = client.call(&request)?;
-            check(answer.error_code, answer.error_message.as_ref())?;
-            let log = answer.topics.pop().and_then(|mut topic| topic.partitions.pop());
-            let log = log.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            check(log.error_code, log.error_message.as_ref())?;
-            Ok((log, answer.nodes))
-        })?;
+        let (log, nodes) = client.retry(describe_quorum)?;
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
         let leader = leader.cloned().ok_or_else(|| Failure::told("The quorum has no leader"))?;
         Ok(Self { log, leader, nodes })

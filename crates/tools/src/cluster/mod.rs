@@ -8,4 +8,5 @@ pub mod log_dirs;
 pub mod metadata_quorum;
 pub mod nodes;
 pub mod release;
+pub mod status;
 pub mod transactions;

@@ -13,4 +13,5 @@ pub mod share_groups;
 mod shared_lookups;
 pub mod streams_describe;
 pub mod streams_groups;
+pub mod streams_reset;
 pub mod verbs;

@@ -376,7 +376,8 @@ fn internal_topics(
     Ok(names)
 }
 
-fn is_named_as_internal(topic: &str, group: &str) -> bool {
+/// True if Kafka Streams would give this name to a repartition or changelog topic of the group.
+pub fn is_named_as_internal(topic: &str, group: &str) -> bool {
     const ENDINGS: [&str; 4] = [
         "-changelog",
         "-repartition",

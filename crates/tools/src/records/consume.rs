@@ -22,6 +22,7 @@ use ottla_types::{SortedMap, SortedSet, TopicPartition};
 use super::console_consumer::topics;
 use super::console_format::Format;
 use super::decoding::Decoding;
+use super::filtering::FilterOptions;
 use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::{TextFormat, template};
@@ -42,6 +43,7 @@ const SIGNAL_POLL: Duration = Duration::from_millis(100);
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
+  ottla consume orders --key alice --where 'total>100'
   ottla consume orders --decode
   ottla consume orders --schema-file order.proto
   ottla consume orders payments --format '%t %o %k %s\\n'
@@ -114,6 +116,8 @@ pub struct Options {
     #[command(flatten)]
     registry: RegistryOption,
     #[command(flatten)]
+    filters: FilterOptions,
+    #[command(flatten)]
     files: FileOptions,
 }
 
@@ -141,6 +145,7 @@ impl Tool for Options {
         }
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
+        let filtering = self.filters.parse(console.err)?;
         let mut config = ClientConfig::new(&self.properties()?);
         let files = self.files.read(&mut config)?;
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
@@ -155,6 +160,7 @@ impl Tool for Options {
         let console =
             &mut Console { out, err: console.err, spelling: console.spelling, has_failed: false };
         let _watch = end_soon_after_signal(consumer.client())?;
+        let is_terminal = self.output().is_none() && io::stdout().is_terminal();
         let format = match self.json {
             true => Format::Json,
             false => Format::Text(TextFormat {
@@ -162,7 +168,7 @@ impl Tool for Options {
                 template: self.format.clone(),
                 is_verbose: self.verbose,
                 names_topic: self.names.len() != 1,
-                escapes: self.output().is_none() && io::stdout().is_terminal(),
+                escapes: is_terminal,
             }),
         };
         let mut printer = Printer::new(format, self.max_records, false);
@@ -171,6 +177,8 @@ impl Tool for Options {
         let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
         printer.decoding =
             (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation));
+        printer.filtering = filtering;
+        printer.suggests_decoding = is_terminal && printer.decoding.is_none();
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;
@@ -181,7 +189,8 @@ impl Tool for Options {
             return Err(Failure::told("The output is incomplete, so it is no exact copy."));
         }
         closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))?;
-        printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))
+        printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))?;
+        printer.filtering.map_or(Ok(()), |filtering| filtering.finish(console.err))
     }
 }
 
@@ -248,6 +257,9 @@ impl Options {
         let usual =
             FetchSettings { reset: Reset::Earliest, creates_topics: false, ..Default::default() };
         let group = config.group()?;
+        if group.is_some() {
+            self.filters.refuse_in_group()?;
+        }
         let seeks = self.exact_offset().or(self.since).is_some() || self.last.is_some();
         self.guard_against_file(&mut config, group.is_some(), seeks);
         let settings = config.fetching(&usual)?;

@@ -13,6 +13,12 @@ use crate::Failure;
 /// Further failures are only counted.
 const MAX_WARNINGS: u64 = 10;
 
+/// A decoded key or value.
+pub struct Decoded {
+    pub json: String,
+    pub is_protobuf: bool,
+}
+
 pub struct Decoding {
     decoder: Option<Decoder<'static>>,
     /// They come before the registry.
@@ -29,7 +35,6 @@ impl Decoding {
         files: Vec<(Part, SchemaFile)>,
         notation: Notation,
     ) -> Self {
-        let decoder = decoder.map(|decoder| decoder.with_notation(notation));
         Self { decoder, files, notation, failures: 0, registry_error: None }
     }
 
@@ -41,8 +46,36 @@ impl Decoding {
         part: Part,
         err: &mut dyn Write,
     ) -> Option<String> {
-        let cause = match self.decode(&name.topic, record, part)? {
-            Ok(json) => return Some(json),
+        self.decode_or_warn(name, record, part, self.notation, err).map(|decoded| decoded.json)
+    }
+
+    /// Decodes a part as the web UI does, whatever notation is printed. That includes the fields
+    /// which Protobuf leaves out, so that `paid=false` matches.
+    pub fn for_filter(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        part: Part,
+        err: &mut dyn Write,
+    ) -> Option<Decoded> {
+        self.decode_or_warn(name, record, part, Notation::WithDefaults, err)
+    }
+
+    /// True if schema ids are looked up in a registry.
+    pub fn has_registry(&self) -> bool {
+        self.decoder.is_some()
+    }
+
+    fn decode_or_warn(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        part: Part,
+        notation: Notation,
+        err: &mut dyn Write,
+    ) -> Option<Decoded> {
+        let cause = match self.decode(&name.topic, record, part, notation)? {
+            Ok(decoded) => return Some(decoded),
             Err(cause) => visible(&cause),
         };
         self.failures += 1;
@@ -58,17 +91,21 @@ impl Decoding {
         topic: &str,
         record: &Record<'_>,
         part: Part,
-    ) -> Option<Result<String, String>> {
+        notation: Notation,
+    ) -> Option<Result<Decoded, String>> {
         if let Some((_, file)) = self.files.iter().find(|(of, _)| *of == part) {
             let bytes = if part == Part::Key { record.key } else { record.value };
-            let json = file.decode(bytes?, self.notation).map(|(json, _)| json);
-            return Some(json.map_err(|error| format!("{}: {error}", file.name)));
+            let is_protobuf = file.message.is_some();
+            let decoded =
+                file.decode(bytes?, notation).map(|(json, _)| Decoded { json, is_protobuf });
+            return Some(decoded.map_err(|error| format!("{}: {error}", file.name)));
         }
         let decoder = self.decoder.as_mut()?;
         decoder.set_topic(topic);
+        decoder.set_notation(notation);
         let decoded = decoder.decode(record, part)?;
         let error = match decoded.json {
-            Ok(json) => return Some(Ok(json)),
+            Ok(json) => return Some(Ok(Decoded { json, is_protobuf: decoded.message.is_some() })),
             Err(error) => error,
         };
         let cause = format!("schema {}: {error}", decoded.id);
@@ -85,4 +122,16 @@ impl Decoding {
         }
         self.registry_error.map_or(Ok(()), |error| Err(error.into()))
     }
+}
+
+/// Tells the user about `--decode` if the value has a schema id. Returns true if it has done so.
+pub fn suggest_decoding(record: &Record<'_>, err: &mut dyn Write) -> bool {
+    let has_schema = Part::Value.split_stored(record).is_some();
+    if has_schema {
+        let _ = writeln!(
+            err,
+            "Hint: these records seem to be encoded with a schema. Add --decode to print them as JSON."
+        );
+    }
+    has_schema
 }

@@ -11,6 +11,7 @@ mod copy_target;
 mod decoding;
 pub mod deserializer;
 mod empty_copy;
+mod filtering;
 pub mod formatter;
 mod kafka3_formatters;
 mod line_doubts;

@@ -9,13 +9,17 @@ use ottla_client::fetch::Fetched;
 use ottla_formats::schemas::Part;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
-use super::decoding::Decoding;
+use super::decoding::{Decoding, suggest_decoding};
+use super::filtering::Filtering;
 use crate::{Console, Failure};
 
 /// Prints and counts records.
 pub struct Printer {
     format: Format,
     pub decoding: Option<Decoding>,
+    pub filtering: Option<Filtering>,
+    /// True until the user has been told about `--decode`, if a person is reading raw records.
+    pub suggests_decoding: bool,
     skips_errors: bool,
     pub count: i64,
     max_count: i64,
@@ -26,7 +30,16 @@ impl Printer {
     /// A negative `max_count` is no limit.
     pub fn new(format: Format, max_count: Option<i64>, skips_errors: bool) -> Self {
         let max_count = max_count.filter(|most| *most >= 0).unwrap_or(i64::MAX);
-        Self { format, decoding: None, skips_errors, count: 0, max_count, buffer: Vec::new() }
+        Self {
+            format,
+            decoding: None,
+            filtering: None,
+            suggests_decoding: false,
+            skips_errors,
+            count: 0,
+            max_count,
+            buffer: Vec::new(),
+        }
     }
 
     pub fn wants_more(&self) -> bool {
@@ -77,6 +90,15 @@ impl Printer {
         fetched.read(|record, batch| {
             if is_paused || self.count >= self.max_count {
                 return Ok(false);
+            }
+            if let Some(filtering) = &mut self.filtering
+                && !filtering.accepts(&name, record, self.decoding.as_mut(), console.err)
+            {
+                is_paused = pauses();
+                return Ok(true);
+            }
+            if self.suggests_decoding && suggest_decoding(record, console.err) {
+                self.suggests_decoding = false;
             }
             self.count += 1;
             let (key, value);

@@ -8,6 +8,7 @@ use clap::Args;
 use ottla_client::{Client, ClientError, check};
 use ottla_formats::escape::visible;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::metadata_response::MetadataResponse;
 
 use crate::client_config::{
     ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret, with_default_ports,
@@ -122,30 +123,55 @@ impl fmt::Display for ClusterName {
 /// The number of partitions; `None` if the topic does not exist. Unlike Kafka's tools, it does
 /// not wait long for a broker, nor for a topic that `is_expected`.
 pub fn look_up(client: &mut Client, name: &str, is_expected: bool) -> Result<Option<i32>, Failure> {
+    let is_missing = |error: &ClientError| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+    let may_pass = |error: &ClientError| error.may_pass() || is_expected && is_missing(error);
+    let found = retry_briefly(client, &may_pass, &|client| {
+        let metadata = client.metadata(Some(&[name]))?;
+        client.remember_leaders(&metadata);
+        let topic = metadata.topics.last().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        check(topic.error_code, None).map(|()| metadata)
+    });
+    match found {
+        Ok(metadata) => {
+            Ok(metadata.topics.last().and_then(|it| it.partitions.len().try_into().ok()))
+        }
+        Err(error) if is_missing(&error) => Ok(None),
+        Err(error) => Err(explain(name, error)),
+    }
+}
+
+/// The metadata of the whole cluster. Like [`look_up`], this does not wait long for a broker.
+pub fn look_up_cluster(client: &mut Client) -> Result<MetadataResponse, Failure> {
+    retry_briefly(client, &ClientError::may_pass, &|client| client.metadata(None))
+        .map_err(explain_connection)
+}
+
+fn retry_briefly(
+    client: &mut Client,
+    may_pass: &dyn Fn(&ClientError) -> bool,
+    call: &dyn Fn(&mut Client) -> Result<MetadataResponse, ClientError>,
+) -> Result<MetadataResponse, ClientError> {
     let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
     loop {
-        let found = client.metadata(Some(&[name])).and_then(|mut metadata| {
-            client.remember_leaders(&metadata);
-            let topic = metadata.topics.pop().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            check(topic.error_code, None).map(|()| topic.partitions.len())
-        });
-        let error = match found {
-            Ok(count) => return Ok(i32::try_from(count).ok()),
-            Err(error) => error,
-        };
-        let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-        let may_pass = error.may_pass() || is_missing && is_expected;
-        if !may_pass || client.clock().monotonic() >= deadline {
-            return if is_missing { Ok(None) } else { Err(explain(name, error)) };
+        match call(client) {
+            Err(error) if may_pass(&error) && client.clock().monotonic() < deadline => {
+                client.pause(RETRY_PAUSE);
+            }
+            done => return done,
         }
-        client.pause(RETRY_PAUSE);
     }
 }
 
 pub fn explain(name: &str, error: ClientError) -> Failure {
     match error {
-        ClientError::Unreachable { .. } => Failure::Told(format!("{error}\n{NO_BROKER_ADVICE}")),
         ClientError::Refused(_) => Failure::Told(format!("Topic '{name}': {error}")),
+        error => explain_connection(error),
+    }
+}
+
+fn explain_connection(error: ClientError) -> Failure {
+    match error {
+        ClientError::Unreachable { .. } => Failure::Told(format!("{error}\n{NO_BROKER_ADVICE}")),
         error => error.into(),
     }
 }

@@ -1,4 +1,4 @@
-//! `ottla schemas`: lists, shows, registers and checks the schemas of a registry.
+//! `ottla schemas`: lists, shows, registers, checks and deletes the schemas of a registry.
 
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use ottla_formats::schemas::{
 use ottla_schemas::Format;
 use serde::Deserialize as _;
 
+use super::deletion::Deletion;
 use super::options::{ImportOption, RegistryOption};
 use crate::client_config::ClientConfig;
 use crate::records::topic_options::SettingOptions;
@@ -31,7 +32,7 @@ const LEVELS: [&str; 7] = [
     "FULL_TRANSITIVE",
 ];
 
-/// List, show, register and check the schemas of a schema registry.
+/// List, show, register, check and delete the schemas of a schema registry.
 #[derive(Debug, Parser)]
 #[command(arg_required_else_help = false)]
 #[command(after_help = "Examples:
@@ -39,7 +40,8 @@ const LEVELS: [&str; 7] = [
   ottla schemas register orders-value proto/ --message shop.Order
   ottla schemas compatibility orders-value FULL
   ottla schemas check orders-value order-v2.avsc
-  ottla schemas show orders-value --version 1")]
+  ottla schemas show orders-value --version 1
+  ottla schemas delete orders-value")]
 pub struct Options {
     #[command(subcommand)]
     action: Action,
@@ -50,6 +52,9 @@ pub struct Options {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// List the latest version of each subject, or all versions of one.
+    #[command(after_help = "Examples:
+  ottla schemas list
+  ottla schemas list orders-value --json")]
     List {
         /// The subject whose versions are listed.
         subject: Option<String>,
@@ -60,6 +65,10 @@ enum Action {
         settings: SettingOptions,
     },
     /// Print a schema.
+    #[command(after_help = "Examples:
+  ottla schemas show orders-value
+  ottla schemas show orders-value --version 1
+  ottla schemas show --id 7")]
     Show {
         /// The subject, such as orders-value.
         #[arg(required_unless_present = "id")]
@@ -77,10 +86,22 @@ enum Action {
         settings: SettingOptions,
     },
     /// Add a schema to a subject, with the files that it uses as references, and print its id.
+    #[command(after_help = "Examples:
+  ottla schemas register orders-value order.avsc
+  ottla schemas register orders-value proto/ --message shop.Order")]
     Register(NewSchema),
-    /// Fail, with the reasons, if a schema is not compatible with a subject.
+    /// Check whether a schema is compatible with a subject, without registering it.
+    #[command(
+        after_help = "If the schema is not compatible, the command prints why and exits with 1.
+
+Example:
+  ottla schemas check orders-value order-v2.avsc"
+    )]
     Check(NewSchema),
     /// Print a subject's compatibility level, or set it.
+    #[command(after_help = "Examples:
+  ottla schemas compatibility orders-value
+  ottla schemas compatibility orders-value FULL")]
     Compatibility {
         /// The subject, such as orders-value.
         subject: String,
@@ -90,6 +111,15 @@ enum Action {
         #[command(flatten)]
         settings: SettingOptions,
     },
+    /// Delete a subject, or one of its versions.
+    #[command(
+        after_help = "Existing records can still be decoded afterwards, unless you add --permanent.
+
+Examples:
+  ottla schemas delete orders-value
+  ottla schemas delete orders-value --version 2"
+    )]
+    Delete(Deletion),
 }
 
 #[derive(Debug, Args)]
@@ -227,6 +257,7 @@ impl Tool for Options {
             | Action::Show { settings, .. }
             | Action::Compatibility { settings, .. } => settings,
             Action::Register(new) | Action::Check(new) => &new.settings,
+            Action::Delete(deletion) => &deletion.settings,
         };
         let mut config = ClientConfig::new(&settings.properties()?);
         let registry = self.registry.client(&mut config)?;
@@ -251,6 +282,7 @@ impl Tool for Options {
                 Ok(writeln!(console.out, "{id}")?)
             }
             Action::Check(new) => check(&registry, &new, console),
+            Action::Delete(deletion) => deletion.run(&registry, console),
             Action::Compatibility { subject, level, .. } => {
                 let level = match level.map(|it| it.to_ascii_uppercase()) {
                     Some(level) => registry.set_compatibility(&subject, &level).map(|()| level)?,

@@ -5,6 +5,7 @@
 pub mod command;
 pub mod connection;
 pub mod copier;
+mod deletion;
 pub mod given_schema;
 mod login;
 pub mod options;

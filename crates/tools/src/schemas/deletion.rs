@@ -1,0 +1,59 @@
+//! `ottla schemas delete`: deletes a subject or one of its versions.
+
+use clap::{Args, value_parser};
+use ottla_formats::escape::visible;
+use ottla_formats::schemas::{RegistryClient, RegistryError};
+
+use crate::records::topic_options::SettingOptions;
+use crate::{Console, Failure};
+
+#[derive(Debug, Args)]
+pub struct Deletion {
+    /// The subject, such as orders-value.
+    subject: String,
+    /// Deletes only this version, instead of all versions.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
+    version: Option<i32>,
+    /// Also removes the schemas behind their ids (a hard delete). This cannot be undone.
+    #[arg(long)]
+    permanent: bool,
+    /// Succeeds if the subject or version does not exist.
+    #[arg(long)]
+    if_exists: bool,
+    #[command(flatten)]
+    pub settings: SettingOptions,
+}
+
+/// A registry answers so both for what never existed and for what is already soft-deleted.
+fn is_missing(error: &RegistryError) -> bool {
+    matches!(error, RegistryError::Refused { status: 404, .. })
+}
+
+impl Deletion {
+    pub fn run(
+        &self,
+        registry: &RegistryClient<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let subject = visible(&self.subject);
+        let name = match self.version {
+            Some(version) => format!("version {version} of subject {subject}"),
+            None => format!("subject {subject}"),
+        };
+        // A registry accepts a hard delete only after a soft delete.
+        let mut result = registry.delete(&self.subject, self.version);
+        if self.permanent && result.as_ref().err().is_none_or(is_missing) {
+            let was_soft_deleted_now = result.is_ok();
+            result = registry.delete_permanently(&self.subject, self.version);
+            if was_soft_deleted_now && result.is_err() {
+                writeln!(console.err, "Deleted {name}, but not permanently.")?;
+            }
+        }
+        match result {
+            Ok(()) if self.permanent => Ok(writeln!(console.out, "Permanently deleted {name}.")?),
+            Ok(()) => Ok(writeln!(console.out, "Deleted {name}.")?),
+            Err(error) if self.if_exists && is_missing(&error) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
