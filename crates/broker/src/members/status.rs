@@ -60,7 +60,7 @@ pub struct Membership {
     /// True if the member's session has ended and `--breakpoints` keeps it, or would have kept it.
     pub is_stopped: bool,
     /// The time of the member's first request after its latest stop, or `None` if it has not been
-    /// stopped. A classic member also counts as stopped after half a session without a heartbeat.
+    /// stopped. A classic member also counts as stopped after an unusual pause of half a session.
     pub resumed: Option<Timestamp>,
 }
 
@@ -115,12 +115,18 @@ impl Membership {
         }
     }
 
+    /// Returns true if a classic member has been silent for half a session, and clearly longer than
+    /// usual. Half a session alone is normal with `session.timeout.ms=6000` and default heartbeats.
+    fn is_pause(&self, gap_ms: i64) -> bool {
+        let gap = Duration::from_millis(gap_ms.try_into().unwrap_or(0));
+        let usual_ms = self.heartbeat_gaps_ms[0].min(self.heartbeat_gaps_ms[1]);
+        self.session_timeout.is_some_and(|timeout| gap >= timeout / 2) && gap_ms > usual_ms * 3 / 2
+    }
+
     /// Adds a request to the summary.
     pub(super) fn update(&mut self, now: Timestamp, request: MemberRequest) {
         let gap_ms = now.0 - self.last_request.0;
-        let gap = Duration::from_millis(gap_ms.try_into().unwrap_or(0));
-        let is_late_heartbeat = matches!(request, MemberRequest::Other)
-            && self.session_timeout.is_some_and(|timeout| gap >= timeout / 2);
+        let is_late_heartbeat = matches!(request, MemberRequest::Other) && self.is_pause(gap_ms);
         if self.is_stopped || is_late_heartbeat {
             self.resumed = Some(now);
         }

@@ -162,6 +162,35 @@ fn a_member_stays_if_one_step_sends_a_heartbeat_and_the_next_closes_its_connecti
 }
 
 #[test]
+fn classic_members_with_two_heartbeats_in_a_session_count_as_running_until_they_pause() {
+    for has_paused in [false, true] {
+        let (members, clock) = members("ottla.breakpoints.enable");
+        let [killed, survivor] = [connect(), connect()];
+        let join = MemberRequest::Join {
+            session_timeout: Some(SESSION),
+            rebalance_timeout: SESSION,
+            is_waiting: false,
+        };
+        members.note(&killed, "app", "g", "killed", join);
+        members.note(&survivor, "app", "g", "survivor", join);
+        for gap in [SESSION / 2; 5].into_iter().chain(has_paused.then_some(SESSION * 9 / 10)) {
+            clock.advance(gap);
+            heartbeat(&members, &killed, "killed");
+            heartbeat(&members, &survivor, "survivor");
+        }
+        drop(killed);
+        clock.advance(SESSION / 2);
+        heartbeat(&members, &survivor, "survivor");
+        assert_eq!(keeps(&members, "killed", false), has_paused);
+        for _ in 0..2 {
+            clock.advance(SESSION / 2);
+            heartbeat(&members, &survivor, "survivor");
+        }
+        assert!(!keeps(&members, "killed", false));
+    }
+}
+
+#[test]
 fn only_a_member_that_runs_and_waits_ends_the_stay_of_another() {
     let (members, clock) = members("ottla.breakpoints.enable");
     let connection = connect();
