@@ -124,11 +124,12 @@ impl LogStore {
 
     /// Makes a log durable up to an offset, unless the broker begins to stop between two steps. If the
     /// disk fails, the log directory goes offline.
-    pub(super) fn flush_up_to(&self, name: &TopicPartition, up_to: Offset) {
+    pub(super) fn flush_up_to(&self, name: &TopicPartition, mut up_to: Offset) {
         while let Some(flush) = self.begin_flush(name, &|log| log.begin_flush(up_to)) {
-            let has_more_steps = self.run_one_flush(name, &flush).is_some();
-            if !has_more_steps || self.is_closing.load(Ordering::Relaxed) {
-                break;
+            // The first step limits the goal to the log's end, so a producer cannot prolong the sync.
+            match self.run_one_flush(name, &flush) {
+                Some(goal) if !self.is_closing.load(Ordering::Relaxed) => up_to = goal,
+                _ => break,
             }
         }
     }

@@ -176,6 +176,31 @@ fn every_job_syncs_a_backlog_of_segments_with_few_open_files() {
     }
 }
 
+/// A log whose producer fills several segments whenever the lock is free, up to 5,000 records.
+#[derive(Debug)]
+struct BusyLog(Arc<Held>);
+
+impl LogHolder for BusyLog {
+    fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
+        let mut log = self.0.0.lock();
+        act(&mut log);
+        let end = log.log_end_offset().0;
+        fill(&mut log, (end + 100).min(5000));
+    }
+}
+
+#[test]
+fn a_sync_of_the_whole_log_ends_although_a_producer_keeps_rolling_segments() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let busy = Arc::new(BusyLog(take(&store, 0)));
+    let weak: Weak<BusyLog> = Arc::downgrade(&busy);
+    store.attach(&name(0), weak);
+    fill(&mut busy.0.0.lock(), 200);
+    store.flush_up_to(&name(0), Offset(i64::MAX));
+    assert_eq!(busy.0.0.lock().recovery_point(), Offset(200));
+}
+
 /// Returns the records before `end`, or none if the log is closed.
 fn read_all_before(log: &Log, end: Offset) -> Vec<(i64, String)> {
     let mut records = if log.check_online().is_ok() { read_all(log) } else { Vec::new() };
