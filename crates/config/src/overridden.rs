@@ -9,110 +9,128 @@ use crate::ignored::{ALTERNATIVES, of_stored};
 use crate::secrets::{HIDDEN, is_secret};
 use crate::sources::{Given, OVERRIDE};
 use crate::topic::in_millis;
-use crate::{Config, Scope, Setting, Source, keys};
+use crate::{Config, Scope, Setting, Value, keys};
 
 /// The start of the command that changes a default of all brokers.
 pub const ALTER_CLUSTER_DEFAULT: &str =
     "ottla configs --alter --entity-type brokers --entity-default";
 
-/// A key and its value, as text.
-type Assignment<'a> = (&'a str, &'a str);
+/// A setting that the cluster has stored.
+#[derive(Clone, Copy)]
+struct Stored<'a> {
+    /// True if it was stored for this broker, and false if it is a default of all brokers.
+    is_of_broker: bool,
+    key: &'a str,
+    text: &'a str,
+}
 
 /// Returns one warning for each setting that the user has given and that a different stored value
-/// overrides. Each warning ends with the command that makes the given value count.
+/// overrides. Each warning ends with the commands that make the given value count.
 pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, setting) in &config.given {
-        if let Some((source, stored)) = stored_for_key(config, name, setting) {
-            warnings.extend(warning(
-                config,
-                (name, &setting.text),
-                &setting.origin,
-                source,
-                stored,
-            ));
-        }
+        let stored = stored_for_key(config, name, setting);
+        warnings.extend(warning(config, name, &setting.text, &setting.origin, &stored));
     }
     for (name, given) in &config.others {
-        if let Some((source, stored)) = stored_for_listener(config, name, given) {
-            warnings.extend(warning(config, (name, &given.text), &given.origin, source, stored));
-        }
+        let stored = stored_for_listener(config, name, given);
+        warnings.extend(warning(config, name, &given.text, &given.origin, &stored));
     }
     warnings.order();
     warnings
 }
 
-/// Returns the stored setting that is used instead of a static one, if its value is different. Its
-/// key can be another one: `log.retention.ms` also overrides `log.retention.hours`.
-fn stored_for_key<'a>(
-    config: &'a Config,
-    name: &'a str,
-    given: &Setting,
-) -> Option<(Source, Assignment<'a>)> {
+/// Returns the stored settings that keep a static value from being used, the strongest one first.
+/// Their key can be another one: `log.retention.ms` also overrides `log.retention.hours`.
+fn stored_for_key<'a>(config: &'a Config, name: &'a str, given: &Setting) -> Vec<Stored<'a>> {
     let alone = [name];
     let alternatives = ALTERNATIVES.iter().copied().find(|names| names.contains(&name));
     let by_precedence: &[&'a str] = alternatives.unwrap_or(&alone);
+    let mut found = Vec::new();
     // If another static setting takes precedence, this one would have no effect anyway.
     if by_precedence.iter().find(|key| config.is_set(key)) != Some(&name) {
-        return None;
+        return found;
     }
-    let (key, (source, stored)) =
-        by_precedence.iter().find_map(|key| Some((*key, config.in_force(key)?)))?;
-    if in_millis(key, &stored.value) == in_millis(name, &given.value) {
-        return None;
+    for &key in by_precedence {
+        for (is_of_broker, layer) in
+            [(true, &config.dynamic_broker), (false, &config.dynamic_default)]
+        {
+            let Some(stored) = layer.get(key) else { continue };
+            if normalized(key, &stored.value) == normalized(name, &given.value) {
+                return found;
+            }
+            found.push(Stored { is_of_broker, key, text: &stored.text });
+        }
+        if key == name {
+            break;
+        }
     }
-    Some((source, (key, &stored.text)))
+    found
 }
 
-/// Does the same for a setting of a single listener, whose key starts with `listener.name.`.
-fn stored_for_listener<'a>(
-    config: &'a Config,
-    name: &'a str,
-    given: &Given,
-) -> Option<(Source, Assignment<'a>)> {
-    let [of_all_brokers, of_this_broker] = &config.dynamic_listeners;
-    let (source, text) = match of_this_broker.get(name) {
-        Some(text) => (Source::DynamicBroker, text),
-        None => (Source::DynamicDefault, of_all_brokers.get(name)?),
-    };
-    if text.java_trim() == given.text.java_trim() {
-        return None;
+/// Returns a value in a form that is equal for all its spellings and units.
+fn normalized(key: &str, value: &Value) -> Value {
+    let mut value = in_millis(key, value);
+    if key == keys::LOG_CLEANUP_POLICY.name
+        && let Value::List(policies) = &mut value
+    {
+        policies.order();
     }
-    Some((source, (name, text)))
+    value
+}
+
+/// Returns the stored settings that override a setting of a single listener, whose key starts with
+/// `listener.name.`. The strongest one comes first.
+fn stored_for_listener<'a>(config: &'a Config, key: &'a str, given: &Given) -> Vec<Stored<'a>> {
+    let [of_all_brokers, of_this_broker] = &config.dynamic_listeners;
+    [(true, of_this_broker), (false, of_all_brokers)]
+        .into_iter()
+        .filter_map(|(is_of_broker, layer)| {
+            Some(Stored { is_of_broker, key, text: layer.get(key)? })
+        })
+        .take_while(|stored| stored.text.java_trim() != given.text.java_trim())
+        .collect()
 }
 
 /// Returns the warning for one setting, or `None` if the user has lost nothing.
 fn warning(
     config: &Config,
-    (name, text): Assignment<'_>,
+    name: &str,
+    text: &str,
     origin: &str,
-    source: Source,
-    (stored_key, stored_text): Assignment<'_>,
+    stored: &[Stored<'_>],
 ) -> Option<String> {
+    let Stored { is_of_broker, key: stored_key, text: stored_text } = *stored.first()?;
     let is_applied = of_stored(config, Scope::Broker, stored_key, stored_text).is_none();
     if !is_applied || !is_written_by_user(origin) {
         return None;
     }
-    let (owner, alter) = if source == Source::DynamicBroker {
-        let id = config.node().id;
-        let alter = format!("ottla configs --alter --entity-type brokers --entity-name {id}");
-        ("this broker", alter)
-    } else {
-        ("all brokers", ALTER_CLUSTER_DEFAULT.to_owned())
-    };
-    // Eligible leader replicas need a stored minimum, so the controller refuses to delete it.
-    let change = if stored_key == keys::MIN_INSYNC_REPLICAS.name && source != Source::DynamicBroker
-    {
-        format!("--add-config {stored_key}={}", config.shown(name, text).trim())
-    } else {
-        format!("--delete-config {stored_key}")
-    };
+    let owner = if is_of_broker { "this broker" } else { "all brokers" };
+    // A stored setting cannot refer to a config provider, and what a provider returns stays hidden.
+    let wanted = if config.is_provided(name) { "YOUR_VALUE" } else { text.trim() };
+    let commands = Vec::from_iter(stored.iter().map(|stored| command(config, *stored, wanted)));
     let value = config.shown(name, text).trim().escape_debug();
     let stored_value = if is_secret(stored_key) { HIDDEN } else { stored_text }.escape_debug();
     Some(format!(
         "{origin}: {name}={value} has no effect, because the cluster has stored \
-         {stored_key}={stored_value} for {owner}. To use your value, run: {alter} {change}"
+         {stored_key}={stored_value} for {owner}. To use your value, run: {}",
+        commands.join(" && ")
     ))
+}
+
+/// Returns the command after which a stored setting no longer overrides the `wanted` value.
+fn command(config: &Config, Stored { is_of_broker, key, .. }: Stored<'_>, wanted: &str) -> String {
+    if is_of_broker {
+        let id = config.node().id;
+        format!(
+            "ottla configs --alter --entity-type brokers --entity-name {id} --delete-config {key}"
+        )
+    } else if key == keys::MIN_INSYNC_REPLICAS.name {
+        // Eligible leader replicas need a stored minimum, so the controller refuses to delete it.
+        format!("{ALTER_CLUSTER_DEFAULT} --add-config {key}={wanted}")
+    } else {
+        format!("{ALTER_CLUSTER_DEFAULT} --delete-config {key}")
+    }
 }
 
 /// Returns true for a line of a file, an environment variable or `--override`, and false for the
@@ -172,15 +190,43 @@ mod tests {
     }
 
     #[test]
+    fn the_commands_also_delete_a_different_default_behind_the_value_of_the_broker() {
+        let key = "message.max.bytes";
+        let of_broker = format!("--entity-name 1 --delete-config {key}");
+        let of_both = format!("{of_broker} && {ALTER_CLUSTER_DEFAULT} --delete-config {key}");
+        for (default, ending) in [("1", of_both), ("3", of_broker)] {
+            let found = warnings_of(given(&[(key, "3")]), &[(key, default)], &[(key, "2")]);
+            assert!(found.len() == 1 && found[0].ends_with(&ending), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn the_command_has_a_placeholder_for_a_minimum_from_a_config_provider() {
+        let provider = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        let env = [
+            ("KAFKA_CONFIG_PROVIDERS", "env"),
+            ("KAFKA_CONFIG_PROVIDERS_ENV_CLASS", provider),
+            ("KAFKA_MIN_INSYNC_REPLICAS", "${env:MINIMUM}"),
+            ("MINIMUM", "2"),
+        ];
+        let env = env.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        let config = Config::load(Sources { env, ..Sources::default() }).unwrap();
+        let found = warnings_of(config, &[("min.insync.replicas", "1")], &[]);
+        assert!(found[0].ends_with("--add-config min.insync.replicas=YOUR_VALUE"), "{found:?}");
+    }
+
+    #[test]
     fn equal_values_defaults_and_stored_settings_without_effect_get_no_warning() {
         let config = given(&[
             ("ottla.breakpoints.enable", "true"),
+            ("log.cleanup.policy", "compact, delete"),
             ("log.retention.hours", "1"),
             ("message.max.bytes", "2000000"),
             ("num.replica.fetchers", "2"),
         ]);
         let of_all = [
             ("connections.max.idle.ms", "5"),
+            ("log.cleanup.policy", "delete,compact"),
             ("log.retention.ms", "3600000"),
             ("message.max.bytes", "1000000"),
             ("min.insync.replicas", "2"),
