@@ -280,7 +280,11 @@ fn topics_alter_changes_and_removes_settings() {
     let described = || tools.json("topics describe t")[0].clone();
     assert_eq!(tools.out("topics alter t -c retention.ms=5 -c cleanup.policy=compact,delete"), "");
     assert_eq!(described()["configs"]["retention.ms"], "5");
-    tools.out("topics alter t --delete-config retention.ms -p 4");
+    let mistyped = tools.run("topics alter t --delete-config retention.m", "");
+    assert!(mistyped.err.contains("topic t has no setting 'retention.m'"), "{mistyped:?}");
+    mistyped.ok();
+    let removed = tools.run("topics alter t --delete-config retention.ms -p 4", "");
+    assert_eq!((removed.code, &*removed.err), (Some(0), ""));
     assert_eq!(described()["configs"].get("retention.ms"), None);
     assert_eq!(described()["configs"]["cleanup.policy"], "compact,delete");
     // Partitions cannot be removed, so a refused setting must keep them from being added.
@@ -307,6 +311,18 @@ fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
     assert_eq!(preview.ok(), tools.out("groups reset-offsets g --topic t:0 --to-latest --dry-run"));
     tools.run("groups delete g --dry-run", "").fails(1, "--dry-run");
     tools.run("groups delete-offsets g --topic t --dry-run", "").fails(1, "--dry-run");
+    assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
+}
+
+#[test]
+fn an_option_that_is_set_to_false_is_not_turned_on() {
+    let tools = Tools::with_topic();
+    tools.run("produce t -p 0", "a\nb\n").ok();
+    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute=true");
+    tools.run("groups delete --all-groups=false", "").fails(1, "<GROUP>");
+    tools.run("groups delete --all-groups=no", "").fails(1, "unexpected value 'no'");
+    let preview = tools.run("groups reset-offsets g --topic t:0 --to-latest --execute=false", "");
+    assert!(preview.err.contains("This is a preview"), "{preview:?}");
     assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
 }
 

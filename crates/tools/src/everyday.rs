@@ -134,7 +134,12 @@ impl Everyday {
         let kafka = self.kafka_options(verb.get_name());
         let standard = Command::new("").args(help_and_version());
         let options = Options { verb, kafka: &kafka, standard: &standard };
-        let line = spelling::rewrite(arguments, &|text| options.find(text), false);
+        // `rewrite` would drop the value of `--all-groups=false`, so it must leave that as it is.
+        let line = spelling::rewrite(
+            arguments,
+            &|text| options.find(text).filter(|_| options.flag_with_value(text).is_none()),
+            false,
+        );
         let (first, names) = line.words.split_first()?;
         if first != verb.get_name() {
             return None;
@@ -152,6 +157,13 @@ impl Everyday {
         let mut arguments = vec![first.clone()];
         let mut ignored = line.unused_values;
         for argument in line.arguments {
+            let argument = match argument.to_str().and_then(|text| options.flag_with_value(text)) {
+                None => argument,
+                Some((_, "false")) => continue,
+                Some((name, "true")) => format!("--{name}").into(),
+                // clap refuses any other value.
+                Some((name, value)) => format!("--{name}={value}").into(),
+            };
             let text = argument.to_string_lossy().into_owned();
             let name = text.trim_start_matches('-').split('=').next().unwrap_or_default();
             if spelling::option(verb, name).is_none()
@@ -227,6 +239,14 @@ impl<'c> Options<'c> {
             .or_else(|| spelling::short_option(self.verb, text))?;
         Some((spelling::option(self.verb, arg.get_long()?).unwrap_or(arg), value))
     }
+
+    /// Returns the name and the value, if the argument attaches a value to an option of the verb that
+    /// takes none, as in `--execute=false`.
+    fn flag_with_value<'t>(&self, text: &'t str) -> Option<(&'c str, &'t str)> {
+        let (arg, value) = self.find(text)?;
+        let own = spelling::option(self.verb, arg.get_long()?)?;
+        if own.get_action().takes_values() { None } else { Some((own.get_long()?, value?)) }
+    }
 }
 
 #[cfg(test)]
@@ -259,7 +279,8 @@ mod tests {
                 "list --command-property=a=b --bootstrap-server=host:1",
                 "",
             ),
-            ("topics list --json --js=true", "list --json", "=true"),
+            ("topics list --json --js=true", "list --json", ""),
+            ("groups delete a -all-groups=false --members=1", "delete -- a", "=1 --members"),
             ("topics delete --topic-id x -- -a", "delete -- -a", "--topic-id"),
             ("topics create a -part 1", "create --part -- a 1", ""),
             ("topics create --unknown -h", "create --help", ""),

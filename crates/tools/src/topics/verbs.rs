@@ -297,10 +297,16 @@ impl Alter {
             let added = SortedMap::from_iter(self.config.iter().cloned());
             for name in &names {
                 let topic = Resource::Topic(name.to_string());
+                let unknown = self.unknown_deletions(client, name);
+                for key in &unknown {
+                    writeln!(console.err, "Warning: topic {name} has no setting '{key}'.")?;
+                }
                 configs::alter(client, &topic, &added, &self.delete_config).map_err(|error| {
                     Failure::Told(format!("The settings of topic {name} were not changed. {error}"))
                 })?;
-                console.confirm(&format!("Changed the settings of topic {name}."))?;
+                if !added.is_empty() || unknown.len() < self.delete_config.len() {
+                    console.confirm(&format!("Changed the settings of topic {name}."))?;
+                }
             }
         }
         if let Some(count) = self.partitions {
@@ -315,5 +321,19 @@ impl Alter {
             }
         }
         Ok(())
+    }
+
+    /// Returns the names in `--delete-config` that the broker does not describe for this topic. It
+    /// accepts them, so a mistyped name would otherwise look like a success.
+    fn unknown_deletions(&self, client: &mut Client, topic: &str) -> Vec<&String> {
+        if self.delete_config.is_empty() {
+            return Vec::new();
+        }
+        let resource = Resource::Topic(topic.to_owned());
+        let Ok(described) = configs::describe(client, vec![resource], false) else {
+            return Vec::new();
+        };
+        let is_known = |key: &str| described.iter().flatten().any(|entry| *entry.name == *key);
+        self.delete_config.iter().filter(|key| !is_known(key)).collect()
     }
 }
