@@ -5,18 +5,22 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory as _};
+use clap::{Command, CommandFactory as _, Parser as _};
 use clap_complete::Shell;
 use ottla_config::nearest::nearest;
 
 use super::{Arguments, overview};
 
+/// The words with which other servers are started.
+const START_WORDS: &[&str] = &["start", "serve", "server", "up", "broker", "server-start"];
+
+/// The commands that were added after the release 22a106da. A word that resembles only these keeps
+/// the exit code of a missing file.
+const NEWER_COMMANDS: [&str; 2] = ["status", "streams-application-reset"];
+
 /// Words that people try because other programs have such commands, and what to do instead.
 const ADVICE: &[(&[&str], &str)] = &[
-    (
-        &["start", "serve", "server", "up", "broker", "server-start"],
-        "To start a broker, run `ottla` alone, or `ottla server.properties`.",
-    ),
+    (START_WORDS, "To start a broker, run `ottla` alone, or `ottla server.properties`."),
     (
         &["stop", "down", "shutdown", "kill", "restart", "server-stop"],
         "To stop a broker, press Ctrl-C in its terminal, or run `kill` with its process id.",
@@ -64,9 +68,20 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
     if names.is_empty() {
         return Some(format!("{}{}", all.render_help(), overview::other_tools()));
     }
+    let is_verb = |word: &OsString| {
+        let mut parents = ["topics", "groups"].iter().filter_map(|name| all.find_subcommand(name));
+        parents.any(|parent| parent.find_subcommand(word).is_some())
+    };
+    let has_verbs =
+        |name: &OsString| name == "topics" || name.to_string_lossy().ends_with("groups");
     let mut command = &all;
     for name in names {
-        command = command.find_subcommand(name)?;
+        match command.find_subcommand(name) {
+            Some(inner) => command = inner,
+            // For `ottla help groups create`, the help of `groups` shows which verbs it has.
+            None if is_verb(name) && has_verbs(&names[0]) => break,
+            None => return None,
+        }
     }
     // Asking the parser gives the same layout as `ottla COMMAND --help`. Only `help` has no such flag.
     let mut command = command.clone();
@@ -77,27 +92,48 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
     })
 }
 
-/// What the user may have meant, if the first argument is neither a command nor a file.
-pub fn hint(arguments: &[OsString]) -> Option<String> {
+/// Returns advice and the exit code, if the first argument is neither a command nor a file.
+///
+/// The advice does not change the exit code that the command line has always had. That is 2 for a
+/// mistyped command or invalid options, and 1 for a properties file that is missing.
+pub fn hint(arguments: &[OsString]) -> Option<(String, u8)> {
     let given = arguments.get(1)?.to_str()?;
-    let is_command = || given == "help" || all_commands().find_subcommand(given).is_some();
-    if given.starts_with('-') || Path::new(given).exists() || is_command() {
+    if given.starts_with('-') || given == "help" || Path::new(given).exists() {
         return None;
     }
+    let all = all_commands();
     let word = given.trim_start_matches("kafka-").trim_end_matches(".sh").trim_end_matches(".bat");
-    let advice = if let Some((_, advice)) = ADVICE.iter().find(|(words, _)| words.contains(&word)) {
-        (*advice).to_owned()
-    } else if word.is_empty() || word.contains(['/', '\\', '.']) {
+    if all.find_subcommand(given).is_some() || word.contains(['/', '.']) {
         return None;
-    } else {
-        let all = all_commands();
-        let names = || all.get_subcommands().map(Command::get_name);
-        match nearest(word, names()).or_else(|| names().find(|name| name.contains(word))) {
-            Some(similar) => {
-                format!("Did you mean `ottla {similar}`? `ottla help` lists all commands.")
+    }
+    let mut names = Vec::from_iter(all.get_subcommands().map(Command::get_name));
+    let advice = match ADVICE.iter().find(|(words, _)| words.contains(&word)) {
+        Some((_, advice)) => (*advice).to_owned(),
+        None => match similar_command(word, &names) {
+            Some(name) if !word.is_empty() => {
+                format!("Did you mean `ottla {name}`? `ottla help` lists all commands.")
             }
-            None => "`ottla help` lists all commands.".to_owned(),
+            // This is a path on Windows.
+            None if word.contains('\\') => return None,
+            _ => "`ottla help` lists all commands.".to_owned(),
+        },
+    };
+    names.retain(|name| !NEWER_COMMANDS.contains(name));
+    let code = if START_WORDS.contains(&word) || similar_command(word, &names).is_some() {
+        2
+    } else {
+        match Arguments::try_parse_from(arguments) {
+            Ok(_) => 1,
+            Err(refusal) if refusal.use_stderr() => 2,
+            // The line asks for the help or the version.
+            Err(_) => return None,
         }
     };
-    Some(format!("error: '{given}' is neither a command nor a file.\n{advice}"))
+    Some((format!("error: '{given}' is neither a command nor a file.\n{advice}"), code))
+}
+
+/// Returns the name that is nearest to the word, or else the first that contains it.
+fn similar_command<'n>(word: &str, names: &[&'n str]) -> Option<&'n str> {
+    let names = || names.iter().copied();
+    nearest(word, names()).or_else(|| names().find(|name| name.contains(word)))
 }

@@ -177,9 +177,9 @@ pub fn run(
     if let Some(help) = guidance::help(&arguments) {
         return Action::Exit(u8::from(write!(out, "{help}").is_err()));
     }
-    if let Some(hint) = guidance::hint(&arguments) {
+    if let Some((hint, code)) = guidance::hint(&arguments) {
         let _ = writeln!(err, "{hint}");
-        return Action::Exit(2);
+        return Action::Exit(code);
     }
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
