@@ -29,10 +29,7 @@ const ADVICE: &[(&[&str], &str)] = &[
         &["ui", "web", "dashboard", "open"],
         "The broker serves the web UI. Start it with `ottla --dev`, and open http://localhost:9404.",
     ),
-    (
-        &["brokers", "nodes", "info", "ps"],
-        "To see the brokers, run `ottla cluster list-endpoints`.",
-    ),
+    (&["brokers", "nodes", "info", "ps"], "To see the brokers, run `ottla status`."),
     (
         &["list", "ls", "create", "describe", "delete"],
         "The verb comes second, as in `ottla topics list` or `ottla groups describe NAME`.",
