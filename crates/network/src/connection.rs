@@ -267,19 +267,21 @@ impl Connection {
         let mut pending = (self.dispatcher)(self.info.clone(), frame);
         match poll_fn(|cx| Poll::Ready(pending.as_mut().poll(cx))).await {
             Poll::Ready(reply) => Ok(reply),
-            Poll::Pending => {
-                self.flush().await?;
-                Box::pin(self.wait_for(pending)).await
-            }
+            Poll::Pending => Box::pin(self.wait_for(pending)).await,
         }
     }
 
-    /// Waits for a response that was not ready at once, or until the client disconnects.
+    /// Sends the earlier responses. Then waits for a response that was not ready at once, or until the
+    /// client disconnects.
     async fn wait_for(&mut self, mut pending: PendingReply) -> Result<Reply, End> {
-        let end = tokio::select! {
-            biased;
-            reply = &mut pending => return Ok(reply),
-            end = until_disconnected(&mut self.stream, &mut self.buffer, self.settings.max_idle) => end,
+        let end = match self.flush().await {
+            Ok(()) => tokio::select! {
+                biased;
+                reply = &mut pending => return Ok(reply),
+                end = until_disconnected(&mut self.stream, &mut self.buffer, self.settings.max_idle) => end,
+            },
+            Err(End::Io(error)) if is_disconnect(&error) => End::Io(error),
+            Err(end) => return Err(end),
         };
         // If the request completes, the requests that arrived before the disconnect are served, too.
         uninterrupted::finish(pending).await.ok_or(end)
@@ -382,6 +384,12 @@ fn received(read: io::Result<usize>) -> Result<usize, End> {
         0 => Err(End::PeerClosed),
         bytes => Ok(bytes),
     }
+}
+
+/// True if a write has failed because the client has closed the connection.
+fn is_disconnect(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset)
 }
 
 /// Ends when the client disconnects. What it sends meanwhile is kept, up to the memory that every
