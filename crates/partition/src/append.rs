@@ -122,7 +122,7 @@ impl Partition {
         acks: Acks,
         budget: &mut WriteBudget,
     ) -> Result<Appended, PartitionError> {
-        let plan = batch.validate(context.origin, &self.rules(), self.clock.wall());
+        let plan = || batch.validate(context.origin, &self.rules(), self.clock.wall());
         self.write_paced(plan, context, acks, budget).await
     }
 
@@ -133,7 +133,7 @@ impl Partition {
         context: ProducerContext,
         budget: &mut WriteBudget,
     ) -> Result<Appended, PartitionError> {
-        let plan = validate(records, context.origin, &self.rules(), self.clock.wall());
+        let plan = || validate(records, context.origin, &self.rules(), self.clock.wall());
         self.write_paced(plan, context, Acks::All, budget).await
     }
 
@@ -185,13 +185,16 @@ impl Partition {
     /// batches are decompressed at once than there are cores.
     async fn write_paced(
         self: &Arc<Self>,
-        plan: Result<AppendPlan, ValidateError>,
+        plan: impl FnOnce() -> Result<AppendPlan, ValidateError>,
         context: ProducerContext,
         acks: Acks,
         budget: &mut WriteBudget,
     ) -> Result<Appended, PartitionError> {
-        let partition = Arc::clone(self);
-        budget.run(move || partition.write_and_count(LeaderEpoch::NONE, plan, &context, acks)).await
+        let prepare = || {
+            let (partition, plan) = (Arc::clone(self), plan());
+            move || partition.write_and_count(LeaderEpoch::NONE, plan, &context, acks)
+        };
+        budget.run(prepare).await
     }
 
     #[inline]

@@ -21,10 +21,11 @@
 //! of records and responses does not depend on where they are written.
 
 use std::cell::Cell;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ottla_system::sys::page_cache::run_blocking;
+use tokio::sync::Semaphore;
 
 use super::{Appended, PartitionError};
 
@@ -42,6 +43,10 @@ const SLOW_FROM_NANOS: u64 = 5_000_000;
 /// The limit of [`EXCESS_NANOS`]. However long a stall was, about a dozen fast appends end it.
 const MAX_EXCESS_NANOS: u64 = 16_000_000;
 
+/// The number of appends that a thread has on the blocking pool at a time. Further ones wait before they
+/// are validated, because a small compressed batch can grow to `max.message.bytes` in that step.
+const MAX_ON_POOL: usize = 8;
+
 /// Keeps all appends on their network thread. The check `guards` sets this, because it counts the
 /// instructions of a fast append under valgrind and strace, which make every write look slow.
 static IS_ALWAYS_INLINE: LazyLock<bool> =
@@ -51,6 +56,8 @@ thread_local! {
     /// How much longer than allowed the recent appends of this thread took. A slow append adds to it,
     /// and a fast one subtracts the part of its allowance that it has not used.
     static EXCESS_NANOS: Cell<u64> = const { Cell::new(0) };
+    /// A permit for each of this thread's appends on the blocking pool.
+    static ON_POOL: Arc<Semaphore> = Arc::new(Semaphore::new(MAX_ON_POOL));
 }
 
 /// How long an append took, and how long it could take without counting as slow.
@@ -95,20 +102,26 @@ impl WriteBudget {
         EXCESS_NANOS.set(excess.min(MAX_EXCESS_NANOS));
     }
 
-    /// Runs an append as the table in the module's documentation says, and counts it.
-    pub(super) async fn run(
+    /// Runs an append as the table in the module's documentation says, and counts it. `prepare` runs on
+    /// this thread when it is the append's turn, and returns the write.
+    pub(super) async fn run<W>(
         &mut self,
-        append: impl FnOnce() -> Result<Appended, PartitionError> + Send + 'static,
-    ) -> Result<Appended, PartitionError> {
+        prepare: impl FnOnce() -> W,
+    ) -> Result<Appended, PartitionError>
+    where
+        W: FnOnce() -> Result<Appended, PartitionError> + Send + 'static,
+    {
         if !are_writes_slow() && !self.allows_append() {
             tokio::task::yield_now().await;
             self.spent_nanos = 0;
         }
         let appended = if are_writes_slow() {
+            let _permit = ON_POOL.with(Arc::clone).acquire_owned().await;
+            let write = prepare();
             // The work ends without a result only if the broker stops.
-            run_blocking(move || Ok(append())).await.unwrap_or(Err(PartitionError::Gone))?
+            run_blocking(move || Ok(write())).await.unwrap_or(Err(PartitionError::Gone))?
         } else {
-            append()?
+            prepare()()?
         };
         self.record(&appended);
         Ok(appended)
@@ -158,6 +171,35 @@ mod tests {
             assert!(!are_writes_slow());
             (0..5).for_each(|_| append(10, 100));
         }
+    }
+
+    #[tokio::test]
+    async fn appends_that_wait_for_the_pool_are_not_prepared_yet() {
+        EXCESS_NANOS.set(MAX_EXCESS_NANOS);
+        let (prepared, disk) = (&Cell::new(0), &Arc::new(Semaphore::new(0)));
+        let append = |_| async move {
+            let prepare = || {
+                prepared.set(prepared.get() + 1);
+                let (disk, runtime) = (Arc::clone(disk), tokio::runtime::Handle::current());
+                move || {
+                    drop(runtime.block_on(disk.acquire()));
+                    Err(PartitionError::Gone)
+                }
+            };
+            WriteBudget::default().run(prepare).await
+        };
+        let mut appends = Vec::from_iter((0..20).map(append).map(Box::pin));
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        for append in &mut appends {
+            assert!(append.as_mut().poll(&mut context).is_pending());
+        }
+        let prepared_during_stall = prepared.get();
+        disk.close();
+        for append in appends {
+            append.await.unwrap_err();
+        }
+        assert_eq!((prepared_during_stall, prepared.get()), (MAX_ON_POOL, 20));
+        EXCESS_NANOS.set(0);
     }
 
     #[test]
