@@ -18,6 +18,7 @@ use ottla_storage::log::ProducerContext;
 use ottla_system::sys::clock::{Clock, sleep, within};
 use ottla_system::sys::watch;
 use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -89,21 +90,23 @@ impl MarkerWriter {
 
     /// Writes a marker to each partition, which this broker must lead, and waits until it is
     /// committed. Returns an error for each, in the same order.
+    ///
+    /// Concurrent calls that share `budget` append one marker at a time, in the order of the calls.
     pub async fn write(
         &self,
         image: &ClusterImage,
         marker: &Marker,
         partitions: &[TopicPartition],
+        budget: &Mutex<WriteBudget>,
     ) -> Vec<ErrorCode> {
         let deadline = self.clock.monotonic() + self.timeout;
         // Append all markers before waiting for the first.
         let mut appended = Vec::with_capacity(partitions.len());
-        let mut budget = WriteBudget::default();
         for partition in partitions {
             appended.push(if *partition.topic == *GROUP_TOPIC {
                 None
             } else {
-                Some(self.append(marker, partition, &mut budget).await)
+                Some(self.append(marker, partition, &mut *budget.lock().await).await)
             });
         }
         let mut errors = vec![ErrorCode::None; partitions.len()];
@@ -252,7 +255,7 @@ impl MarkerWriter {
     ) -> Option<Due> {
         let errors = match leader {
             Some(leader) => self.write_elsewhere(image, marker, leader, &partitions).await,
-            None => self.write(image, marker, &partitions).await,
+            None => self.write(image, marker, &partitions, &Mutex::default()).await,
         };
         if errors.contains(&ErrorCode::TransactionCoordinatorFenced) {
             return None;

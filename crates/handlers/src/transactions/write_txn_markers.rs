@@ -4,6 +4,7 @@
 use ottla_broker::entries::MarkerEntry;
 use ottla_broker::markers::Marker;
 use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
+use ottla_partition::WriteBudget;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WriteTxnMarkersRequest,
@@ -14,6 +15,7 @@ use ottla_protocol::messages::write_txn_markers_response::{
 };
 use ottla_records::control::EndTransactionMarker;
 use ottla_types::{ProducerEpoch, ProducerId, TopicPartition};
+use tokio::sync::Mutex;
 
 use super::gather::gather;
 use crate::RequestContext;
@@ -23,18 +25,26 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let errors = gather(entries(&request), |entry| write(context, entry)).await;
+    // The entries wait for their replicas concurrently, but they take turns to append. Otherwise a slow
+    // disk would reorder them, and they would occupy all threads that other clients' appends need.
+    let budget = Mutex::default();
+    let errors = gather(entries(&request), |entry| write(context, entry, &budget)).await;
     response(&request, errors)
 }
 
-async fn write(context: &RequestContext<'_>, entry: MarkerEntry) -> ErrorCode {
+async fn write(
+    context: &RequestContext<'_>,
+    entry: MarkerEntry,
+    budget: &Mutex<WriteBudget>,
+) -> ErrorCode {
     let MarkerEntry { marker, partition } = entry;
     if marker.producer.id < ProducerId(0) || marker.producer.epoch < ProducerEpoch(0) {
         // No valid marker has these values.
         let known = context.broker.partitions.get(&partition.topic, partition.partition);
         return known.map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::UnknownServerError);
     }
-    let mut errors = context.broker.markers.write(&context.image(), &marker, &[partition]).await;
+    let mut errors =
+        context.broker.markers.write(&context.image(), &marker, &[partition], budget).await;
     errors.pop().unwrap_or(ErrorCode::UnknownServerError)
 }
 
