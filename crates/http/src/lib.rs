@@ -24,6 +24,7 @@ mod families;
 pub mod faults;
 mod figures;
 mod groups;
+mod half_close;
 mod hints;
 mod local;
 mod login;
@@ -42,6 +43,7 @@ mod worker;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -74,6 +76,7 @@ use tracing::{debug, info};
 
 pub use self::access::needs_credentials;
 use self::figures::Collector;
+use self::half_close::HiddenEnd;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
@@ -339,6 +342,7 @@ async fn serve(
     ports: &Ports,
     close: &Arc<Notify>,
 ) {
+    let is_end_hidden = &AtomicBool::new(false);
     let service = service_fn(move |mut request: Request<Incoming>| async move {
         if routes == Routes::Exporter {
             let path = if request.uri().path() == "/-/healthy" { "/health" } else { "/metrics" };
@@ -356,14 +360,19 @@ async fn serve(
         // The slot must be free as soon as the connection has ended, even if the worker is blocked.
         let (node, peer, slot) = (Arc::clone(node), peer.cloned(), Arc::downgrade(slot));
         let answering = Box::pin(async move { node.answer(request, peer.as_ref(), &slot).await });
-        let answer =
-            if is_health { Some(answering.await) } else { ports.worker.run(answering).await };
+        let answer = if is_health {
+            Some(answering.await)
+        } else {
+            is_end_hidden.store(true, Ordering::Relaxed);
+            ports.worker.run(answering, || is_end_hidden.store(false, Ordering::Relaxed)).await
+        };
         let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "the request was not completed\n");
         Ok::<_, Infallible>(answer.unwrap_or_else(failed))
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
-    let _ = server.serve_connection(TokioIo::new(stream), service).await;
+    let _ =
+        server.serve_connection(TokioIo::new(HiddenEnd { stream, is_end_hidden }), service).await;
 }
 
 /// Makes the TLS handshake, if there is one. Plain text on a port with TLS has no [`Peer`].
