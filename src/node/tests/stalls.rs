@@ -2,12 +2,11 @@
 //! never how long something takes.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
 
 use ottla_config::Sources;
 use ottla_network::test_client::Client;
-use ottla_protocol::Records;
 use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest,
@@ -19,6 +18,11 @@ use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+use ottla_protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_protocol::{ErrorCode, Records};
 use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
 use ottla_system::sys::clock::SystemClock;
 use ottla_system::sys::memory_disk::MemoryDisk;
@@ -96,6 +100,15 @@ impl StalledNode {
         self.broker.parts().partitions.get(topic, partition).unwrap().offsets().log_end
     }
 
+    /// Sends an HTTP request, and returns its connection.
+    fn get(&self, path: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.broker.http_address().unwrap()).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        stream
+    }
+
     async fn stop(self) {
         self.disk.stall_writes(&[]);
         self.broker.stop().await;
@@ -114,6 +127,13 @@ fn wait_until(holds: impl Fn() -> bool) {
         assert!(clock.monotonic() < Duration::from_secs(30), "the condition does not come true");
         pause(Duration::from_millis(1));
     }
+}
+
+#[track_caller]
+fn assert_ok(mut stream: TcpStream) {
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
 }
 
 fn create_on(client: &mut Client, name: &str, broker: i32) -> i16 {
@@ -194,6 +214,57 @@ async fn slow_writes_without_acks_are_completed_after_the_producer_has_disconnec
 }
 
 #[tokio::test]
+async fn slow_writes_without_acks_are_completed_although_other_responses_cannot_be_sent() {
+    let node = StalledNode::start(&[]).await;
+    node.create("t");
+    node.slow_write_then_hung_write(|| {
+        let mut producer = client(&node.broker);
+        producer.send(PRODUCE_VERSION, &produce("t", &[0, 1], 0));
+        for _ in 0..8 {
+            producer.send(4, &software());
+            producer.send(PRODUCE_VERSION, &produce("t", &[2], 0));
+        }
+    });
+    node.assert_serves_other_clients();
+
+    node.hold("t", &[]);
+    wait_until(|| node.log_end("t", 2) == Offset(8));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn slow_transaction_markers_leave_the_network_thread_and_keep_their_order() {
+    let node = StalledNode::start(&[]).await;
+    node.create("t");
+    let name = "t".into();
+    let topic =
+        WritableTxnMarkerTopic { name, partition_indexes: vec![0, 1, 2], ..Default::default() };
+    let marker = WritableTxnMarker { producer_id: 7, topics: vec![topic], ..Default::default() };
+    let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
+    let mut coordinator = client(&node.broker);
+    node.slow_write_then_hung_write(|| {
+        coordinator.send(1, &request);
+    });
+    node.assert_serves_other_clients();
+    pause(Duration::from_millis(50));
+    assert_eq!(node.log_end("t", 2), Offset(0), "no marker overtakes the one that hangs");
+
+    node.hold("t", &[]);
+    coordinator.expect_correlation(1);
+    let response: WriteTxnMarkersResponse = coordinator.receive(1).unwrap();
+    for result in &response.markers[0].topics[0].partitions {
+        // A marker that takes more than a second is left to the coordinator's next attempt.
+        if result.error_code != ErrorCode::RequestTimedOut.code() {
+            assert_eq!(
+                (result.error_code, node.log_end("t", result.partition_index)),
+                (0, Offset(1))
+            );
+        }
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn the_controller_and_the_heartbeats_go_on_while_the_data_directories_hang() {
     let first = StalledNode::start(&[]).await;
     let controller = first.broker.controller_addresses()[0];
@@ -240,32 +311,43 @@ async fn the_controller_and_the_heartbeats_go_on_while_the_data_directories_hang
 async fn health_answers_while_scrapes_wait_for_a_hung_write() {
     let node = StalledNode::start(&[("ottla.http.listener", "127.0.0.1:0")]).await;
     node.create("t");
-    let get = |path: &str| {
-        let mut stream = TcpStream::connect(node.broker.http_address().unwrap()).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        stream
-            .write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes())
-            .unwrap();
-        stream
-    };
-    let assert_ok = |mut stream: TcpStream| {
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-    };
     let _producer = node.hang("t");
     // These are more requests than the server has slots for.
     let mut waiting = Vec::new();
     for round in 0..300 {
-        waiting.push(get(if round < 3 { "/metrics" } else { "/ready" }));
+        waiting.push(node.get(if round < 3 { "/metrics" } else { "/ready" }));
         if round % 20 == 0 {
-            assert_ok(get("/health"));
+            assert_ok(node.get("/health"));
         }
     }
-    assert_ok(get("/health"));
+    assert_ok(node.get("/health"));
 
     node.hold("t", &[]);
     drop(waiting);
-    assert_ok(get("/metrics"));
+    assert_ok(node.get("/metrics"));
+    node.stop().await;
+}
+
+/// `nc` closes its side of the connection as soon as it has sent the request.
+#[tokio::test]
+async fn an_http_client_that_closes_its_side_gets_a_response_unless_its_request_waits() {
+    let node = StalledNode::start(&[("ottla.http.listener", "127.0.0.1:0")]).await;
+    node.create("t");
+    let get_and_close = |path| {
+        let stream = node.get(path);
+        stream.shutdown(Shutdown::Write).unwrap();
+        stream
+    };
+    let _producer = node.hang("t");
+    let scrape = get_and_close("/metrics");
+    // This gives the server the time to see the end of that stream before it has the metrics.
+    (0..3).for_each(|_| assert_ok(node.get("/health")));
+    node.hold("t", &[]);
+    assert_ok(scrape);
+
+    let mut wait = get_and_close("/wait/records?topic=t&count=100&timeout_ms=60000");
+    let mut response = String::new();
+    wait.read_to_string(&mut response).unwrap();
+    assert_eq!(response, "", "the server cancels a wait whose client may be gone");
     node.stop().await;
 }
