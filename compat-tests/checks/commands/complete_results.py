@@ -132,6 +132,14 @@ def consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile(source: Changi
     require_all_keys(source.run(f"consume {topic} --stop-at-end --json", lambda: source.update_and_compact(topic)).stdout)
 
 
+def consume_prints_only_the_last_records_of_a_busy_compacted_topic(source: ChangingCluster) -> None:
+    topic = source.create("busy", COMPACTED)
+    source.update_and_compact(topic)
+    source.admin("configs", "--alter", "--topic", topic, "--add-config", "min.compaction.lag.ms=3600000")
+    done = source.run(f"consume {topic} --stop-at-end --last 500", lambda: source.write(topic, [f"late-{it}" for it in range(30)], "too late"))
+    same(done.stdout.count("\n"), 500 * PARTITIONS, "the number of records")
+
+
 def export_names_a_changelog_that_is_compacted_meanwhile(source: ChangingCluster) -> None:
     """Newer values would be ahead of the application's offsets, so the export cannot take those instead."""
     topic, folder = source.create("shop-sums-changelog", COMPACTED), source.directory / "state"
@@ -265,8 +273,8 @@ def produce_warns_of_duplicates_when_the_only_replica_restarts(binary: Path, dir
 
 
 CLUSTER_STEPS = [export_gets_every_key_of_a_topic_that_is_compacted_meanwhile, consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile,
-                 export_names_a_changelog_that_is_compacted_meanwhile, export_names_records_that_are_deleted_meanwhile,
-                 consume_names_records_that_are_deleted_meanwhile]
+                 consume_prints_only_the_last_records_of_a_busy_compacted_topic, export_names_a_changelog_that_is_compacted_meanwhile,
+                 export_names_records_that_are_deleted_meanwhile, consume_names_records_that_are_deleted_meanwhile]
 SINGLE_BROKER_STEPS = [a_member_stays_in_its_group_while_its_pipe_is_full, consume_waits_for_a_response_that_is_still_arriving,
                        produce_keeps_to_the_request_limit_of_event_hubs, produce_warns_of_duplicates_when_the_only_replica_restarts]
 

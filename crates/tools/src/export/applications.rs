@@ -89,7 +89,9 @@ impl MissingData {
         }
         if steps.is_empty() {
             debug_assert!(self.lost);
-            return "A part could not be read, or was deleted meanwhile; export again".to_owned();
+            return "A part could not be read, or was compacted or deleted meanwhile; export again, \
+                    or stop the application during the export"
+                .to_owned();
         }
         format!("To take both whole, {}", steps.join(", and "))
     }

@@ -315,8 +315,8 @@ impl Options {
         starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
         if self.stop_at_end {
             consumer.stop_at(bounds.starts, bounds.ends);
-            // A bound that the user has named stays where it is.
-            if self.until.is_none() && self.until_offset.is_none() {
+            // A bound or a number of records that the user has named stays as it is.
+            if self.until.is_none() && self.until_offset.is_none() && self.last.is_none() {
                 consumer.catch_up_with_compaction();
             }
         }
