@@ -25,7 +25,7 @@ impl Partition {
 
 /// Reads the list `key` of a file; `None` if the file does not have it.
 pub fn read_list<T: DeserializeOwned>(path: &Path, key: &str) -> Result<Option<Vec<T>>, Failure> {
-    parse_list(&read_text(path)?, key).map_err(Failure::Told)
+    parse_list(&read_text(path)?, key).map_err(Failure::Message)
 }
 
 fn parse_list<T: DeserializeOwned>(text: &str, key: &str) -> Result<Option<Vec<T>>, String> {

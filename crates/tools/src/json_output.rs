@@ -8,7 +8,7 @@ use crate::{Console, Failure, Given};
 /// Returns an error if `--json` comes with an action that has no such output.
 pub fn check(given: &Given<'_>) -> Result<(), Failure> {
     match given.has("json") && !given.has("list") && !given.has("describe") {
-        true => Err(Failure::told("--json can only be used with --list or --describe.")),
+        true => Err(Failure::message("--json can only be used with --list or --describe.")),
         false => Ok(()),
     }
 }

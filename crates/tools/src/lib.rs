@@ -187,7 +187,7 @@ enum Failure {
     Usage(String),
     /// A message for the standard error.
     #[error("{0}")]
-    Told(String),
+    Message(String),
     /// A message for the standard output, which some of Kafka's tools use for errors.
     #[error("{0}")]
     Printed(String),
@@ -198,8 +198,8 @@ enum Failure {
 }
 
 impl Failure {
-    fn told(text: impl Into<String>) -> Self {
-        Self::Told(text.into())
+    fn message(text: impl Into<String>) -> Self {
+        Self::Message(text.into())
     }
 }
 
@@ -395,7 +395,7 @@ pub fn client_settings(
 fn numbers(text: &str) -> Result<Vec<i32>, Failure> {
     let parts = text.split(',').filter(|part| !part.is_empty());
     let number = |part: &str| {
-        part.parse().map_err(|_| Failure::Told(format!("For input string: \"{part}\"")))
+        part.parse().map_err(|_| Failure::Message(format!("For input string: \"{part}\"")))
     };
     parts.map(number).collect()
 }

@@ -248,7 +248,8 @@ fn run_options(
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let help = command.render_help().to_string();
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
-    let refused = |error: &clap::Error| Failure::Told(format!("{prefix}{}", invalid_option(error)));
+    let refused =
+        |error: &clap::Error| Failure::Message(format!("{prefix}{}", invalid_option(error)));
     let line = spelling::of_options(&command, arguments);
     let (ignored, arguments) = (line.ignored(), line.arguments);
     let done = match command.try_get_matches_from_mut(&arguments) {

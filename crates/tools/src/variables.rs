@@ -41,7 +41,7 @@ pub fn uses_config() -> bool {
 pub fn servers() -> Result<Option<String>, Failure> {
     match value(SERVERS) {
         Some(value) if value.trim().is_empty() => {
-            Err(Failure::Told(format!("{SERVERS} is empty. Set it to HOST:PORT, or unset it.")))
+            Err(Failure::Message(format!("{SERVERS} is empty. Set it to HOST:PORT, or unset it.")))
         }
         value => Ok(value),
     }
@@ -73,12 +73,12 @@ pub fn config() -> Result<Properties, Failure> {
     }
     if let Err(error) = std::fs::metadata(&path) {
         // The value is left out: it may be the settings themselves, with a password.
-        return Err(Failure::Told(format!(
+        return Err(Failure::Message(format!(
             "{CONFIG} must be the path of a file with client settings: {error}"
         )));
     }
     let text =
-        read_text(Path::new(&path)).map_err(|it| Failure::Told(format!("{CONFIG}: {it}")))?;
+        read_text(Path::new(&path)).map_err(|it| Failure::Message(format!("{CONFIG}: {it}")))?;
     let mut properties = parse_properties(&text, Source::VariableFile);
     properties.retain(|property| outer_file.is_none_or(|file| file.applies(&property.key)));
     Ok(properties)

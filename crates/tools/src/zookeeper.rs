@@ -52,7 +52,7 @@ pub fn find_brokers(address: &str, protocol: SecurityProtocol) -> Result<String,
     let endpoints = brokers.iter().flat_map(|broker| &broker.endpoints);
     let fitting: Vec<_> = endpoints.filter(|it| it.1 == protocol).map(|it| &*it.0).collect();
     if fitting.is_empty() {
-        return Err(Failure::Told(format!(
+        return Err(Failure::Message(format!(
             "--zookeeper only finds the brokers, and they have no {} listener. Name a file with \
              security.protocol and a login with --command-config.",
             protocol.name()
@@ -70,7 +70,7 @@ pub fn store_user(
     let mut credentials = Vec::new();
     for (key, text) in added {
         let Some(hash) = ScramHash::from_name(key) else { return Ok(false) };
-        let (iterations, password) = parse_password(hash, text).map_err(Failure::Told)?;
+        let (iterations, password) = parse_password(hash, text).map_err(Failure::Message)?;
         let salt = random_salt();
         let salted = hash.salted_password(password.as_bytes(), &salt, iterations);
         let stored_key = hash.stored_key(&salted);
@@ -90,7 +90,7 @@ fn retry<T>(
     let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
     let ensemble = Ensemble::new(address, &|name| java.get(name).cloned());
     let mut ensemble =
-        ensemble.map_err(|reason| Failure::Told(format!("--zookeeper: {reason}")))?;
+        ensemble.map_err(|reason| Failure::Message(format!("--zookeeper: {reason}")))?;
     ensemble.restricts_nodes = true;
     let mut obstacle = Error::TimedOut.to_string();
     let clock = SystemClock::shared();
@@ -126,5 +126,5 @@ fn retry<T>(
     let found = runtime.block_on(within(TIMEOUT, repeated)).flatten();
     // A name lookup may still run.
     runtime.shutdown_background();
-    found.ok_or_else(|| Failure::Told(format!("Timed out waiting for {ensemble}: {obstacle}")))
+    found.ok_or_else(|| Failure::Message(format!("Timed out waiting for {ensemble}: {obstacle}")))
 }

@@ -90,7 +90,7 @@ pub fn unless_secret(text: &str) -> &str {
 
 fn invalid(key: &str, value: &str, reason: &str) -> Failure {
     let value = unless_secret(value);
-    Failure::Told(format!("Invalid value {value} for configuration {key}: {reason}"))
+    Failure::Message(format!("Invalid value {value} for configuration {key}: {reason}"))
 }
 
 /// Returns true for a setting of the connection to a schema registry.
@@ -251,7 +251,7 @@ impl ClientConfig {
         };
         let wanted = self.flag("enable.idempotence")?;
         if wanted == Some(true) && settings.acks != -1 {
-            return Err(Failure::told("enable.idempotence=true needs acks=all."));
+            return Err(Failure::message("enable.idempotence=true needs acks=all."));
         }
         settings.is_idempotent = wanted != Some(false) && settings.acks == -1;
         if settings.is_idempotent && settings.max_in_flight > MAX_IDEMPOTENT_IN_FLIGHT {
@@ -265,7 +265,9 @@ impl ClientConfig {
     pub fn transactions(&self, settings: &mut ProducerSettings) -> Result<(), Failure> {
         let Some(id) = self.text("transactional.id") else { return Ok(()) };
         if !settings.is_idempotent {
-            return Err(Failure::told("transactional.id needs acks=all and enable.idempotence."));
+            return Err(Failure::message(
+                "transactional.id needs acks=all and enable.idempotence.",
+            ));
         }
         settings.transactional_id = Some(id.to_owned());
         settings.transaction_timeout =
@@ -357,7 +359,7 @@ impl ClientConfig {
         let refused = NOT_FOR_SHARE_GROUPS.into_iter().filter(|key| self.text(key).is_some());
         let refused = Vec::from_iter(refused).join(", ");
         if !refused.is_empty() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "{refused} cannot be set when using a share group."
             )));
         }
@@ -394,7 +396,7 @@ impl ClientConfig {
 
     /// Returns the error of a config provider that has failed.
     pub fn check_providers(&self) -> Result<(), Failure> {
-        self.unresolved.as_ref().map_or(Ok(()), |error| Err(Failure::told(error)))
+        self.unresolved.as_ref().map_or(Ok(()), |error| Err(Failure::message(error)))
     }
 
     /// Reads the key stores of the `ssl.*` settings with this prefix.
@@ -406,7 +408,7 @@ impl ClientConfig {
         // Stores are recognised by their contents, but Kafka's tools need these.
         let types = ["ssl.keystore.type", "ssl.truststore.type"];
         self.read.borrow_mut().extend(types.map(|key| format!("{prefix}{key}")));
-        ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))
+        ClientTls::new(&lookup).map_err(|error| Failure::Message(error.to_string()))
     }
 
     /// For a tool that calls no broker. If the settings also describe the way to one, they are shared
@@ -454,8 +456,8 @@ impl ClientConfig {
         ClientLogin::for_client(&lookup, &java).map_err(|error| {
             let keys = ["sasl.username", "sasl.password", "sasl.mechanism"].map(|it| self.text(it).is_some());
             match keys {
-                [false, false, _] | [true, true, true] => Failure::Told(error.to_string()),
-                _ => Failure::told("A login with a password needs sasl.mechanisms, sasl.username and sasl.password."),
+                [false, false, _] | [true, true, true] => Failure::Message(error.to_string()),
+                _ => Failure::message("A login with a password needs sasl.mechanisms, sasl.username and sasl.password."),
             }
         })
     }
@@ -466,7 +468,7 @@ impl ClientConfig {
             let sides = entry.split('=').map(|it| addresses(it).unwrap_or_default());
             let sides = Vec::from_iter(sides.map(|it| <[Address; 1]>::try_from(it).ok()));
             let Ok([Some([from]), Some([to])]) = <[_; 2]>::try_from(sides) else {
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "--map-address and {ADDRESS_MAP} take HOST:PORT=HOST:PORT, such as kafka-0:9092=localhost:19092."
                 )));
             };
@@ -618,7 +620,7 @@ pub fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
         Some((host, port)) if !host.is_empty() && !host.contains('@') && port != 0 => {
             Ok((host.to_owned(), port))
         }
-        _ => Err(Failure::Told(format!(
+        _ => Err(Failure::Message(format!(
             "Invalid url in bootstrap.servers: {}",
             if has_secret { "[hidden]" } else { server }
         ))),

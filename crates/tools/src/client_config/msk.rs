@@ -57,7 +57,7 @@ pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>
     let Some((key_id, secret)) =
         variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
     else {
-        return Err(Failure::Told(format!(
+        return Err(Failure::Message(format!(
             "The IAM login needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To set them from a profile: {EXPORT_COMMAND}"
         )));
     };
@@ -65,7 +65,7 @@ pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>
         .or_else(|| variable("AWS_REGION"))
         .or_else(|| variable("AWS_DEFAULT_REGION"))
         .ok_or_else(|| {
-            Failure::told(
+            Failure::message(
                 "The IAM login needs AWS_REGION, since the servers' names have no region.",
             )
         })?;
@@ -79,10 +79,10 @@ pub fn login(config: &ClientConfig, servers: &str) -> Result<Option<ClientLogin>
 /// ignoring them could authenticate the user as another identity.
 fn refuse_jaas_options(config: &ClientConfig) -> Result<(), Failure> {
     let entries = config.text(JAAS).map(jaas::parse_entries).transpose();
-    let entries = entries.map_err(|error| Failure::Told(format!("{JAAS}: {error}")))?;
+    let entries = entries.map_err(|error| Failure::Message(format!("{JAAS}: {error}")))?;
     match entries.iter().flatten().find_map(|entry| entry.options.keys().next()) {
         None => Ok(()),
-        Some(option) => Err(Failure::Told(format!(
+        Some(option) => Err(Failure::Message(format!(
             "The IAM login takes its credentials only from the AWS_ variables. Remove the option {option:?} \
              from {JAAS}, and set them for that profile or role: {EXPORT_COMMAND}"
         ))),

@@ -53,7 +53,7 @@ impl Options {
             ));
         }
         if !given.has("bootstrap-server") {
-            return Err(Failure::told("--bootstrap-server must be specified."));
+            return Err(Failure::message("--bootstrap-server must be specified."));
         }
         let settings = ["generate-name", "interval", "match", "metrics"];
         given.exclude("delete", &settings)?;
@@ -61,18 +61,18 @@ impl Options {
         given.exclude("list", &["name"])?;
         given.exclude("list", &settings)?;
         if self.alter && self.name.is_some() == self.generate_name {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "One of --name or --generate-name must be specified with --alter.",
             ));
         }
         let interval = self.interval.as_deref().filter(|text| !text.is_empty());
         if interval.is_some_and(|text| text.parse::<i32>().is_err()) {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "Invalid interval value. Enter an integer, or leave empty to reset.",
             ));
         }
         if self.delete && self.name.is_none() {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "A client metrics resource name must be specified with --delete.",
             ));
         }

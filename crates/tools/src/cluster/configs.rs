@@ -262,14 +262,14 @@ impl Tool for Options {
         }
         let mut client = self.connect.client("adminclient-1")?;
         if self.alter && entities.kinds.len() != entities.names.len() {
-            return Err(Failure::told("An entity name must be specified for every entity type"));
+            return Err(Failure::message("An entity name must be specified for every entity type"));
         }
         let done = match self.alter {
             true => self.change(&mut client, &entities, console),
             false => self.show(&mut client, &entities, console),
         };
         done.map_err(|failure| match failure {
-            Failure::Client(error) => Failure::Told(format!(
+            Failure::Client(error) => Failure::Message(format!(
                 "Error while executing config command with args '{}'\n{error}",
                 self.without_secrets(given.arguments)
             )),
@@ -318,12 +318,12 @@ impl Options {
     }
 
     fn check(&self, given: &Given<'_>, entities: &Entities) -> Result<(), Failure> {
-        let refuse = |text: &str| Err(Failure::told(text));
+        let refuse = |text: &str| Err(Failure::message(text));
         let Entities { kinds, names } = entities;
         let repeated =
             kinds.iter().enumerate().find(|(index, kind)| kinds[..*index].contains(kind));
         if let Some((_, kind)) = repeated {
-            return Err(Failure::Told(format!("Duplicate entity type(s) specified: {kind}")));
+            return Err(Failure::Message(format!("Duplicate entity type(s) specified: {kind}")));
         }
         match (&self.connect.brokers.bootstrap_server, &self.connect.bootstrap_controller) {
             (None, None) => {
@@ -339,7 +339,7 @@ impl Options {
             _ => {}
         }
         if let Some(kind) = kinds.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Invalid entity type {kind}, the entity type must be one of {} with a \
                  --bootstrap-server or --bootstrap-controller argument",
                 TYPES.join(", ")
@@ -370,32 +370,32 @@ impl Options {
             && (has("brokers") || has("broker-loggers"))
             && let Some(name) = names.iter().find(|name| name.parse::<i32>().is_err())
         {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
             )));
         }
         let has_defaults = has("users") || has("clients") || has("brokers") || has("ips");
         if self.describe {
             if !has_defaults && self.entity_default > 0 {
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "--entity-default must not be specified with --describe of {kind}"
                 )));
             }
             if has("broker-loggers") && !is_named {
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "An entity name must be specified with --describe of {kind}"
                 )));
             }
             return Ok(());
         }
         if has_defaults && names.is_empty() {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "An entity-name or default entity must be specified with --alter of users, \
                  clients, brokers or ips",
             ));
         }
         if !has_defaults && !is_named {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "An entity name must be specified with --alter of {kind}"
             )));
         }
@@ -403,7 +403,7 @@ impl Options {
     }
 
     fn check_changes(&self) -> Result<(), Failure> {
-        let refuse = |text: &str| Err(Failure::told(text));
+        let refuse = |text: &str| Err(Failure::message(text));
         if self.add_config.is_some() && self.add_config_file.is_some() {
             return refuse("Only one of --add-config or --add-config-file must be specified");
         }
@@ -444,7 +444,7 @@ impl Options {
             |key: &&String| !key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
         match added.keys().find(is_wrong) {
             Some(key) => {
-                Err(Failure::Told(format!("Invalid character found for config key: {key}")))
+                Err(Failure::Message(format!("Invalid character found for config key: {key}")))
             }
             None => Ok(added),
         }
@@ -614,7 +614,7 @@ fn check_loggers<'k>(
     let loggers = describe(client, vec![resource.clone()], false)?;
     let is_unknown = |key: &&String| !loggers.iter().flatten().any(|entry| *entry.name == ***key);
     match keys.find(is_unknown) {
-        Some(key) => Err(Failure::Told(format!("Invalid broker logger(s): {key}"))),
+        Some(key) => Err(Failure::Message(format!("Invalid broker logger(s): {key}"))),
         None => Ok(()),
     }
 }
@@ -726,7 +726,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
     }
     let pair = |parts: Vec<String>| match &parts[..] {
         [key, value] => Ok((key.java_trim().to_owned(), value.java_trim().to_owned())),
-        _ => Err(Failure::told(
+        _ => Err(Failure::message(
             "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
              \"key=[val1,val2]\" to group values which contain commas.",
         )),

@@ -136,7 +136,7 @@ impl Tool for Options {
 /// Prints the levels that belong to a release.
 pub fn print_mapping(release: Option<&str>, out: &mut dyn Write) -> Result<(), Failure> {
     let release = release.unwrap_or(LATEST);
-    let level = level_of_release(release, true).map_err(Failure::Told)?;
+    let level = level_of_release(release, true).map_err(Failure::Message)?;
     writeln!(out, "{METADATA_VERSION}={level} ({release})")?;
     for (name, level) in levels_of_features(level) {
         writeln!(out, "{name}={level}")?;
@@ -149,13 +149,13 @@ pub fn print_dependencies(text: &str, out: &mut dyn Write) -> Result<(), Failure
     let (name, level) = name_and_level(text)?;
     if name == METADATA_VERSION {
         let release = name_of_level(level)
-            .ok_or_else(|| Failure::Told(format!("Unknown {METADATA_VERSION} {level}")))?;
+            .ok_or_else(|| Failure::Message(format!("Unknown {METADATA_VERSION} {level}")))?;
         return Ok(writeln!(out, "{name}={level} ({release}) has no dependencies.")?);
     }
     match highest_level(name) {
-        None => Err(Failure::Told(format!("Unknown feature: {name}"))),
+        None => Err(Failure::Message(format!("Unknown feature: {name}"))),
         Some(highest) if !(0..=highest).contains(&level) => {
-            Err(Failure::Told(format!("No feature:{name} with feature level {level}")))
+            Err(Failure::Message(format!("No feature:{name} with feature level {level}")))
         }
         Some(_) => Ok(writeln!(out, "{name}={level} has no dependencies.")?),
     }
@@ -163,7 +163,7 @@ pub fn print_dependencies(text: &str, out: &mut dyn Write) -> Result<(), Failure
 
 fn name_and_level(text: &str) -> Result<(&str, i16), Failure> {
     let wrong =
-        |why: &str| Failure::Told(format!("Can't parse feature=level string {text}: {why}"));
+        |why: &str| Failure::Message(format!("Can't parse feature=level string {text}: {why}"));
     let (name, level) = text.split_once('=').ok_or_else(|| wrong("equals sign not found."))?;
     let level = level.trim();
     let number =
@@ -176,7 +176,7 @@ type Levels = SortedMap<String, i16>;
 fn add(levels: &mut Levels, name: &str, level: i16) -> Result<(), Failure> {
     match levels.insert(name.to_owned(), level) {
         None => Ok(()),
-        Some(_) => Err(Failure::Told(format!("Feature {name} was specified more than once."))),
+        Some(_) => Err(Failure::Message(format!("Feature {name} was specified more than once."))),
     }
 }
 
@@ -186,7 +186,7 @@ fn describe(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if let Some(node) = node.filter(|node| *node < 0) {
-        return Err(Failure::Told(format!("Invalid node id {node}: must be non-negative.")));
+        return Err(Failure::Message(format!("Invalid node id {node}: must be non-negative.")));
     }
     let versions = client.retry(|client| {
         let connection = match node {
@@ -228,11 +228,11 @@ impl Change {
         let mut levels = Levels::new();
         if let Some(release) = &self.release_version {
             if self.metadata.is_some() || !self.feature.is_empty() {
-                return Err(Failure::told(
+                return Err(Failure::message(
                     "Can not specify `release-version` with other feature flags.",
                 ));
             }
-            let metadata_version = level_of_release(release, true).map_err(Failure::Told)?;
+            let metadata_version = level_of_release(release, true).map_err(Failure::Message)?;
             levels.insert(METADATA_VERSION.to_owned(), metadata_version);
             let others = levels_of_features(metadata_version);
             let others = others.filter(|(_, level)| kind != Kind::Upgrade || *level > 0);
@@ -244,7 +244,7 @@ impl Change {
                 console.err,
                 " `metadata` flag is deprecated and may be removed in a future release."
             )?;
-            let level = level_of_release(release, true).map_err(Failure::Told)?;
+            let level = level_of_release(release, true).map_err(Failure::Message)?;
             levels.insert(METADATA_VERSION.to_owned(), level);
         }
         for text in &self.feature {
@@ -279,7 +279,7 @@ fn update(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if levels.is_empty() {
-        return Err(Failure::Told(format!("You must specify at least one feature to {what}")));
+        return Err(Failure::Message(format!("You must specify at least one feature to {what}")));
     }
     let update = |(name, level): (&String, &i16)| FeatureUpdateKey {
         feature: name.as_str().into(),
@@ -324,6 +324,9 @@ fn update(
     }
     match failures {
         0 => Ok(()),
-        _ => Err(Failure::Told(format!("{failures} out of {} operation(s) failed.", levels.len()))),
+        _ => Err(Failure::Message(format!(
+            "{failures} out of {} operation(s) failed.",
+            levels.len()
+        ))),
     }
 }

@@ -69,7 +69,7 @@ impl Tool for Options {
         let known: SortedSet<i32> = client.brokers().keys().copied().collect();
         let missing: Vec<_> = wanted.difference(&known).copied().collect();
         if !missing.is_empty() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "ERROR: The given brokers do not exist from --broker-list: {}. Current existent \
                  brokers: {}",
                 joined(&missing),
@@ -86,7 +86,8 @@ impl Tool for Options {
         let output = Output { brokers: described.collect::<Result<_, ClientError>>()?, version: 1 };
         let brokers = joined(&brokers);
         writeln!(console.out, "Received log directory information from brokers {brokers}")?;
-        let json = serde_json::to_string(&output).map_err(|error| Failure::Told(error.to_string()));
+        let json =
+            serde_json::to_string(&output).map_err(|error| Failure::Message(error.to_string()));
         Ok(writeln!(console.out, "{}", json?)?)
     }
 }

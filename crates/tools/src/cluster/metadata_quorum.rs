@@ -73,7 +73,7 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Commands("kafka-metadata-quorum");
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let refuse = |text: &str| Err(Failure::told(text));
+        let refuse = |text: &str| Err(Failure::message(text));
         match &self.command {
             Command::Describe { status: true, replication: true, .. } => refuse(
                 "Only one of --status or --replication should be specified with describe \
@@ -97,12 +97,12 @@ impl Tool for Options {
                 unregister,
             } => {
                 if *controller_id < 0 {
-                    return Err(Failure::Told(format!(
+                    return Err(Failure::Message(format!(
                         "Invalid negative --controller-id: {controller_id}"
                     )));
                 }
                 let directory = parse_uuid(controller_directory_id).ok_or_else(|| {
-                    Failure::Told(format!(
+                    Failure::Message(format!(
                         "Failed to parse --controller-directory-id: Input string \
                          `{controller_directory_id}` is not an id"
                     ))
@@ -144,7 +144,7 @@ impl Options {
         let file = self.connect.brokers.named_file();
         if let Some(file) = file.filter(|file| !file.exists()) {
             let file = file.display();
-            return Err(Failure::Told(format!("Properties file {file} does not exist.")));
+            return Err(Failure::Message(format!("Properties file {file} does not exist.")));
         }
         self.connect.client("adminclient-1")
     }
@@ -152,14 +152,14 @@ impl Options {
     /// Adds the controller with this properties file, whose metadata directory is formatted.
     fn add(&self, is_dry_run: bool, console: &mut Console<'_>) -> Result<(), Failure> {
         let Some(file) = self.connect.brokers.named_file() else {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "You must supply the configuration file of the controller you are adding when \
                  using add-controller.",
             ));
         };
         let mut client = self.client()?;
         let invalid = |what: &str| {
-            Failure::Told(format!(
+            Failure::Message(format!(
                 "{what} configuration file. Is this a valid controller configuration file?"
             ))
         };
@@ -171,16 +171,17 @@ impl Options {
             return Err(invalid("process.roles did not contain 'controller' in"));
         }
         let config = Config::load(Sources::from_process(Some(file.to_owned()), Vec::new()))
-            .map_err(|error| Failure::Told(error.to_string()))?;
+            .map_err(|error| Failure::Message(error.to_string()))?;
         let node = config.node();
         let directory = MetaProperties::read(&RealDisk::default(), &node.metadata_log_dir)
-            .map_err(|error| Failure::Told(error.to_string()))?;
+            .map_err(|error| Failure::Message(error.to_string()))?;
         let name = node.metadata_log_dir.display();
-        let directory = directory
-            .ok_or_else(|| Failure::Told(format!("Unable to read meta.properties from {name}")))?;
+        let directory = directory.ok_or_else(|| {
+            Failure::Message(format!("Unable to read meta.properties from {name}"))
+        })?;
         let directory = directory
             .directory_id
-            .ok_or_else(|| Failure::Told(format!("No directory id found in {name}")))?;
+            .ok_or_else(|| Failure::Message(format!("No directory id found in {name}")))?;
         let listener = |endpoint: &ottla_config::listeners::Endpoint| Listener {
             name: endpoint.listener.as_str().into(),
             host: endpoint.host.as_deref().unwrap_or("localhost").into(),
@@ -259,7 +260,7 @@ fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), 
 }
 
 fn not_unregistered(what: &str, id: i32, error: &ClientError) -> Failure {
-    Failure::Told(format!(
+    Failure::Message(format!(
         "Failed to {what} {id}: {error}. To unregister the controller from the cluster, run \
          `kafka-cluster.sh unregister-controller --id {id}`."
     ))
@@ -292,7 +293,7 @@ impl Quorum {
     fn ask(client: &mut Client) -> Result<Self, Failure> {
         let (log, nodes) = client.retry(describe_quorum)?;
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
-        let leader = leader.cloned().ok_or_else(|| Failure::told("The quorum has no leader"))?;
+        let leader = leader.cloned().ok_or_else(|| Failure::message("The quorum has no leader"))?;
         Ok(Self { log, leader, nodes })
     }
 

@@ -80,7 +80,7 @@ impl Connect {
     fn client(&self, console: &mut Console<'_>) -> Result<Client, Failure> {
         if self.config.is_some() {
             if self.command_config.is_some() {
-                return Err(Failure::told(
+                return Err(Failure::message(
                     "--config and --command-config cannot be specified together.",
                 ));
             }
@@ -138,7 +138,7 @@ impl Tool for Options {
                 let mut client = connect.client(console)?;
                 let are_controllers = connect.servers.bootstrap_controller.is_some();
                 if include_fenced_brokers && are_controllers {
-                    return Err(Failure::told(
+                    return Err(Failure::message(
                         "The option --include-fenced-brokers is only supported with \
                          --bootstrap-server option",
                     ));

@@ -100,7 +100,7 @@ enum Command {
 /// Converts an error to a message that begins with `what`.
 fn failed(what: impl Display) -> impl FnOnce(ClientError) -> Failure {
     move |error| {
-        Failure::Told(format!("{what}: {error}. Enable debug logging for additional detail."))
+        Failure::Message(format!("{what}: {error}. Enable debug logging for additional detail."))
     }
 }
 
@@ -147,13 +147,13 @@ impl Tool for Options {
             }
             Command::FindHanging { broker_id, max_transaction_timeout, topic, partition } => {
                 if topic.is_none() && broker_id.is_none() {
-                    return Err(Failure::told(
+                    return Err(Failure::message(
                         "The `find-hanging` command requires either --topic or --broker-id to \
                          limit the scope of the search",
                     ));
                 }
                 if partition.is_some() && topic.is_none() {
-                    return Err(Failure::told(
+                    return Err(Failure::message(
                         "The --partition argument requires --topic to be provided",
                     ));
                 }
@@ -177,9 +177,9 @@ fn identified(
     producer_epoch: Option<i16>,
     coordinator_epoch: Option<i32>,
 ) -> Result<(i64, i16, i32), Failure> {
-    let missing = |flag| move || Failure::Told(format!("Missing required argument {flag}"));
+    let missing = |flag| move || Failure::Message(format!("Missing required argument {flag}"));
     let producer_id = producer_id.ok_or_else(|| {
-        Failure::told(
+        Failure::message(
             "The transaction to abort must be identified either with --start-offset (for brokers on \
              3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for \
              older brokers)",
@@ -292,7 +292,7 @@ fn abort_from(client: &mut Client, name: &TopicPartition, start: i64) -> Result<
         .map_err(failed(format!("Failed to validate producer state for partition {name}")))?;
     let producer = producers.iter().find(|producer| producer.current_txn_start_offset == start);
     let producer = producer.filter(|_| start >= 0).ok_or_else(|| {
-        Failure::Told(format!(
+        Failure::Message(format!(
             "Could not find any open transactions starting at offset {start} on partition {name}"
         ))
     })?;

@@ -92,7 +92,7 @@ impl Export<'_> {
         }
         let subjects =
             Subjects::read(&self.files.directory(), 0, &mut Vec::new()).map_err(|reason| {
-                Failure::Told(format!(
+                Failure::Message(format!(
                     "Cannot decode the records: {reason}\nThe folder is unchanged."
                 ))
             })?;
@@ -172,7 +172,7 @@ impl Job<'_> {
         name: &str,
         show_progress: &mut dyn FnMut(usize),
     ) -> Result<Summary, Failure> {
-        let failed = |reason: String| Failure::Told(in_file(Path::new(name), reason));
+        let failed = |reason: String| Failure::Message(in_file(Path::new(name), reason));
         let (mut source, mut target) = self.files.begin_rewrite(name)?;
         let mut decoder = None;
         let mut line = Vec::new();

@@ -198,12 +198,12 @@ impl Export<'_> {
 
     fn fatal(&self, what: &str, error: &ClientError) -> Failure {
         let text = format!("Cannot read {what}: {error}\nThe folder is unchanged.");
-        self.check_signal().err().unwrap_or(Failure::Told(text))
+        self.check_signal().err().unwrap_or(Failure::Message(text))
     }
 
     fn check_signal(&self) -> Result<(), Failure> {
         match self.client.is_stopping() {
-            true => Err(Failure::told("The export was interrupted. The folder is unchanged.")),
+            true => Err(Failure::message("The export was interrupted. The folder is unchanged.")),
             false => Ok(()),
         }
     }
@@ -212,7 +212,7 @@ impl Export<'_> {
         self.check_signal()?;
         if !self.gaps.is_empty() {
             if !self.options.partial {
-                return Err(Failure::told(
+                return Err(Failure::message(
                     "The folder is unchanged, since the export would be incomplete. Leave those parts out, as with \
                      --exclude or --no-schemas, or accept that with --partial.",
                 ));

@@ -71,9 +71,9 @@ impl Selection {
         let path = &folder.join(SELECTION);
         if !path.exists() {
             let reason = "it does not exist, so --again has nothing to repeat. Export once with the options.";
-            return Err(Failure::Told(in_file(path, reason)));
+            return Err(Failure::Message(in_file(path, reason)));
         }
-        Self::parse(&read_text(path)?).map_err(|reason| Failure::Told(in_file(path, reason)))
+        Self::parse(&read_text(path)?).map_err(|reason| Failure::Message(in_file(path, reason)))
     }
 
     /// Parses `selection.json` with the parser of the command line, so that both follow the same rules.
@@ -131,7 +131,7 @@ impl Selection {
 
     /// Returns which records to export from each topic. Topics that are exported without records are omitted.
     pub fn extents(&self, topics: &Topics) -> Result<Extents, Failure> {
-        let since = self.since.as_deref().map(time).transpose().map_err(Failure::told)?;
+        let since = self.since.as_deref().map(time).transpose().map_err(Failure::message)?;
         let usual = self.last.map(Extent::Last).or_else(|| since.map(Extent::Since));
         let usual = usual.or_else(|| self.all_records.then_some(Extent::All));
         let mut chosen = Extents::new();
@@ -148,7 +148,7 @@ impl Selection {
                 .keys()
                 .filter(|name| pattern.as_ref().is_none_or(|it| it.is_match(name)));
             if let (Some(text), None) = (text, names.clone().next()) {
-                return Err(Failure::Told(format!("No topic matches {text}.")));
+                return Err(Failure::Message(format!("No topic matches {text}.")));
             }
             chosen.extend(names.map(|name| (name.clone(), extent)));
         }

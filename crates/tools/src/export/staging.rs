@@ -44,7 +44,7 @@ pub struct StagedFile {
 }
 
 fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, Failure> {
-    result.map_err(|error| Failure::Told(in_file(path, error)))
+    result.map_err(|error| Failure::Message(in_file(path, error)))
 }
 
 fn unless_missing<T: Default>(path: &Path, result: io::Result<T>) -> Result<T, Failure> {
@@ -63,7 +63,7 @@ impl Staging {
             at(path, File::options().create(true).write(true).truncate(false).open(path))?;
         // Some shared file systems have no locks.
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
-            return Err(Failure::Told(in_file(folder, "another export is writing to it.")));
+            return Err(Failure::Message(in_file(folder, "another export is writing to it.")));
         }
         at(path, lock.write_all(b"*\n"))?;
         move_into_place(folder)?;
@@ -90,7 +90,7 @@ impl Staging {
         let exists = unless_missing(last, last.symlink_metadata().map(|_| true))?;
         if exists && !is_own() {
             let reason = "no export has written it, so it is not replaced. Remove it, or choose another folder.";
-            return Err(Failure::Told(in_file(last, reason)));
+            return Err(Failure::Message(in_file(last, reason)));
         }
         self.written.insert(name.to_owned());
         StagedFile::create(self.folder.join(NEW).join(name))

@@ -235,7 +235,7 @@ impl GroupOptions {
         let wrong = flags.iter().copied().filter(|flag| given.has(flag) && !is_available(flag));
         match Vec::from_iter(wrong).join(", ").as_str() {
             "" => Ok(()),
-            wrong => Err(Failure::Told(format!(
+            wrong => Err(Failure::Message(format!(
                 "Option(s) [{wrong}] are unavailable given other options on the command line"
             ))),
         }

@@ -48,7 +48,7 @@ pub fn describe(
         GroupType::Share | GroupType::Streams => Vec::new(),
     }
     .into_iter();
-    let failed = |name, error| Failure::Told(format!("Cannot describe group '{name}': {error}"));
+    let failed = |name, error| Failure::Message(format!("Cannot describe group '{name}': {error}"));
     let mut groups = Vec::new();
     for name in &names {
         progress.show(format_args!("{} of {} groups", groups.len(), names.len()));
@@ -56,7 +56,7 @@ pub fn describe(
         let group = group.map_err(|error| failed(*name, error))?;
         // Brokers before Kafka 4.0 report a missing group so.
         if group.state == "Dead" {
-            return Err(Failure::Told(format!("Group '{name}' does not exist.")));
+            return Err(Failure::Message(format!("Group '{name}' does not exist.")));
         }
         groups.push(group);
     }

@@ -75,7 +75,7 @@ impl Tool for Options {
 impl TypeFilter {
     fn group_type(&self) -> Result<Option<&'static str>, Failure> {
         let Some(text) = &self.group_type else { return Ok(None) };
-        let invalid = || Failure::told("--group-type must be a valid group type.");
+        let invalid = || Failure::message("--group-type must be a valid group type.");
         type_name(text).map(Some).ok_or_else(invalid)
     }
 }

@@ -193,9 +193,9 @@ pub fn reset_offsets(
     let group = reset.groups.only_group()?;
     match share_groups::describe(client, group) {
         Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
-        Ok(_) => return Err(Failure::Told(format!("Share group '{group}' is not empty."))),
+        Ok(_) => return Err(Failure::Message(format!("Share group '{group}' is not empty."))),
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
-        Err(error) => return Err(Failure::Told(error.to_string())),
+        Err(error) => return Err(Failure::Message(error.to_string())),
     }
     let lookups = &SharedLookups::default();
     let plan = Plan { options, relative, group, current: &current_offsets, lookups };

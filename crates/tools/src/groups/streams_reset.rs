@@ -127,7 +127,9 @@ impl Tool for Options {
             out: console.out,
         };
         reset.run().map_err(|failure| match failure {
-            Failure::Client(_) | Failure::Told(_) => Failure::Told(format!("ERROR: {failure}")),
+            Failure::Client(_) | Failure::Message(_) => {
+                Failure::Message(format!("ERROR: {failure}"))
+            }
             other => other,
         })
     }
@@ -187,7 +189,7 @@ impl ApplicationReset<'_> {
         if missing.is_empty() {
             return Ok(());
         }
-        Err(Failure::Told(format!("These topics do not exist: {}", missing.join(", "))))
+        Err(Failure::Message(format!("These topics do not exist: {}", missing.join(", "))))
     }
 
     /// Fails if the application's group has members, unless `--force` can remove them.
@@ -213,7 +215,7 @@ impl ApplicationReset<'_> {
             true => "You can use option '--force' to remove active members from the group.",
             false => "Option '--force' cannot remove the members of this type of group.",
         };
-        Err(Failure::Told(format!(
+        Err(Failure::Message(format!(
             "{} group '{application}' is still active and has following members: [{}]. Make sure \
              to stop all running application instances before running the reset tool. {advice}",
             if can_remove { "Consumer" } else { group.kind.name() },
@@ -289,7 +291,8 @@ impl ApplicationReset<'_> {
         let mut logs = Logs::new();
         for name in names {
             let log = found.remove(name).unwrap_or(Err(ClientError::MissingResult));
-            let unknown = |error: ClientError| Failure::Told(format!("Partition {name}: {error}"));
+            let unknown =
+                |error: ClientError| Failure::Message(format!("Partition {name}: {error}"));
             logs.insert(name.clone(), log.map_err(unknown)?);
         }
         Ok(logs)
@@ -302,10 +305,10 @@ impl ApplicationReset<'_> {
         } else if let Some(shift) = options.shift_by {
             self.shifted(logs, shift)
         } else if let Some(text) = &options.to_datetime {
-            let invalid = || Failure::Told(format!("Unparseable date: \"{text}\""));
+            let invalid = || Failure::Message(format!("Unparseable date: \"{text}\""));
             self.at_time(logs, timestamp_millis(text).ok_or_else(invalid)?)
         } else if let Some(text) = &options.by_duration {
-            let invalid = || Failure::told("Text cannot be parsed to a Duration");
+            let invalid = || Failure::message("Text cannot be parsed to a Duration");
             let duration = duration_millis(text).ok_or_else(invalid)?;
             let now = self.client.clock().wall().0;
             self.at_time(logs, now.saturating_sub(duration))
@@ -327,7 +330,7 @@ impl ApplicationReset<'_> {
                 (None, Reset::Earliest) => log.start,
                 (None, Reset::Latest) => log.end,
                 (None, _) => {
-                    return Err(Failure::Told(format!(
+                    return Err(Failure::Message(format!(
                         "Partition {name} has no committed offset."
                     )));
                 }
@@ -357,7 +360,7 @@ impl ApplicationReset<'_> {
 
     /// The file must have an offset for each input partition, and for no other.
     fn read_plan(&mut self, logs: &Logs, file: &Path) -> Result<Offsets, Failure> {
-        let invalid = |problem: String| Failure::Told(format!("{}: {problem}", file.display()));
+        let invalid = |problem: String| Failure::Message(format!("{}: {problem}", file.display()));
         let rows = offsets_file::parse(&read_text(file)?, Some(self.application))
             .map_err(|(line, problem)| invalid(format!("line {line} {problem}")))?;
         let own = rows.into_iter().filter(|row| row.group == self.application);
@@ -410,7 +413,7 @@ impl ApplicationReset<'_> {
             return Ok(all);
         }
         if !chosen.iter().all(|topic| all.contains(topic)) {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "Invalid topic specified in the --internal-topics option. Ensure that the topics \
                  specified are all internal topics. Do a dry run without the --internal-topics \
                  option to see the list of all internal topics that can be deleted.",

@@ -111,7 +111,7 @@ impl Options {
             )?;
         }
         match self.reporting_interval {
-            ..=0 => Err(Failure::told("Reporting interval must be greater than 0.")),
+            ..=0 => Err(Failure::message("Reporting interval must be greater than 0.")),
             _ => Ok(()),
         }
     }
@@ -140,7 +140,7 @@ impl Options {
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given, console)?;
-        let format = DateFormat::new(&self.date_format).map_err(Failure::Told)?;
+        let format = DateFormat::new(&self.date_format).map_err(Failure::Message)?;
         let mut consumer = self.consumer(given)?;
         if !self.hide_header {
             let first =

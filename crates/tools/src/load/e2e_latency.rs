@@ -151,7 +151,7 @@ impl Options {
 }
 
 fn wrong_count(count: usize) -> Failure {
-    Failure::Told(format!(
+    Failure::Message(format!(
         "Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. Usage: \
          bootstrap-server topic num-records producer-acks record-size [optional] command-config"
     ))
@@ -214,7 +214,7 @@ impl Options {
         let deadline = clock.monotonic() + TIMEOUT;
         while !consumer.is_positioned() {
             if clock.monotonic() >= deadline {
-                return Err(Failure::told("Timed out waiting for the ends of the partitions"));
+                return Err(Failure::message("Timed out waiting for the ends of the partitions"));
             }
             consumer.poll(Duration::MAX)?;
         }
@@ -264,7 +264,7 @@ fn expect(
     let mut has_arrived = false;
     while !has_arrived {
         if consumer.client().clock().monotonic() >= deadline {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "poll() timed out before finding a result (timeout:[60000ms])",
             ));
         }
@@ -272,9 +272,9 @@ fn expect(
             fetched.read(|record, _| {
                 let headers = record.headers.iter().collect();
                 if std::mem::replace(&mut has_arrived, true) {
-                    Err(Failure::told("Only one result was expected during this test."))
+                    Err(Failure::message("Only one result was expected during this test."))
                 } else if (NewRecord { key: record.key, value: record.value, headers }) != *sent {
-                    Err(Failure::told("The record read did not match the record sent"))
+                    Err(Failure::message("The record read did not match the record sent"))
                 } else {
                     Ok(true)
                 }

@@ -172,7 +172,7 @@ impl Options {
         let given = self.command_property.as_ref().or(self.producer_props.as_ref());
         if let Some(given) = given {
             if let Some(wrong) = given.iter().find(|pair| pair.split('=').count() != 2) {
-                return Err(Failure::Told(format!("Invalid property: {wrong}")));
+                return Err(Failure::Message(format!("Invalid property: {wrong}")));
             }
             properties.extend(pairs(given));
         }
@@ -341,7 +341,7 @@ fn count_outcomes(
 fn read_payloads(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     if text.is_empty() {
-        return Err(Failure::told("File does not exist or empty file provided."));
+        return Err(Failure::message("File does not exist or empty file provided."));
     }
     let delimiter = if delimiter == "\\n" { "\n" } else { delimiter };
     let text = text.strip_suffix(delimiter).unwrap_or(&text);

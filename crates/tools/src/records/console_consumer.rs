@@ -108,7 +108,7 @@ pub fn topics(
     config: &mut ClientConfig,
 ) -> Result<Source, Failure> {
     let Some(pattern) = pattern else { return Ok(Source::Topic(topic.unwrap_or_default().into())) };
-    let pattern = Pattern::new(pattern).map_err(Failure::Told)?;
+    let pattern = Pattern::new(pattern).map_err(Failure::Message)?;
     let excludes = config.flag("exclude.internal.topics")?.unwrap_or(true);
     let is_wanted =
         move |name: &str, is_internal: bool| !(excludes && is_internal) && pattern.is_match(name);
@@ -158,7 +158,7 @@ impl Options {
     fn reset(&self, properties: &Properties) -> Result<Reset, Failure> {
         match lookup(properties, "auto.offset.reset") {
             Some(other) if self.from_beginning && other != "earliest" => {
-                Err(Failure::Told(format!(
+                Err(Failure::Message(format!(
                     "Can't simultaneously specify --from-beginning and \
                      'auto.offset.reset={other}', please remove one option"
                 )))

@@ -129,7 +129,7 @@ impl Tool for Options {
         let mut reading = self.reader_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
         reading.extend(pairs(&self.reader_property));
         reading.extend(pairs(&self.property));
-        let format = LineFormat::new(&reading).map_err(Failure::Told)?;
+        let format = LineFormat::new(&reading).map_err(Failure::Message)?;
         let properties = self.properties(given)?;
         let mut config = ClientConfig::new(&properties);
         let topic = self.topic.as_deref().unwrap_or_default();
@@ -171,9 +171,9 @@ impl ItemSender for LineSender {
     ) -> Result<(), Failure> {
         let number = place.number;
         let mut buffers = Default::default();
-        let mut record = self.format.record(line, number).map_err(Failure::Told)?;
+        let mut record = self.format.record(line, number).map_err(Failure::Message)?;
         if let Some(schemas) = &self.schemas {
-            let failed = |reason| Failure::Told(format!("Line {number}: {reason}"));
+            let failed = |reason| Failure::Message(format!("Line {number}: {reason}"));
             for warning in schemas.encode(&mut record, &mut buffers).map_err(failed)? {
                 warn(&format!("line {number}: {}", visible(&warning)));
             }
@@ -196,7 +196,7 @@ impl Options {
             return Ok(None);
         }
         let format = format_of_reader(&self.line_reader)
-            .ok_or_else(|| Failure::Told(format!("{} is not supported", self.line_reader)))?;
+            .ok_or_else(|| Failure::Message(format!("{} is not supported", self.line_reader)))?;
         let mut config = ClientConfig::new(reading);
         let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &mut config)?;
         warn_of_unread(config, &LineFormat::PROPERTIES, console.err)?;

@@ -196,7 +196,7 @@ impl Printer {
                     writeln!(console.err, "{line}")?;
                     return Ok(Some(Acknowledgement::Reject));
                 }
-                Err(line) => return Err(Failure::Told(line)),
+                Err(line) => return Err(Failure::Message(line)),
             }
             if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
                 self.flush(console)?;

@@ -186,16 +186,16 @@ impl Tool for Options {
             for (name, loss) in consumer.losses() {
                 writeln!(console.err, "{}", loss.describe(name))?;
             }
-            return Err(Failure::told("The output is incomplete, so it is no exact copy."));
+            return Err(Failure::message("The output is incomplete, so it is no exact copy."));
         }
-        closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))?;
+        closed?.map_or(Ok(()), |line| Err(Failure::Message(line)))?;
         printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))?;
         printer.filtering.map_or(Ok(()), |filtering| filtering.finish(console.err))
     }
 }
 
 fn create(path: &Path) -> Result<File, Failure> {
-    File::create(path).map_err(|error| Failure::Told(format!("{}: {error}", path.display())))
+    File::create(path).map_err(|error| Failure::Message(format!("{}: {error}", path.display())))
 }
 
 /// A write to a full pipe goes on after a signal, so another thread ends the process unless the
@@ -293,7 +293,7 @@ impl Options {
             topics.extend(all.map(|name| name.to_string()));
         }
         if topics.is_empty() && self.stop_at_end {
-            return Err(Failure::told("No topic matches. `ottla topics --list` shows all."));
+            return Err(Failure::message("No topic matches. `ottla topics --list` shows all."));
         }
         let names = self.all_partitions(&mut client, &topics)?;
         let mut bounds =
@@ -359,7 +359,7 @@ impl Options {
 
     fn partitions(&self, topic: &str, count: Option<i32>) -> Result<Vec<TopicPartition>, Failure> {
         let count = count.ok_or_else(|| {
-            Failure::Told(format!(
+            Failure::Message(format!(
                 "Topic '{topic}' does not exist. `ottla topics --list` shows all."
             ))
         })?;
@@ -410,7 +410,7 @@ impl Options {
             if consumer.client().is_stopping() {
                 // A script must not take a part of the topic for all of it.
                 return match self.stop_at_end {
-                    true => Err(Failure::told("Stopped before the end of the topic.")),
+                    true => Err(Failure::message("Stopped before the end of the topic.")),
                     false => Ok(()),
                 };
             }
@@ -423,7 +423,7 @@ impl Options {
                     true => "The group has given this member no partitions.",
                     false => "A leader may be down, or the topic deleted.",
                 };
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "The end of the topic was not reached: nothing arrived for {timeout:?}. {cause}"
                 )));
             };

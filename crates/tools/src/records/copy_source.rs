@@ -87,7 +87,7 @@ impl Destination<'_> {
         };
         // A cluster that the command line names is meant.
         if is_source && cluster.variable.is_some() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Nothing was written: {cluster} has {sign} already, so it seems to be the source \
                  of the copy. Name the target with --bootstrap-server and --schema-registry."
             )));

@@ -58,7 +58,7 @@ impl CopyTarget {
         }
         let topic = &self.topic;
         producer.connect().map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Failure::Told(format!(
+            Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Failure::Message(format!(
                 "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \
                  topics --create --topic {topic}`."
             )),

@@ -167,8 +167,8 @@ impl Filtering {
         }
         match self.undecoded {
             0 => Ok(()),
-            1 => Err(Failure::told("Error: 1 record was not searched.")),
-            count => Err(Failure::Told(format!("Error: {count} records were not searched."))),
+            1 => Err(Failure::message("Error: 1 record was not searched.")),
+            count => Err(Failure::Message(format!("Error: {count} records were not searched."))),
         }
     }
 

@@ -107,7 +107,7 @@ pub struct LineInput<'i> {
 impl From<ReadError> for Failure {
     fn from(ReadError { place, reason }: ReadError) -> Self {
         let unit = place.unit.name();
-        Self::Told(sentence(&format!(
+        Self::Message(sentence(&format!(
             "{place}: {reason}. Nothing was written from this {unit} on."
         )))
     }
@@ -165,7 +165,7 @@ impl LineWriter<'_> {
         read?;
         match self.undelivered {
             0 => Ok(self.delivered),
-            count => Err(Failure::Told(format!("{count} message(s) were not acknowledged."))),
+            count => Err(Failure::Message(format!("{count} message(s) were not acknowledged."))),
         }
     }
 
@@ -183,7 +183,7 @@ impl LineWriter<'_> {
             }
             Err(error) => error.to_string(),
         };
-        Err(Failure::Told(format!("{}: {reason}. No later file was written.", path.display())))
+        Err(Failure::Message(format!("{}: {reason}. No later file was written.", path.display())))
     }
 
     /// The start of the input, as far as it comes at once.

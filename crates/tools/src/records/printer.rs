@@ -114,7 +114,7 @@ impl Printer {
             }
             if let Err(line) = self.format.append(&name, &record, batch, None, &mut self.buffer) {
                 if !self.skips_errors {
-                    return Err(Failure::Told(line));
+                    return Err(Failure::Message(line));
                 }
                 writeln!(console.err, "{line}")?;
                 // The cause may be a registry that has timed out.

@@ -164,7 +164,7 @@ impl Options {
         };
         let file =
             if path.is_dir() { Err(io::ErrorKind::IsADirectory.into()) } else { File::open(path) };
-        file.map(Some).map_err(|error| Failure::Told(format!("{}: {error}", path.display())))
+        file.map(Some).map_err(|error| Failure::Message(format!("{}: {error}", path.display())))
     }
 
     fn encoders(&self, config: &mut ClientConfig) -> Result<Vec<Encoder>, Failure> {

@@ -43,7 +43,7 @@ impl Bounds {
         let logs = log_offsets(client, &names.iter().cloned().collect(), read_committed)?;
         let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
         for name in names {
-            let log = result_of(&logs, name).map_err(Failure::Told)?;
+            let log = result_of(&logs, name).map_err(Failure::Message)?;
             warn_of_open_transaction(name, log, err);
             starts.insert(name.clone(), log.start);
             ends.insert(name.clone(), log.end);
@@ -65,7 +65,7 @@ impl Bounds {
     /// That offset, or the nearest one that each partition has.
     pub fn at(&self, offset: i64, err: &mut dyn Write) -> Result<Offsets, Failure> {
         if let Some(end) = self.ends.values().max().filter(|end| **end < offset) {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Offset {offset} is after the end, which is {end}."
             )));
         }
@@ -84,7 +84,7 @@ impl Bounds {
         let found = list_offsets(client, &wanted)?;
         let mut offsets = self.ends.clone();
         for (name, offset) in &mut offsets {
-            if let first @ 0.. = result_of(&found, name).map_err(Failure::Told)? {
+            if let first @ 0.. = result_of(&found, name).map_err(Failure::Message)? {
                 *offset = first;
             }
         }

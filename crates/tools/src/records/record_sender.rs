@@ -93,7 +93,7 @@ impl ItemSender for RecordSender<'_> {
         match highest.filter(|_| self.options.keeps_partitions()) {
             Some((partition, place)) => {
                 self.target.expect_partition(producer, partition).map_err(|reason| {
-                    Failure::Told(sentence(&format!("{place}: {reason}. Nothing was written.")))
+                    Failure::Message(sentence(&format!("{place}: {reason}. Nothing was written.")))
                 })
             }
             None => Ok(()),

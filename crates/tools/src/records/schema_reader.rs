@@ -65,7 +65,7 @@ fn number_serializer(class: &str) -> Result<NumberSerializer, Failure> {
         "ShortSerializer" => Ok(|text| Some(text.parse::<i16>().ok()?.to_be_bytes().into())),
         "IntegerSerializer" => Ok(|text| Some(text.parse::<i32>().ok()?.to_be_bytes().into())),
         "LongSerializer" => Ok(|text| Some(text.parse::<i64>().ok()?.to_be_bytes().into())),
-        _ => Err(Failure::told(
+        _ => Err(Failure::message(
             "key.serializer must be StringSerializer, ShortSerializer, IntegerSerializer or \
              LongSerializer. For keys with a schema, set key.schema instead.",
         )),

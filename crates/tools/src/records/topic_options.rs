@@ -164,14 +164,14 @@ fn retry_briefly(
 
 pub fn explain(name: &str, error: ClientError) -> Failure {
     match error {
-        ClientError::Refused(_) => Failure::Told(format!("Topic '{name}': {error}")),
+        ClientError::Refused(_) => Failure::Message(format!("Topic '{name}': {error}")),
         error => explain_connection(error),
     }
 }
 
 fn explain_connection(error: ClientError) -> Failure {
     match error {
-        ClientError::Unreachable { .. } => Failure::Told(format!("{error}\n{NO_BROKER_ADVICE}")),
+        ClientError::Unreachable { .. } => Failure::Message(format!("{error}\n{NO_BROKER_ADVICE}")),
         error => error.into(),
     }
 }

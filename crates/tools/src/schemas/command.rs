@@ -195,7 +195,7 @@ impl NewSchema {
     }
 
     fn load(&self, format: Option<Format>) -> Result<Registration, Failure> {
-        let told = |reason: String| Failure::Told(visible(&reason));
+        let told = |reason: String| Failure::Message(visible(&reason));
         let loader =
             Loader::on_disk(std::slice::from_ref(&self.file), &self.imports.proto_path, format);
         let loader = match loader {
@@ -224,7 +224,7 @@ impl NewSchema {
         if self.message.is_some() || !self.imports.proto_path.is_empty() {
             return Err(Failure::Usage("--message and -I need a file, and no --reference".into()));
         }
-        let told = |reason: &str| Failure::Told(format!("{}: {reason}", self.file.display()));
+        let told = |reason: &str| Failure::Message(format!("{}: {reason}", self.file.display()));
         let mut bytes = Vec::new();
         match self.file == Path::new("-") {
             true => _ = io::stdin().read_to_end(&mut bytes)?,
@@ -342,7 +342,9 @@ fn check(
     let subject = &new.subject;
     if let Some(reasons) = new.read(registry, console)?.incompatibilities(registry)? {
         let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
-        return Err(Failure::Told(format!("The schema is not compatible with {subject}:{lines}")));
+        return Err(Failure::Message(format!(
+            "The schema is not compatible with {subject}:{lines}"
+        )));
     }
     warn_if_unknown(registry, subject, console)?;
     Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)

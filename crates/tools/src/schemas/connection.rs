@@ -29,14 +29,14 @@ pub(super) fn remote_registry(
     config.check_providers()?;
     let servers: Option<Vec<_>> = urls.split(',').map(Server::parse).collect();
     let servers = servers.ok_or_else(|| {
-        Failure::told("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
+        Failure::message("The URL of the schema registry must be http[s]://HOST[:PORT][/PATH].")
     })?;
     config.calls_registry = true;
     withhold_credentials_of_other_registry(&servers, config);
     let needs_login = servers.iter().any(|server| server.authorization.is_none());
     let login = if needs_login { login(config)? } else { Login::default() };
     let tls = servers.iter().any(|server| server.is_https).then(|| config.tls(PREFIX));
-    let tls = tls.transpose().map_err(|it| Failure::Told(format!("{PREFIX}ssl.*: {it}")))?;
+    let tls = tls.transpose().map_err(|it| Failure::Message(format!("{PREFIX}ssl.*: {it}")))?;
     config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
     let proxy = proxy(config).unwrap_or_else(|reason| {
         config.warnings.push(format!("the proxy has no effect. {reason}"));
@@ -88,6 +88,6 @@ fn proxy(config: &ClientConfig) -> Result<Option<HttpProxy>, Failure> {
             Some(HttpProxy { url: server.url("").parse().ok()?, authorization })
         });
     proxy.map(Some).ok_or_else(|| {
-        Failure::told("The registry's proxy must be proxy.host=HOST with proxy.port=PORT, or proxy=http://[USER:PASSWORD@]HOST:PORT.")
+        Failure::message("The registry's proxy must be proxy.host=HOST with proxy.port=PORT, or proxy=http://[USER:PASSWORD@]HOST:PORT.")
     })
 }

@@ -108,7 +108,7 @@ impl PartProperties<'_> {
     }
 
     pub fn error(&self, name: &str, reason: &str) -> Failure {
-        Failure::Told(format!("{}.{name}: {reason}", self.part.name()))
+        Failure::Message(format!("{}.{name}: {reason}", self.part.name()))
     }
 
     pub fn schema(
@@ -161,7 +161,7 @@ impl PartProperties<'_> {
         }
         let Some(path) = self.get("schema.file").map(Path::new) else {
             let part = self.part.name();
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Give the {part}s' schema with --property {part}.schema=TEXT, \
                  {part}.schema.file=FILE or {part}.schema.id=ID."
             )));

@@ -45,7 +45,7 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
         }
         Some("SASL_INHERIT") => Some(inherited_user_info(config)?),
         Some(_) => {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "{BASIC_SOURCE_KEY} must be USER_INFO, URL or SASL_INHERIT."
             )));
         }
@@ -57,7 +57,7 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
         Some("OAUTHBEARER") => login.oauth = Some(client_credentials_login(config)?),
         Some("SASL_OAUTHBEARER_INHERIT") => login.oauth = Some(inherited_oauth_login(config)?),
         Some(_) => {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "{BEARER_SOURCE_KEY} must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."
             )));
         }
@@ -67,10 +67,12 @@ pub(super) fn login(config: &ClientConfig) -> Result<Login, Failure> {
         None => token.map(|token| format!("Bearer {token}")),
         Some(_) if is_bearer => {
             let other = if token.is_some() { "bearer.auth.token" } else { BEARER_SOURCE_KEY };
-            return Err(Failure::Told(format!("Set basic.auth.user.info or {other}, not both.")));
+            return Err(Failure::Message(format!(
+                "Set basic.auth.user.info or {other}, not both."
+            )));
         }
         Some(user) if user.contains(':') => Some(basic_auth_header(user)),
-        Some(_) => return Err(Failure::told("basic.auth.user.info must be USER:PASSWORD.")),
+        Some(_) => return Err(Failure::message("basic.auth.user.info must be USER:PASSWORD.")),
     };
     login.headers.extend(authorization.map(|value| ("authorization", value)));
     if is_bearer {
@@ -94,7 +96,7 @@ fn inherited_user_info(config: &ClientConfig) -> Result<String, Failure> {
     let message = login.and_then(|login| login.start(0).ok()).map(|(_, message)| message);
     match message.as_deref() {
         Some([0, rest @ ..]) => Ok(String::from_utf8_lossy(rest).replacen('\0', ":", 1)),
-        _ => Err(Failure::told(
+        _ => Err(Failure::message(
             "SASL_INHERIT needs a username and a password, in sasl.jaas.config or in sasl.username \
              and sasl.password.",
         )),
@@ -106,7 +108,7 @@ fn inherited_oauth_login(config: &ClientConfig) -> Result<ClientLogin, Failure> 
     let (_, security) = config.security()?;
     let login = security.login.filter(|login| login.mechanism() == Mechanism::OAuthBearer);
     login.ok_or_else(|| {
-        Failure::told("SASL_OAUTHBEARER_INHERIT needs a security.protocol with SASL, and sasl.mechanism=OAUTHBEARER.")
+        Failure::message("SASL_OAUTHBEARER_INHERIT needs a security.protocol with SASL, and sasl.mechanism=OAUTHBEARER.")
     })
 }
 
@@ -114,8 +116,9 @@ fn inherited_oauth_login(config: &ClientConfig) -> Result<ClientLogin, Failure> 
 /// OAUTHBEARER login does exactly that, so this passes the registry's settings under Kafka's names.
 fn client_credentials_login(config: &ClientConfig) -> Result<ClientLogin, Failure> {
     let required = |key: &str| {
-        setting(config, key)
-            .ok_or_else(|| Failure::Told(format!("{BEARER_SOURCE_KEY}=OAUTHBEARER needs {key}.")))
+        setting(config, key).ok_or_else(|| {
+            Failure::Message(format!("{BEARER_SOURCE_KEY}=OAUTHBEARER needs {key}."))
+        })
     };
     let url = required(ISSUER_URL_KEY)?;
     let (id, secret) = (required("bearer.auth.client.id")?, required("bearer.auth.client.secret")?);
@@ -138,7 +141,7 @@ fn client_credentials_login(config: &ClientConfig) -> Result<ClientLogin, Failur
         java_options::property(&config.env, name).or_else(|| is_list.then(|| url.to_owned()))
     };
     ClientLogin::for_client(&settings, &java)
-        .map_err(|error| Failure::Told(error.to_string().replace(KAFKA_URL_KEY, ISSUER_URL_KEY)))
+        .map_err(|error| Failure::Message(error.to_string().replace(KAFKA_URL_KEY, ISSUER_URL_KEY)))
 }
 
 /// Builds a JAAS entry with the registry's trust store, which is also used to verify the token

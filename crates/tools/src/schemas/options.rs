@@ -75,7 +75,7 @@ impl From<RegistryError> for Failure {
             }
             _ => "",
         };
-        Self::Told(format!("Error: {}{hint}", visible(&error.to_string())))
+        Self::Message(format!("Error: {}{hint}", visible(&error.to_string())))
     }
 }
 
@@ -119,7 +119,7 @@ impl FileOptions {
             if !paths.is_empty() {
                 let file = Loader::on_disk(paths, &self.imports.proto_path, None)
                     .and_then(|loader| SchemaFile::load(loader, message.as_deref()))
-                    .map_err(|reason| Failure::Told(visible(&reason)))?;
+                    .map_err(|reason| Failure::Message(visible(&reason)))?;
                 config.warnings.extend(file.warnings.iter().map(|it| visible(it)));
                 files.push((part, file));
             }
@@ -206,7 +206,7 @@ impl EncodingOptions {
     pub fn copier(&self, to: &str, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {
         let Some(urls) = &self.schemas_from else { return Ok(None) };
         let file = self.schemas_from_config.as_deref();
-        let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Told)?;
+        let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Message)?;
         config.warnings.extend(warnings);
         let target = self.registry.client(config)?;
         Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw.clone())))

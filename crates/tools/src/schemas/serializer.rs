@@ -62,7 +62,7 @@ impl Serializer {
         config: &ClientConfig,
     ) -> Result<Self, Failure> {
         if let Some(key) = UNSUPPORTED.iter().find(|key| config.text(key).is_some()) {
-            return Err(Failure::Told(format!("{key} is not supported")));
+            return Err(Failure::Message(format!("{key} is not supported")));
         }
         let properties = PartProperties { part, config };
         let given = properties.schema(format, topic, registry)?;
@@ -190,8 +190,9 @@ fn id_source(subject: &str, config: &ClientConfig) -> Result<IdSource, Failure> 
         return Ok(IdSource::Register);
     }
     let id = config.text("use.schema.id").map(str::parse::<i32>).transpose();
-    let id =
-        id.map_err(|_| Failure::told("use.schema.id: it is not a number"))?.filter(|id| *id >= 0);
+    let id = id
+        .map_err(|_| Failure::message("use.schema.id: it is not a number"))?
+        .filter(|id| *id >= 0);
     let (path, strictness) = match id {
         Some(id) => (format!("/schemas/ids/{id}?subject={subject}"), "id.compatibility.strict"),
         None if config.flag("use.latest.version")? == Some(true) => {

@@ -212,7 +212,7 @@ impl Tool for Options {
             Failure::Client(error) => {
                 Failure::Printed(format!("Error while executing ACL command: {error}"))
             }
-            Failure::Told(text) => {
+            Failure::Message(text) => {
                 Failure::Printed(format!("Error while executing ACL command: {text}"))
             }
             other => other,
@@ -469,7 +469,7 @@ fn checked(principal: &str) -> Result<String, Failure> {
     let principal = principal.java_trim();
     match principal.contains(':') {
         true => Ok(principal.to_owned()),
-        false => Err(Failure::Told(format!(
+        false => Err(Failure::Message(format!(
             "expected a string in format principalType:principalName but got {principal}"
         ))),
     }

@@ -175,7 +175,7 @@ impl Options {
             out,
             "Calling {verb} token operation with hmac :{hmac} , {verb}-time-period :{period}"
         )?;
-        BASE64.decode(hmac).map(Bytes::from).map_err(|_| Failure::told("--hmac is not base64"))
+        BASE64.decode(hmac).map(Bytes::from).map_err(|_| Failure::message("--hmac is not base64"))
     }
 
     fn describe(&self, client: &mut Client, out: &mut dyn Write) -> Result<(), Failure> {
@@ -223,7 +223,7 @@ fn call<Q: Request>(
 fn principals(texts: &[String]) -> Result<Vec<Principal>, Failure> {
     let principal = |text: &String| match text.java_trim().split_once(':') {
         Some((kind, name)) => Ok(Principal { kind: kind.into(), ..Principal::user(name) }),
-        None => Err(Failure::Told(format!(
+        None => Err(Failure::Message(format!(
             "expected a string in format principalType:principalName but got {text}"
         ))),
     };

@@ -38,7 +38,7 @@ fn quotas(
     names: &[String],
 ) -> Result<Vec<Described>, Failure> {
     if names.len() > kinds.len() {
-        return Err(Failure::told("More entity names specified than entity types"));
+        return Err(Failure::message("More entity names specified than entity types"));
     }
     let request = describe_request(kinds, names);
     let answer = client.retry(|client| {
@@ -117,7 +117,7 @@ pub fn alter(
             false if kinds.iter().any(|kind| kind == "clients") => ("quota", "clients"),
             false => ("quota and SCRAM credential", "users"),
         };
-        return Err(Failure::Told(format!(
+        return Err(Failure::Message(format!(
             "Only {what} configs can be added for '{kind}' using --bootstrap-server. Unexpected \
              config names: {key}"
         )));
@@ -128,12 +128,12 @@ pub fn alter(
     };
     let missing: Vec<_> = deleted.iter().filter(|key| !is_set(key)).map(String::as_str).collect();
     if !missing.is_empty() {
-        return Err(Failure::Told(format!("Invalid config(s): {}", missing.join(","))));
+        return Err(Failure::Message(format!("Invalid config(s): {}", missing.join(","))));
     }
     let mut ops = Vec::new();
     for (key, text) in added {
         let value = text.parse().map_err(|_| {
-            Failure::Told(format!("Cannot parse quota configuration value for {key}: {text}"))
+            Failure::Message(format!("Cannot parse quota configuration value for {key}: {text}"))
         })?;
         ops.push(OpData { key: key.as_str().into(), value, ..Default::default() });
     }

@@ -61,14 +61,14 @@ pub fn alter(
     deleted: &[String],
 ) -> Result<(), Failure> {
     if user.is_empty() {
-        return Err(Failure::told(
+        return Err(Failure::message(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM \
              Credentials using --bootstrap-server.",
         ));
     }
     let hash = |key: &str| {
         ScramHash::from_name(key).ok_or_else(|| {
-            Failure::told(
+            Failure::message(
                 "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' \
                  using --bootstrap-server.",
             )
@@ -81,7 +81,7 @@ pub fn alter(
         requests.push(AlterUserScramCredentialsRequest { deletions, ..Default::default() });
     }
     for (key, text) in added {
-        let (iterations, password) = parse_password(hash(key)?, text).map_err(Failure::Told)?;
+        let (iterations, password) = parse_password(hash(key)?, text).map_err(Failure::Message)?;
         let upsertions = vec![scram_upsertion(user, hash(key)?, password, iterations)];
         requests.push(AlterUserScramCredentialsRequest { upsertions, ..Default::default() });
     }

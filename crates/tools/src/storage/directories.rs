@@ -124,7 +124,7 @@ fn load_without_lookup(sources: &Sources) -> Result<Config, Failure> {
         crate::warn_of_paths(&text);
     }
     let config = Flags { skips_lookup: true, ..Flags::default() }.load(sources);
-    config.map_err(|error| Failure::Told(error.to_string()))
+    config.map_err(|error| Failure::Message(error.to_string()))
 }
 
 /// The controller's address can be stored. If that has the computer's name, the name must resolve.
@@ -132,7 +132,7 @@ fn load_for_format(sources: Sources) -> Result<Config, Failure> {
     let config = load_without_lookup(&sources)?;
     let controller = config.node().advertised_controller_listeners.first();
     if controller.is_some_and(|endpoint| endpoint.host == Some(ottla_config::host_name())) {
-        return Config::load(sources).map_err(|error| Failure::Told(error.to_string()));
+        return Config::load(sources).map_err(|error| Failure::Message(error.to_string()));
     }
     Ok(config)
 }
@@ -190,7 +190,7 @@ fn check(
             && directories(config).iter().any(|dir| disk.exists(&dir.join(name)))
     };
     if let Some(name) = only.iter().find(|name| !is_here(name)) {
-        return Err(Failure::Told(format!("This node has no partition {name:?}.")));
+        return Err(Failure::Message(format!("This node has no partition {name:?}.")));
     }
     let wanted = |name: &str| only.is_empty() || only.iter().any(|it| it == name);
     let (mut problems, mut discarded) = (Vec::new(), Vec::new());
@@ -206,7 +206,7 @@ fn check(
                 (if discards { &mut discarded } else { &mut problems }).extend(report.findings);
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(Failure::Told(format!("{name} is in use: stop the node first.")));
+                return Err(Failure::Message(format!("{name} is in use: stop the node first.")));
             }
             Err(error) => problems.push(format!("{name} cannot be checked: {error}")),
         }

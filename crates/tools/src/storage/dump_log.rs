@@ -129,7 +129,7 @@ impl Tool for Options {
             };
             done.map_err(|failure| match failure {
                 Failure::Output(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                    Failure::Told(format!("{name}: {error}"))
+                    Failure::Message(format!("{name}: {error}"))
                 }
                 other => other,
             })?;
@@ -150,7 +150,7 @@ impl Options {
                 self.key_decoder_class.as_deref().unwrap_or_default(),
                 self.value_decoder_class.as_deref().unwrap_or_default(),
             )
-            .map_err(|class| Failure::Told(format!("Failed to load decoder class {class}")))?,
+            .map_err(|class| Failure::Message(format!("Failed to load decoder class {class}")))?,
         })
     }
 
@@ -191,13 +191,13 @@ impl Options {
             progress.show(format_args!("{name}: {} MiB to go", log.rest >> 20));
             let batch = match BatchView::parse(&bytes) {
                 Ok(batch) => batch,
-                Err(error) => return Err(Failure::Told(format!("{name}: {error}"))),
+                Err(error) => return Err(Failure::Message(format!("{name}: {error}"))),
             };
             print_batch(&batch, position, console)?;
             if self.deep_iteration || self.prints_contents() {
-                let plain = stored_records(&batch).map_err(Failure::Told)?;
+                let plain = stored_records(&batch).map_err(Failure::Message)?;
                 for record in Records::new(batch.header(), &plain) {
-                    let record = record.map_err(|error| Failure::Told(error.to_string()))?;
+                    let record = record.map_err(|error| Failure::Message(error.to_string()))?;
                     if record.offset.0 != last + 1 {
                         note(&mut problems.gaps, path, (last, record.offset.0));
                     }
@@ -389,7 +389,7 @@ fn print_batch(
 fn start(path: &Path) -> Result<i64, Failure> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let number = name.split('.').next().unwrap_or_default();
-    number.parse().map_err(|_| Failure::Told(format!("For input string: \"{number}\"")))
+    number.parse().map_err(|_| Failure::Message(format!("For input string: \"{number}\"")))
 }
 
 /// The batches of a log file.

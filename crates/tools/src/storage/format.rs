@@ -71,7 +71,7 @@ pub fn run(
 ) -> Result<(), Failure> {
     let mut users = config.initial_users();
     for text in &arguments.add_scram {
-        users.push(credentials::parse_argument(text).map_err(Failure::Told)?);
+        users.push(credentials::parse_argument(text).map_err(Failure::Message)?);
     }
     let voters = voters(arguments, config, &platform.random)?;
     // Without fixed voters the quorum is dynamic, wherever its first voters are given.
@@ -114,7 +114,7 @@ pub fn run_for_launch(
 }
 
 fn refuse<T>(text: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure::Told(text.into()))
+    Err(Failure::Message(text.into()))
 }
 
 fn format_one(
@@ -130,7 +130,7 @@ fn format_one(
     let as_voter = voters.filter(|_| is_metadata).and_then(|voters| voters.get(me)?.key.directory);
     if is_metadata && node.is_controller {
         bootstrap::format_metadata(&platform.disk, dir, levels, users, voters, platform.now)
-            .map_err(|error| Failure::Told(error.to_string()))?;
+            .map_err(|error| Failure::Message(error.to_string()))?;
     }
     let identity = MetaProperties {
         cluster_id: arguments.cluster_id.clone(),
@@ -166,8 +166,8 @@ fn unformatted(
 ) -> Result<Vec<PathBuf>, Failure> {
     let mut new = Vec::new();
     for dir in directories(config) {
-        let known =
-            MetaProperties::read(disk, &dir).map_err(|error| Failure::Told(error.to_string()))?;
+        let known = MetaProperties::read(disk, &dir)
+            .map_err(|error| Failure::Message(error.to_string()))?;
         let name = dir.display().to_string();
         match known {
             None => new.push(dir),
@@ -214,10 +214,10 @@ fn levels(arguments: &Arguments, dynamic: bool) -> Result<Levels, Failure> {
                 "Use --release-version instead of --feature metadata.version=X to avoid ambiguity.",
             );
         }
-        let level = level_of_release(release, false).map_err(Failure::Told)?;
+        let level = level_of_release(release, false).map_err(Failure::Message)?;
         asked.insert(METADATA_VERSION.to_owned(), level);
     }
-    bootstrap::levels(&asked, dynamic).map_err(|error| Failure::Told(error.to_string()))
+    bootstrap::levels(&asked, dynamic).map_err(|error| Failure::Message(error.to_string()))
 }
 
 /// The voters to write to the metadata log, if it contains them.

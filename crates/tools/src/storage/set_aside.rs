@@ -78,7 +78,7 @@ fn find<'a>(all: &'a [SetAside], path: &Path) -> Result<&'a SetAside, Failure> {
     let mut found = all.iter().filter(|it| it.path.ends_with(path));
     match (found.next(), found.next()) {
         (Some(only), None) if path.file_name().is_some() => Ok(only),
-        _ => Err(Failure::Told(format!(
+        _ => Err(Failure::Message(format!(
             "{} is not a path that `ottla storage set-aside` lists.",
             path.display()
         ))),
@@ -86,7 +86,7 @@ fn find<'a>(all: &'a [SetAside], path: &Path) -> Result<&'a SetAside, Failure> {
 }
 
 fn cannot(verb: &str, path: &Path, error: &io::Error) -> Failure {
-    Failure::Told(match error.kind() {
+    Failure::Message(match error.kind() {
         io::ErrorKind::WouldBlock => "A log directory is in use: stop the node first.".to_owned(),
         _ => format!("Cannot {verb} {}: {error}.", path.display()),
     })

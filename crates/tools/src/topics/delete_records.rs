@@ -39,11 +39,11 @@ impl Tool for Options {
         given.require(&["bootstrap-server", "offset-json-file"])?;
         let path = self.offset_json_file.unwrap_or_default();
         let offsets: Vec<Offset> = read_list(&path, "partitions")?
-            .ok_or_else(|| Failure::told("Missing partitions field"))?;
+            .ok_or_else(|| Failure::message("Missing partitions field"))?;
         let names = offsets.iter().map(Offset::name);
         let twice: Vec<_> = repeated(names).iter().map(ToString::to_string).collect();
         if !twice.is_empty() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Offset json file contains duplicate topic partitions: {}",
                 twice.join(",")
             )));

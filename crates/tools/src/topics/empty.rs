@@ -35,6 +35,6 @@ pub(super) fn empty_topics(
     }
     match errors.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Told(errors.join("\n"))),
+        false => Err(Failure::Message(errors.join("\n"))),
     }
 }

@@ -45,7 +45,7 @@ impl Tool for Options {
         given.require(&["bootstrap-server"])?;
         self.print(console).map_err(|failure| match failure {
             Failure::Output(_) | Failure::Usage(_) => failure,
-            other => Failure::Told(format!("{PREFIX}{other}")),
+            other => Failure::Message(format!("{PREFIX}{other}")),
         })
     }
 }
@@ -53,7 +53,7 @@ impl Tool for Options {
 impl Options {
     fn print(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         if self.topic_partitions.is_some() && (self.topic.is_some() || self.partitions.is_some()) {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "--topic-partitions cannot be used with --topic or --partitions",
             ));
         }
@@ -78,7 +78,7 @@ impl Options {
             }
         }
         if wanted.is_empty() {
-            return Err(Failure::told(
+            return Err(Failure::message(
                 "Could not match any topic-partitions with the specified filters",
             ));
         }
@@ -105,16 +105,17 @@ impl Options {
         if let Some(text) = &self.topic_partitions {
             let rule = |text| {
                 rule(text)
-                    .ok_or_else(|| Failure::Told(format!("Invalid rule specification: {text}")))
+                    .ok_or_else(|| Failure::Message(format!("Invalid rule specification: {text}")))
             };
             return text.split(',').map(rule).collect();
         }
-        let topics = Pattern::new(self.topic.as_deref().unwrap_or(".*")).map_err(Failure::Told)?;
+        let topics =
+            Pattern::new(self.topic.as_deref().unwrap_or(".*")).map_err(Failure::Message)?;
         let text = self.partitions.as_deref().unwrap_or_default();
         let partitions = text.split(',').filter(|_| !text.is_empty());
         let partitions = partitions.map(|text| text.parse().map(|index: i32| index..index + 1));
         let partitions = partitions.collect::<Result<_, _>>().map_err(|_| {
-            Failure::Told(format!(
+            Failure::Message(format!(
                 "--partitions expects a comma separated list of numeric partition ids, but \
                  received: {text}"
             ))
@@ -146,7 +147,7 @@ fn timestamp(text: &str) -> Result<i64, Failure> {
         "latest-tiered" => -5,
         "earliest-pending-upload" => -6,
         _ => text.parse().map_err(|_| {
-            Failure::Told(format!(
+            Failure::Message(format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or \
                  max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or \
                  earliest-pending-upload, or a specified long format timestamp"

@@ -53,7 +53,7 @@ impl Options {
         let required = ["bootstrap-server", "election-type"];
         let missing: Vec<_> = required.into_iter().filter(|flag| !given.has(flag)).collect();
         if !missing.is_empty() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Missing required option(s): {}",
                 missing.join(", ")
             )));
@@ -61,15 +61,15 @@ impl Options {
         given.exclude("admin.config", &["command-config"])?;
         let selections = ["topic", "all-topic-partitions", "path-to-json-file"];
         if selections.iter().filter(|flag| given.has(flag)).count() != 1 {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "One and only one of the following options is required: {}",
                 selections.join(", ")
             )));
         }
         match (&self.topic, self.partition) {
-            (Some(_), None) => Err(Failure::told("Missing required option(s): partition")),
+            (Some(_), None) => Err(Failure::message("Missing required option(s): partition")),
             (None, Some(_)) => {
-                Err(Failure::told("Option partition is only allowed if topic is used"))
+                Err(Failure::message("Option partition is only allowed if topic is used"))
             }
             _ => Ok(()),
         }
@@ -82,7 +82,7 @@ impl Options {
         }
         let Some(path) = &self.path_to_json_file else { return Ok(None) };
         let partitions: Vec<Partition> = read_list(path, "partitions")?.ok_or_else(|| {
-            Failure::told("Replica election data is missing \"partitions\" field")
+            Failure::message("Replica election data is missing \"partitions\" field")
         })?;
         let twice: Vec<_> = repeated(partitions.iter().map(Partition::name))
             .iter()
@@ -90,7 +90,7 @@ impl Options {
             .collect();
         match twice.is_empty() {
             true => Ok(Some(partitions.iter().map(Partition::name).collect())),
-            false => Err(Failure::Told(format!(
+            false => Err(Failure::Message(format!(
                 "Replica election data contains duplicate partitions: [{}]",
                 twice.join(", ")
             ))),
@@ -105,7 +105,7 @@ impl Tool for Options {
         let kinds = ["PREFERRED", "UNCLEAN"];
         let kind = kinds.iter().position(|kind| kind.eq_ignore_ascii_case(text));
         let election_type = kind.and_then(|kind| i8::try_from(kind).ok()).ok_or_else(|| {
-            Failure::Told(format!("Cannot parse argument '{text}' of option election-type"))
+            Failure::Message(format!("Cannot parse argument '{text}' of option election-type"))
         })?;
         let kind = text.to_uppercase();
         let partitions = self.partitions()?;
@@ -199,6 +199,6 @@ fn print_results(
     failed.into_iter().try_for_each(print)?;
     match count {
         0 => Ok(()),
-        _ => Err(Failure::Told(format!("{count} replica(s) could not be elected"))),
+        _ => Err(Failure::Message(format!("{count} replica(s) could not be elected"))),
     }
 }

@@ -81,7 +81,7 @@ const REPORTS: [&str; 4] = [
 fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
     // Kafka's spelling ignores words, so `list --empty` would delete records.
     if given.has("empty") {
-        return Err(Failure::told(
+        return Err(Failure::message(
             "empty is not a recognized option. To delete a topic's records, run `ottla topics \
              empty TOPIC`.",
         ));
@@ -101,7 +101,7 @@ fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failu
         )?;
     }
     if !given.has("bootstrap-server") {
-        return Err(Failure::told("--bootstrap-server must be specified"));
+        return Err(Failure::message("--bootstrap-server must be specified"));
     }
     if given.has("describe")
         && given.has("if-exists")

@@ -41,7 +41,7 @@ pub struct Selection<'s> {
 impl Selection<'_> {
     /// Returns the topics that match the name or the pattern, sorted by name.
     pub fn matching(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
-        let pattern = self.pattern.map(Pattern::new).transpose().map_err(Failure::Told)?;
+        let pattern = self.pattern.map(Pattern::new).transpose().map_err(Failure::Message)?;
         let mut topics = client.topics()?;
         topics.retain(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -55,13 +55,14 @@ impl Selection<'_> {
     /// Returns the selected topics, or an error if a topic was named and does not exist.
     pub fn existing(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
         if let Some(text) = self.id {
-            let id = parse_uuid(text)
-                .ok_or_else(|| Failure::Told(format!("Input string `{text}` is not a topic id")))?;
+            let id = parse_uuid(text).ok_or_else(|| {
+                Failure::Message(format!("Input string `{text}` is not a topic id"))
+            })?;
             if !id.is_nil() {
                 let mut topics = client.topics()?;
                 topics.retain(|topic| topic.topic_id == id);
                 if topics.is_empty() && !self.may_be_missing {
-                    return Err(Failure::Told(format!(
+                    return Err(Failure::Message(format!(
                         "TopicId '{text}' does not exist as expected"
                     )));
                 }
@@ -73,13 +74,13 @@ impl Selection<'_> {
             return Ok(topics);
         }
         match (self.name, self.pattern) {
-            (Some(name), _) => Err(Failure::Told(format!(
+            (Some(name), _) => Err(Failure::Message(format!(
                 "Topic '{name}' does not exist. `ottla topics list` shows all topics."
             ))),
             // As in Kafka, an empty pattern need not match.
             (None, None | Some("")) => Ok(topics),
             (None, Some(pattern)) => {
-                Err(Failure::Told(format!("Topic '{pattern}' does not exist as expected")))
+                Err(Failure::Message(format!("Topic '{pattern}' does not exist as expected")))
             }
         }
     }
@@ -150,10 +151,12 @@ pub fn create(
     }
     let replicas = new.replication_factor.map(|count| i16::try_from(count).unwrap_or(0));
     if replicas.is_some_and(|count| count < 1) {
-        return Err(Failure::told("The replication factor must be between 1 and 32767 inclusive"));
+        return Err(Failure::message(
+            "The replication factor must be between 1 and 32767 inclusive",
+        ));
     }
     if new.partitions.is_some_and(|count| count < 1) {
-        return Err(Failure::told("The partitions must be greater than 0"));
+        return Err(Failure::message("The partitions must be greater than 0"));
     }
     let assignment = |(index, broker_ids): (usize, Vec<i32>)| CreatableReplicaAssignment {
         partition_index: i32::try_from(index).unwrap_or(i32::MAX),
@@ -194,7 +197,7 @@ pub fn parse_assignments(text: Option<&str>) -> Result<Vec<Vec<i32>>, Failure> {
         let id = |text: &str| {
             text.trim()
                 .parse::<i32>()
-                .map_err(|_| Failure::Told(format!("For input string: \"{}\"", text.trim())))
+                .map_err(|_| Failure::Message(format!("For input string: \"{}\"", text.trim())))
         };
         let brokers = brokers.split(':').map(id).collect::<Result<Vec<_>, _>>()?;
         let repeated: SortedSet<_> = brokers
@@ -204,13 +207,13 @@ pub fn parse_assignments(text: Option<&str>) -> Result<Vec<Vec<i32>>, Failure> {
             .collect();
         if !repeated.is_empty() {
             let repeated: Vec<_> = repeated.into_iter().collect();
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
                 crate::joined(&repeated)
             )));
         }
         if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Partition {index} has different replication factor: {brokers:?}"
             )));
         }
@@ -296,7 +299,7 @@ fn setting(text: &str) -> Result<CreatableTopicConfig, Failure> {
             value: Some(value.into()),
             ..Default::default()
         }),
-        _ => Err(Failure::told(
+        _ => Err(Failure::message(
             "requirement failed: Invalid topic config: all configs to be added must be in the \
              format \"key=val\".",
         )),

@@ -189,7 +189,7 @@ fn request(client: &mut Client, wanted: &Directories) -> Result<Vec<Replica>, Fa
                     Ok(()) => started.push(replica),
                     Err(error) if error.code() == Some(ErrorCode::ReplicaNotAvailable) => {}
                     Err(error) => {
-                        return Err(Failure::Told(format!(
+                        return Err(Failure::Message(format!(
                             "Failed to alter dir for {replica}: {error}"
                         )));
                     }

@@ -154,7 +154,7 @@ impl Tool for Options {
             () => print_list(client, console),
         };
         done.map_err(|failure| match failure {
-            Failure::Told(text) => Failure::Printed(format!("Error: {text}")),
+            Failure::Message(text) => Failure::Printed(format!("Error: {text}")),
             Failure::Client(error) => Failure::Printed(format!("Error: {error}")),
             other => other,
         })
@@ -203,7 +203,7 @@ impl Options {
         let (mut replicas, mut moves) = (Replicas::new(), Directories::new());
         for one in &plan {
             if !one.log_dirs.is_empty() && one.log_dirs.len() != one.replicas.len() {
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "Size of replicas list {:?} is different from size of log dirs list [{}] for \
                      partition {}",
                     one.replicas,
@@ -274,7 +274,7 @@ impl Options {
             let factor = current.get(&first).map_or(1, Vec::len);
             let factor = i16::try_from(factor).unwrap_or(i16::MAX);
             let places = place(&random, &usable, partitions.len(), factor);
-            let places = places.map_err(|error| Failure::Told(error.to_string()))?;
+            let places = places.map_err(|error| Failure::Message(error.to_string()))?;
             for (index, brokers) in (0..).zip(places) {
                 let brokers = brokers.iter().map(|broker| broker.0).collect();
                 proposed.insert(TopicPartition::new(topic, index), brokers);
@@ -305,7 +305,7 @@ impl Options {
         let without_rack = usable.iter().filter(|broker| broker.rack.is_none()).count();
         match self.disable_rack_aware || without_rack == 0 || without_rack == usable.len() {
             true => Ok(usable),
-            false => Err(Failure::told(
+            false => Err(Failure::message(
                 "Not all brokers have rack information. Add --disable-rack-aware in command line to \
                  make replica assignment without rack information.",
             )),
@@ -326,13 +326,13 @@ impl Options {
         }
         client.retry(|client| client.cluster(false))?;
         if let Some(id) = wanted.values().flatten().find(|id| !client.brokers().contains_key(id)) {
-            return Err(Failure::Told(format!("Unknown broker id {id}")));
+            return Err(Failure::Message(format!("Unknown broker id {id}")));
         }
         let mut current = existing(client, wanted.keys().map(|name| &*name.topic))?;
         current.retain(|name, _| wanted.contains_key(name));
         let missing: Vec<_> = wanted.keys().filter(|name| !current.contains_key(name)).collect();
         if !missing.is_empty() {
-            return Err(Failure::Told(format!(
+            return Err(Failure::Message(format!(
                 "Unable to find partition: {}",
                 list(missing, ", ")
             )));
@@ -440,14 +440,14 @@ fn check_plan(
     name: impl Fn(&Assignment) -> TopicPartition,
 ) -> Result<(), Failure> {
     if plan.is_empty() {
-        return Err(Failure::told("Partition reassignment list cannot be empty"));
+        return Err(Failure::message("Partition reassignment list cannot be empty"));
     }
     if plan.iter().any(|one| one.replicas.is_empty()) {
-        return Err(Failure::told("Partition replica list cannot be empty"));
+        return Err(Failure::message("Partition replica list cannot be empty"));
     }
     let twice = repeated(plan.iter().map(&name));
     if !twice.is_empty() {
-        return Err(Failure::Told(format!(
+        return Err(Failure::Message(format!(
             "Partition reassignment contains duplicate topic partitions: {}",
             list(&twice, ",")
         )));
@@ -459,7 +459,7 @@ fn check_plan(
         .collect();
     match twice.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Told(format!(
+        false => Err(Failure::Message(format!(
             "Partition replica lists may not contain duplicate entries: {}",
             twice.join(". ")
         ))),
@@ -470,7 +470,7 @@ fn refuse_repeated<T: Ord + Clone + Display>(what: &str, all: &[T]) -> Result<()
     let twice = repeated(all.iter().cloned());
     match twice.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Told(format!("{what}: [{}]", list(&twice, ", ")))),
+        false => Err(Failure::Message(format!("{what}: [{}]", list(&twice, ", ")))),
     }
 }
 
@@ -494,7 +494,7 @@ fn plan(replicas: &Replicas, directories: &Directories) -> Result<String, Failur
         }
     });
     let plan = Plan { version: 1, partitions: partitions.collect() };
-    serde_json::to_string(&plan).map_err(|error| Failure::Told(error.to_string()))
+    serde_json::to_string(&plan).map_err(|error| Failure::Message(error.to_string()))
 }
 
 /// The current replicas of existing topics.
@@ -523,7 +523,7 @@ fn existing<'t>(
     let replicas = replicas(client, topics.iter().copied())?;
     let known = by_topic(replicas.keys());
     match topics.iter().find(|topic| !known.contains_key(*topic)) {
-        Some(topic) => Err(Failure::Told(format!("Topic {topic} not found."))),
+        Some(topic) => Err(Failure::Message(format!("Topic {topic} not found."))),
         None => Ok(replicas),
     }
 }

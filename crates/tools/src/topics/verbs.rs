@@ -302,7 +302,9 @@ impl Alter {
                     writeln!(console.err, "Warning: topic {name} has no setting '{key}'.")?;
                 }
                 configs::alter(client, &topic, &added, &self.delete_config).map_err(|error| {
-                    Failure::Told(format!("The settings of topic {name} were not changed. {error}"))
+                    Failure::Message(format!(
+                        "The settings of topic {name} were not changed. {error}"
+                    ))
                 })?;
                 if !added.is_empty() || unknown.len() < self.delete_config.len() {
                     console.confirm(&format!("Changed the settings of topic {name}."))?;
@@ -312,7 +314,7 @@ impl Alter {
         if let Some(count) = self.partitions {
             operations::add_partitions(client, &topics, count, &assignments).map_err(|error| {
                 match changes_settings {
-                    true => Failure::Told(format!("Only the settings were changed. {error}")),
+                    true => Failure::Message(format!("Only the settings were changed. {error}")),
                     false => error.into(),
                 }
             })?;

@@ -104,7 +104,7 @@ impl Export<'_> {
         let login = "The setting for its login is basic.auth.user.info=USER:PASSWORD. ";
         let hint =
             if matches!(error, RegistryError::Refused { status: 401, .. }) { login } else { "" };
-        Err(Failure::Told(format!(
+        Err(Failure::Message(format!(
             "Cannot read the schemas: {error}\n{hint}--no-schemas leaves them out. The folder is unchanged."
         )))
     }
@@ -209,7 +209,7 @@ impl Export<'_> {
         self.check_signal()?;
         lines.or_else(|error| {
             if let RegistryError::Unavailable(reason) = error {
-                return Err(Failure::Told(format!(
+                return Err(Failure::Message(format!(
                     "Cannot read {what}: {reason}\nThe folder is unchanged."
                 )));
             }

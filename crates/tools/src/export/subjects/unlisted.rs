@@ -237,7 +237,7 @@ impl Export<'_> {
         }
         let staged =
             Subjects::read(&self.files.directory(), 0, &mut Vec::new()).map_err(|reason| {
-                Failure::Told(format!(
+                Failure::Message(format!(
                     "Cannot check the schemas: {reason}\nThe folder is unchanged."
                 ))
             })?;
