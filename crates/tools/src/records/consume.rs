@@ -73,7 +73,7 @@ pub struct Options {
     #[arg(long, group = "from", value_name = "N")]
     #[arg(value_parser = value_parser!(u32).range(..=MAX_LAST))]
     last: Option<u32>,
-    /// Stops after the records that are there now.
+    /// Stops at the end of the topic. On a compacted topic, it may read newer records so that no key is missing.
     #[arg(short = 'e', long)]
     stop_at_end: bool,
     /// Stops before the first record from this time on, or else at the end; written as for --since.
