@@ -123,7 +123,11 @@ impl World {
         } else {
             let fault = Fault { reads: false, ..Fault::stop(self.random.below(300)) };
             self.host(NODE).break_disk(fault);
-            self.step_until("the last change is made", |world| world.hosts[0].has_disk_fault());
+            self.step_until("the last change is made", |world| {
+                // A node that has failed makes no more changes, and its error says more than a timeout.
+                world.expect_no_failure();
+                world.hosts[0].has_disk_fault()
+            });
         }
         self.kill(NODE);
         self.expect_no_failure();
