@@ -15,6 +15,8 @@ from rig.steps import expect, until
 STARTS_A_BROKER = re.compile(r"ottla( cluster)?( --.*)?")
 ALL_IN_SYNC = r"(?s)(Isr: \d,\d,\d.*){3}"
 SURPRISE = re.compile(r"(?i)warn|error|\? ")
+# The tutorial provokes this warning on purpose, with a producer that is not idempotent.
+DUPLICATES = re.compile(r"Warning: up to 1 records? may be duplicated in payments-0")
 CTRL_D = b"\x04"
 # For each section of the tutorial, patterns in the output of the second terminal.
 PROMISES = {
@@ -22,7 +24,7 @@ PROMISES = {
     "Write and read records": [r"(?s)alice.*book.*alice.*lamp", "carol.*pen"],
     "Read in a group": ["book", "pen", "lamp", r"billing +orders +\d +\d +\d +1 "],
     "Crash the broker": [r"\Amug\n\Z"],
-    "Lose a response": [r"(?m)^first\nfirst\nsecond\n\Z"],
+    "Lose a response": [DUPLICATES.pattern, r"(?m)^first\nfirst\nsecond\n\Z"],
     "Move to a cluster": ["Leader: 1", "Leader: 2", "Leader: 3", ALL_IN_SYNC],
     "Kill a node": ["book", "pen", "lamp", "mug", "chair", r"Isr: [13],[13]\s"],
     "Clean up": [],
@@ -51,7 +53,7 @@ def enter(computer: Computer, command: str) -> str:
     finally:
         os.close(keyboard)
         os.close(terminal)
-    if SURPRISE.search(output):
+    if SURPRISE.search(DUPLICATES.sub("", output) if "enable.idempotence=false" in command else output):
         raise RuntimeError(f"`{command}` has printed {output}")
     return output
 
