@@ -1,6 +1,6 @@
 //! Helpers for the operations that a test requests: resets, and the actions of fault injection.
 //!
-//! Such an operation retries while a controller or coordinator moves, gives up after [`TIMEOUT`],
+//! Such an operation retries while a controller or coordinator moves, gives up after `TIMEOUT`,
 //! and returns only when the next request of a client will see its effect.
 
 use std::sync::Arc;

@@ -122,7 +122,7 @@ impl RequestContext<'_> {
     }
 
     /// Waits until all metadata that is committed now has been applied here. On a controller's listener
-    /// it waits for at most [`LOCAL_BROKER_TIMEOUT`].
+    /// it waits for at most `LOCAL_BROKER_TIMEOUT`.
     pub async fn caught_up(&self) {
         let committed = self.broker.controller.image().offset;
         let mut image = self.broker.image.subscribe();

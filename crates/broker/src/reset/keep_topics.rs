@@ -3,7 +3,7 @@
 //! Everything that a client caches stays valid: the ids, epochs and end offsets of topics, the
 //! sequence numbers and epochs of producers, and the generations of groups.
 //!
-//! The active controller waits until all brokers have finished a [`Step`] before it begins the
+//! The active controller waits until all brokers have finished a `Step` before it begins the
 //! next.
 
 use std::sync::Arc;

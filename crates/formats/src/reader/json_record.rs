@@ -83,7 +83,7 @@ impl JsonRecord {
         Ok(record)
     }
 
-    /// The caller must encode the parts that have [`schemas`](Self::schemas).
+    /// The caller must encode the parts that have `schemas`.
     pub fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
         fast_path::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
     }
