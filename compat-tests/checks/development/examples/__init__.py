@@ -1,0 +1,67 @@
+"""Runs the `console` blocks of the manual against real brokers, and compares their output with the page.
+
+Each page gets a new computer, with its own network and an empty project directory. The commands run one after the other in one shell, on a
+terminal. "Write the manual" in CONTRIBUTING.md explains the comments with which a page starts a broker or expects a failure.
+
+    compat-tests/run examples --page topics             run the pages with this text in their paths
+    compat-tests/run examples --page topics --rewrite   replace each output that differs with the real one"""
+
+import argparse
+import functools
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from checks.development.examples import page
+from checks.development.examples.session import follow_page
+from checks.platforms.computers.computer import run_on_new_computer
+from rig import add_option, libraries, network, software
+from rig.steps import PASSED, Counts, isolated, select_names, total
+
+PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.1", "pytest==9.2.0")
+NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
+# The pages mostly wait for brokers, so more of them can run than there are cores.
+PAGES_AT_ONCE = 3
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    add_option.binary(parser)
+    add_option.quick(parser, "leave out the blocks that need Python or Node")
+    parser.add_argument("--page", action="append", metavar="TEXT", help="only the pages with this text in their paths; can be repeated")
+    parser.add_argument("--rewrite", action="store_true", help="replace each output that differs with the real one")
+
+
+def pages_with_examples() -> dict[str, Path]:
+    files = [software.REPOSITORY / "README.md", *sorted((software.REPOSITORY / "docs").rglob("*.md"))]
+    return {str(file.relative_to(software.REPOSITORY)): file for file in files if "```console" in file.read_text()}
+
+
+def setup_for(language: str) -> str:
+    """Returns the shell commands that give a page's shell this language, a Kafka client and Ottla's test library."""
+    if language == "python":
+        programs = software.venv(*PYTHON_PACKAGES).parent
+        return f"export PATH={programs}:$PATH PYTHONPATH={software.REPOSITORY}/packages/python PYTEST_PLUGINS=ottla.fixture PYTHONDONTWRITEBYTECODE=1"
+    modules = software.node_modules(*NODE_PACKAGES)
+    return (f"export PATH={software.venv(software.NODE).parent}:$PATH; mkdir node_modules; ln -s {modules}/* {modules}/.bin node_modules/; "
+            f"cp -r {libraries.node_package()} node_modules/ottla")
+
+
+def run(arguments: argparse.Namespace) -> Counts:
+    software.need("ip", "kcat", "curl", "jq", "openssl")
+    if reason := network.missing():
+        raise software.Missing(reason)
+    binary = (arguments.binary or software.ottla()).resolve()
+    pages = pages_with_examples()
+
+    def check(name: str) -> Counts:
+        counts: list[Counts] = []
+        with isolated(name, counts):
+            languages = set() if arguments.quick else page.languages(page.parse(pages[name].read_text()))
+            setups = {language: setup_for(language) for language in sorted(languages)}
+            run_on_new_computer(functools.partial(follow_page, pages[name], setups, arguments.rewrite), binary)
+            counts.append(PASSED)
+            print(f"ok    {name}", flush=True)
+        return total(counts)
+
+    with ThreadPoolExecutor(min(PAGES_AT_ONCE, (os.cpu_count() or 1) + 1)) as pool:
+        return total(list(pool.map(check, select_names(list(pages), arguments.page))))

@@ -1,0 +1,52 @@
+"""Decides whether a command's real output is the one that a page shows."""
+
+import re
+from collections.abc import Sequence
+
+ELLIPSIS = "..."
+# Text that is different in each run. A page adds its own patterns with the comment `vary`.
+VARYING = (
+    r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d)?([.,]\d+)?(Z|[+-]\d\d:?\d\d)?",  # a date with a time
+    r"\b\d\d:\d\d:\d\d([.,]\d+)?",  # a time of day
+    r"\b1\d{12}\b",  # milliseconds since 1970
+    r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",  # a UUID, as in a member id
+    r"(?<![\w-])(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]{22}(?![\w-])",  # a cluster id or a topic id
+    r"(?<=:)[3-6]\d{4}\b",  # a port that the system has chosen
+    r"\b\d+(\.\d+)? ?(ms|s)\b",  # a duration
+    r"(?<=/tmp/ottla)[\w.-]+",  # the name of a temporary directory
+)
+ESCAPE_SEQUENCE = re.compile(r"\x1b(\[[0-9;?]*[A-Za-z]|\].*?(\x07|\x1b\\))")
+
+
+def screen_lines(written: str) -> list[str]:
+    """Returns what remains to be seen on a terminal: no colours, and of a progress line only its last state."""
+    lines = ESCAPE_SEQUENCE.sub("", written).replace("\r\n", "\n").split("\n")
+    shown = [line.rstrip("\r").rpartition("\r")[2].rstrip() for line in lines]
+    while shown and not shown[-1]:
+        shown.pop()
+    return shown
+
+
+def _normalised(lines: Sequence[str], varying: Sequence[str]) -> list[str]:
+    def normalised(line: str) -> str:
+        for pattern in (*varying, *VARYING):
+            line = re.sub(pattern, "\0", line)
+        # The width of a table's columns depends on the values that vary.
+        return " ".join(line.split())
+
+    return [normalised(line) for line in lines if line.strip()]
+
+
+def matches(shown: Sequence[str], real: Sequence[str], varying: Sequence[str] = (), any_order: bool = False) -> bool:
+    """`...` as a line of its own stands for any lines, and inside a line for any text. Empty lines and the number of spaces do not count."""
+    expected, found = _normalised(shown, varying), _normalised(real, varying)
+    patterns = [".*".join(map(re.escape, line.split(ELLIPSIS))) for line in expected]
+    if any_order:
+        for pattern in (pattern for pattern, line in zip(patterns, expected, strict=True) if line != ELLIPSIS):
+            partner = next((line for line in found if re.fullmatch(pattern, line)), None)
+            if partner is None:
+                return False
+            found.remove(partner)
+        return not found or ELLIPSIS in expected
+    whole = "".join(r"(?:.*\n)*?" if line == ELLIPSIS else f"{pattern}\n" for pattern, line in zip(patterns, expected, strict=True))
+    return re.fullmatch(whole, "".join(f"{line}\n" for line in found)) is not None
