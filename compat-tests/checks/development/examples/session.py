@@ -11,7 +11,7 @@ from checks.development.examples import page
 from checks.development.examples.matching import ELLIPSIS, matches
 from checks.development.examples.page import Action, Block, Command
 from checks.development.examples.shell import Shell
-from checks.platforms.computers.computer import FILES, READY, Computer
+from checks.platforms.computers.computer import FILES, Computer
 from rig import software
 
 # Only a hang takes this long, even on a busy machine.
@@ -19,6 +19,7 @@ TIMEOUT = 60
 # With --rewrite, the output of a command that does not end is taken once it has not changed for this long.
 QUIET_SECONDS = 4
 CTRL_C = "^C"
+READY = r"Ottla \S+ is ready|Kafka Server started"
 # The paths of the test's computer, and how the manual shows them.
 SHOWN_PATHS = {f"{FILES}/project": "/home/you/project", f"{FILES}/home": "/home/you", f"{FILES}/tmp": "/tmp", f"{FILES}/bin": "/usr/local/bin"}
 
