@@ -42,8 +42,11 @@ def setup_for(language: str) -> str:
         programs = software.venv(*PYTHON_PACKAGES).parent
         return f"export PATH={programs}:$PATH PYTHONPATH={software.REPOSITORY}/packages/python PYTEST_PLUGINS=ottla.fixture PYTHONDONTWRITEBYTECODE=1"
     modules = software.node_modules(*NODE_PACKAGES)
-    return (f"export PATH={software.venv(software.NODE).parent}:$PATH; mkdir node_modules; ln -s {modules}/* {modules}/.bin node_modules/; "
-            f"cp -r {libraries.node_package()} node_modules/ottla")
+    # This copy of the library has no binary. With CI, the test runners print their results once instead of redrawing the terminal.
+    # The warning is one that KafkaJS causes with any broker.
+    return (f"export PATH={software.venv(software.NODE).parent}:$PATH OTTLA_BINARY=$(command -v ottla) CI=true npm_config_update_notifier=false "
+            "NODE_OPTIONS=--disable-warning=TimeoutNegativeWarning; "
+            f"mkdir node_modules; ln -s {modules}/* {modules}/.bin node_modules/; cp -r {libraries.node_package()} node_modules/ottla")
 
 
 def run(arguments: argparse.Namespace) -> Counts:
