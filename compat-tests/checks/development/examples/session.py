@@ -1,8 +1,10 @@
 """Follows one page as a reader does, on a computer of its own."""
 
 import difflib
+import os
 import re
 import shlex
+import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -21,7 +23,8 @@ QUIET_SECONDS = 4
 CTRL_C = "^C"
 READY = r"Ottla \S+ is ready|Kafka Server started"
 # The paths of the test's computer, and how the manual shows them.
-SHOWN_PATHS = {f"{FILES}/project": "/home/you/project", f"{FILES}/home": "/home/you", f"{FILES}/tmp": "/tmp", f"{FILES}/bin": "/usr/local/bin"}
+SHOWN_PATHS = {f"{FILES}/home": "/home/you", f"{FILES}/tmp": "/tmp", f"{FILES}/bin": "/usr/local/bin"}
+SHOWN_DIRECTORY = "/home/you/project"
 
 
 def wait(holds: Callable[[], object]) -> bool:
@@ -33,24 +36,28 @@ def wait(holds: Callable[[], object]) -> bool:
     return True
 
 
-def shown_output(shell: Shell) -> list[str]:
-    lines = shell.output()
-    for real, shown in SHOWN_PATHS.items():
-        lines = [line.replace(real, shown) for line in lines]
-    return lines
-
-
 class Session:
     """The reader's terminals: one for the commands, and one for each program that keeps running."""
 
     def __init__(self, computer: Computer, is_rewriting: bool) -> None:
-        self.directory = computer.directory
+        self.computer = computer
+        self.state = Path(tempfile.mkdtemp(dir=FILES), "shell-state")
+        os.chown(self.state.parent, computer.user, computer.user)
         self.environment = {**computer.environment, "TERM": "xterm", "TZ": "UTC", "PAGER": "cat", "REPOSITORY": str(software.REPOSITORY)}
         self.is_rewriting = is_rewriting
-        self.shell = Shell(self.directory, self.environment)
+        self.shell = self.new_shell()
         self.running: list[Shell] = []
         self.varying: list[str] = []
         self.differences: list[tuple[Block, Command, list[str]]] = []
+
+    def new_shell(self) -> Shell:
+        return Shell(self.computer.directory, self.environment, self.computer.user, self.computer.profile)
+
+    def shown_output(self, shell: Shell) -> list[str]:
+        lines = shell.output()
+        for real, shown in {str(self.computer.directory): SHOWN_DIRECTORY, **SHOWN_PATHS}.items():
+            lines = [line.replace(real, shown) for line in lines]
+        return lines
 
     def run_hidden(self, script: str) -> str:
         self.shell.start(script)
@@ -59,10 +66,9 @@ class Session:
         return "\n".join(self.shell.output())
 
     def start_in_new_terminal(self, command: str) -> Shell:
-        state = FILES / "shell-state"
-        self.run_hidden(f"{{ export -p; printf 'cd %q\\n' \"$PWD\"; }} > {state}")
-        shell = Shell(self.directory, self.environment)
-        shell.start(f"{state.read_text()}{command}")
+        self.run_hidden(f"{{ export -p; printf 'cd %q\\n' \"$PWD\"; }} > {self.state}")
+        shell = self.new_shell()
+        shell.start(f"{self.state.read_text()}{command}")
         self.running.append(shell)
         return shell
 
@@ -106,7 +112,7 @@ class Session:
         def is_done() -> bool:
             nonlocal last_output, last_change
             has_ended = shell.exit_code() is not None
-            if (output := shown_output(shell)) != last_output:
+            if (output := self.shown_output(shell)) != last_output:
                 last_output, last_change = output, time.monotonic()
             is_quiet = self.is_rewriting and time.monotonic() - last_change > QUIET_SECONDS
             return has_ended or is_quiet or (bool(shown) and self.is_shown(block, [*shown, ELLIPSIS], output))
@@ -122,7 +128,7 @@ class Session:
         self.shell.press_ctrl_c()
         if not wait(lambda: self.shell.exit_code() is not None):
             raise RuntimeError("it does not end after Ctrl-C")
-        return [*before, CTRL_C, *shown_output(self.shell)[len(before):]], 0
+        return [*before, CTRL_C, *self.shown_output(self.shell)[len(before):]], 0
 
     def run_to_its_end(self, block: Block, command: Command) -> tuple[list[str], int]:
         deadline = time.monotonic() + (3 * QUIET_SECONDS if self.is_rewriting else TIMEOUT)
@@ -130,7 +136,7 @@ class Session:
             self.shell.start(command.text)
             if not wait(lambda: self.shell.exit_code() is not None):
                 raise RuntimeError("\n".join([f"it has not ended after {TIMEOUT} s", *self.shell.output()]))
-            output, code = shown_output(self.shell), self.shell.exit_code() or 0
+            output, code = self.shown_output(self.shell), self.shell.exit_code() or 0
             is_right = self.is_shown(block, command.output, output) and (code == 0 or "fails" in block.marks)
             if is_right or "retry" not in block.marks or time.monotonic() > deadline:
                 return output, code

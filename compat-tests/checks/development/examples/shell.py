@@ -10,6 +10,7 @@ import signal
 import subprocess
 import termios
 import threading
+from collections.abc import Sequence
 from pathlib import Path
 
 from checks.development.examples.matching import screen_lines
@@ -22,15 +23,19 @@ CTRL_C = b"\x03"
 class Shell:
     """Bash reads the commands from a pipe, so that the terminal shows only their output."""
 
-    def __init__(self, directory: Path, environment: dict[str, str]) -> None:
+    def __init__(self, directory: Path, environment: dict[str, str], user: int | None = None, profile: Sequence[str] = ()) -> None:
         self._terminal, device = pty.openpty()
         termios.tcsetwinsize(device, ROWS_AND_COLUMNS)
         modes = termios.tcgetattr(device)
         modes[3] &= ~termios.ECHO
         termios.tcsetattr(device, termios.TCSANOW, modes)
         script, self._script = os.pipe()
+        if user:
+            # Only their owner may open them again by name.
+            os.fchown(script, user, user)
+            os.fchown(device, user, user)
         self._process = subprocess.Popen(["bash", f"/dev/fd/{script}"], cwd=directory, env=environment, stdin=device, stdout=device, stderr=device,
-                                         pass_fds=[script], start_new_session=True,
+                                         pass_fds=[script], start_new_session=True, user=user, group=user, extra_groups=[] if user else None,
                                          preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))  # noqa: PLW1509
         os.close(device)
         os.close(script)
@@ -38,6 +43,7 @@ class Shell:
         threading.Thread(target=self._read, daemon=True).start()
         # With job control, Ctrl-C reaches only the command in the foreground.
         os.write(self._script, f"exec {script}<&-; set -m -o pipefail; trap : INT\n".encode())
+        os.write(self._script, "".join(f"{line}\n" for line in profile).encode())
 
     def _read(self) -> None:
         # Linux reports the end of a terminal as an error.

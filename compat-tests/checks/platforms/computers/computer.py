@@ -87,7 +87,7 @@ class Computer:
         self.environment = {"PATH": f"{self.binary.parent}:{os.environ['PATH']}", "LANG": "C.UTF-8",
                             "HOME": str(self.new_directory("home")), "TMPDIR": str(self.new_directory("tmp"))}
         # Shell commands that run before each of the user's.
-        self.profile = ["set -e -o pipefail"]
+        self.profile: list[str] = []
 
     @staticmethod
     def new_directory(name: str) -> Path:
@@ -140,7 +140,7 @@ class Job:
 
     def __init__(self, computer: Computer, command: str, stdin: int) -> None:
         self.command = command
-        script = "\n".join([*computer.profile, f"cd {shlex.quote(str(computer.directory))}", command])
+        script = "\n".join(["set -e -o pipefail", *computer.profile, f"cd {shlex.quote(str(computer.directory))}", command])
         with tempfile.NamedTemporaryFile(dir=FILES, delete=False) as log:
             self.log = Path(log.name)
             self.process = subprocess.Popen(["bash", "-c", script], env=computer.environment, cwd="/", stdin=stdin, stdout=log, stderr=log,
