@@ -1,4 +1,4 @@
-"""Imitates other people's computers, and runs the README, the tutorial, a Java client and librdkafka on each.
+"""Imitates other people's computers, and runs the manual's first steps, a crash, a cluster, a Java client and librdkafka on each.
 
 Each step has its own namespaces, which reach nothing outside, and runs the statically linked binary, as the packages have it. Further steps count
 name lookups and syncs, connect from containers, and put the data on file systems like those of Windows and macOS. Needs root."""

@@ -57,9 +57,9 @@ def busy(topic: str) -> Iterator[None]:
             thread.join()
 
 
-def the_tutorial_works_in_a_windows_folder(computer: Computer) -> None:
+def the_first_steps_work_in_a_windows_folder(computer: Computer) -> None:
     mount_shared_folder(computer, "windows")
-    pages.follow_tutorial(computer)
+    pages.try_it_out(computer)
 
 
 def busy_topics_are_recreated_in_a_windows_folder(computer: Computer) -> None:
@@ -108,5 +108,5 @@ def a_directory_of_root_is_named_with_the_way_out(computer: Computer) -> None:
 
 
 STEPS = [a_directory_of_root_is_named_with_the_way_out,
-         the_tutorial_works_in_a_windows_folder, busy_topics_are_recreated_in_a_windows_folder,
+         the_first_steps_work_in_a_windows_folder, busy_topics_are_recreated_in_a_windows_folder,
          a_topic_is_recreated_while_a_virus_scanner_reads_its_windows_folder, a_topic_comes_online_when_its_twin_leaves_a_macos_folder]

@@ -40,8 +40,7 @@ def run(conditions: list[Callable], computer: Computer) -> None:
     java_client = install_java_client()
     for condition in conditions:
         condition(computer)
-    pages.follow_readme(computer)
-    pages.follow_tutorial(computer)
+    pages.try_it_out(computer)
     for command in "ottla", "ottla cluster", with_properties_file(computer, "localhost"):
         with computer.serving(f"{command} {NO_REBALANCE_DELAY}"):
             java = computer.start(f"{java_client} localhost:9092")

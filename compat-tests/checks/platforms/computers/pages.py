@@ -1,42 +1,25 @@
-"""Runs the commands of the README and the tutorial, and compares their output with what the text promises.
+"""Follows the manual's first steps, and then crashes a broker and a node of a cluster, as a curious new user does.
 
 A surprise fails, too: a question, a warning, a hint, a refused request, or a web UI that has gone."""
 
-import contextlib
 import os
 import pty
 import re
 import signal
 
+# The two checks import each other, so the names in these modules may not exist yet.
+from checks.development.examples import page, session
 from checks.platforms.computers.computer import TIMEOUT, Computer
 from rig import software
 from rig.steps import expect, until
+from rig.values import same
 
-STARTS_A_BROKER = re.compile(r"ottla( cluster)?( --.*)?")
+FIRST_STEPS = software.REPOSITORY / "docs/start/first-steps.md"
 ALL_IN_SYNC = r"(?s)(Isr: \d,\d,\d.*){3}"
 SURPRISE = re.compile(r"(?i)warn|error|\? ")
-# The tutorial provokes this warning on purpose, with a producer that is not idempotent.
-DUPLICATES = re.compile(r"Warning: up to 1 records? may be duplicated in payments-0")
 CTRL_D = b"\x04"
-# For each section of the tutorial, patterns in the output of the second terminal.
-PROMISES = {
-    "Start a broker": [],
-    "Write and read records": [r"(?s)alice.*book.*alice.*lamp", "carol.*pen"],
-    "Read in a group": ["book", "pen", "lamp", r"billing +orders +\d +\d +\d +1 "],
-    "Crash the broker": [r"\Amug\n\Z"],
-    "Lose a response": [DUPLICATES.pattern, r"(?m)^first\nfirst\nsecond\n\Z"],
-    "Move to a cluster": ["Leader: 1", "Leader: 2", "Leader: 3", ALL_IN_SYNC],
-    "Kill a node": ["book", "pen", "lamp", "mug", "chair", r"Isr: [13],[13]\s"],
-    "Clean up": [],
-}
-
-
-def commands_by_section(page: str) -> dict[str, list[str]]:
-    sections = {}
-    for section in re.split(r"(?m)^## (?:\d+\. )?", (software.REPOSITORY / page).read_text())[1:]:
-        blocks = re.findall(r"(?s)```sh\n(.*?)```", section)
-        sections[section.splitlines()[0]] = [re.sub(r" +# .*", "", line) for line in "".join(blocks).splitlines()]
-    return sections
+PRODUCE_ORDERS = r"printf 'alice:book\ncarol:pen\ndave:lamp\n' | ottla produce orders --key-separator :"
+DESCRIBE_ORDERS = "ottla topics --describe --topic orders"
 
 
 def fetch_web_ui(computer: Computer, url: str) -> None:
@@ -53,7 +36,7 @@ def enter(computer: Computer, command: str) -> str:
     finally:
         os.close(keyboard)
         os.close(terminal)
-    if SURPRISE.search(DUPLICATES.sub("", output) if "enable.idempotence=false" in command else output):
+    if SURPRISE.search(output):
         raise RuntimeError(f"`{command}` has printed {output}")
     return output
 
@@ -65,39 +48,57 @@ def look_around(computer: Computer) -> None:
     enter(computer, "ottla topics list; ottla groups list")
 
 
-def follow_readme(computer: Computer) -> None:
-    lines = [line for line in commands_by_section("README.md")["Run"] if "docker" not in line]
-    # A published README begins with ways to install a package.
-    lines = lines[lines.index("cargo run --release") + 1:]
+def expect_orders(computer: Computer, orders: list[str], options: str = "") -> None:
+    same(sorted(enter(computer, f"ottla consume orders --stop-at-end {options}").split()), sorted(orders), "the orders")
+
+
+def follow_first_steps(computer: Computer) -> None:
+    """Each command must print what the page shows. The computers have no Python client, so the blocks that need one are left out."""
+    reader = session.Session(computer, is_rewriting=False)
+    for step in page.parse(FIRST_STEPS.read_text()):
+        if isinstance(step, page.Action):
+            reader.act(step)
+        elif "needs" not in step.marks:
+            reader.run_block(step)
+        if differences := reader.report():
+            raise RuntimeError("\n".join([FIRST_STEPS.name, *differences]))
+        if reader.running:
+            look_around(computer)
+    if reader.running:
+        raise RuntimeError(f"{FIRST_STEPS.name} does not stop its broker")
+
+
+def crash_a_broker(computer: Computer) -> None:
+    with computer.serving("ottla --dev") as broker:
+        enter(computer, f"ottla topics create orders --partitions 3; {PRODUCE_ORDERS}")
+        expect_orders(computer, ["book", "pen", "lamp"], "--group billing")
+        enter(computer, "echo mug | ottla produce orders")
+        expect(r"billing +orders +\d +\d +\d +1 ", enter(computer, "ottla groups describe billing"))
+        broker.process.send_signal(signal.SIGKILL)
+        broker.process.wait(TIMEOUT)
     with computer.serving("ottla"):
-        expect(r"(?m)^1\n2\n3\n4\n5\n\Z", enter(computer, "\n".join(lines).replace("target/release/", "")))
+        expect_orders(computer, ["mug"], "--group billing")
         look_around(computer)
+    computer.run("rm -rf ottla-data")
 
 
-def follow_tutorial(computer: Computer) -> None:
-    sections = commands_by_section("docs/tutorial.md")
-    if sections.keys() != PROMISES.keys():
-        raise RuntimeError(f"PROMISES needs the sections of the tutorial: {list(sections)}")
-    with contextlib.ExitStack() as first_terminal:
-        for title, commands in sections.items():
-            if title == "Clean up":
-                until("node 2 is in sync again", lambda: re.search(ALL_IN_SYNC, computer.run(sections["Kill a node"][-1])), TIMEOUT)
-                first_terminal.close()
-            output = ""
-            for command in commands:
-                if STARTS_A_BROKER.fullmatch(command):
-                    first_terminal.close()
-                    broker = first_terminal.enter_context(computer.serving(command)).process
-                elif "%%" in command:
-                    # The shell's name for the job that Ctrl-Z has stopped.
-                    broker.send_signal(signal.SIGSTOP)
-                    computer.run(command.replace("%%", str(broker.pid)))
-                    broker.wait(TIMEOUT)
-                else:
-                    output += enter(computer, command)
-            for pattern in PROMISES[title]:
-                expect(pattern, output)
-            if title != "Clean up":
-                look_around(computer)
-    if left := os.listdir(computer.directory) + os.listdir(computer.environment["TMPDIR"]):
-        raise RuntimeError(f"the tutorial has left {left}")
+def kill_a_node(computer: Computer) -> None:
+    with computer.serving("ottla cluster --nodes 3 --temporary --override ottla.faults.enable=true --control-port 9404"):
+        enter(computer, f"ottla topics create orders --partitions 3 --replication-factor 3; {PRODUCE_ORDERS}")
+        description = enter(computer, DESCRIBE_ORDERS)
+        for pattern in "Leader: 1", "Leader: 2", "Leader: 3", ALL_IN_SYNC:
+            expect(pattern, description)
+        look_around(computer)
+        enter(computer, "ottla faults kill-node 2; echo chair | ottla produce orders --key dave")
+        expect_orders(computer, ["book", "pen", "lamp", "chair"])
+        expect(r"Isr: [13],[13]\s", enter(computer, DESCRIBE_ORDERS))
+        enter(computer, "ottla faults restart-node 2")
+        look_around(computer)
+        until("node 2 is in sync again", lambda: re.search(ALL_IN_SYNC, computer.run(DESCRIBE_ORDERS)), TIMEOUT)
+
+
+def try_it_out(computer: Computer) -> None:
+    for scenario in follow_first_steps, crash_a_broker, kill_a_node:
+        scenario(computer)
+        if left := os.listdir(computer.directory) + os.listdir(computer.environment["TMPDIR"]):
+            raise RuntimeError(f"{scenario.__name__} has left {left}")
