@@ -20,7 +20,7 @@ from rig.values import same
 CLIENT = software.python("readable_records.py", *PYTHON)
 JAVA = software.java("Rewrite.java", "org.apache.avro:avro:1.12.2", "com.fasterxml.jackson.core:jackson-databind:2.20.2",
                      "com.google.protobuf:protobuf-java:4.31.1", "org.slf4j:slf4j-nop:1.7.36")
-# The part of the recipe in docs/seed.md that is for decoded records.
+# The part of the recipe in docs/develop/export-a-seed.md that is for decoded records.
 RECIPE = '(.value | objects | .email | values) = "user@example.com"'
 MIN_SHARE = 0.99
 

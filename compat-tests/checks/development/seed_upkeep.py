@@ -1,6 +1,6 @@
 """Looks after a seed folder as a team does: masks its records, exports again, and finds links and leftovers in it.
 
-The recipes are read from docs/seed.md, so the manual's own commands are run."""
+The recipes are read from the manual, so its own commands are run."""
 
 import argparse
 import contextlib
@@ -18,7 +18,8 @@ from rig.seeds import contents, serving, tool, write_folder
 from rig.steps import expect, refute, require, run_steps, select_steps, total, until
 from rig.values import same
 
-MANUAL = software.HERE.parent / "docs/seed.md"
+GUIDE = software.HERE.parent / "docs/develop/export-a-seed.md"
+REFERENCE = software.HERE.parent / "docs/reference/seeds.md"
 LOOKUPS = software.java("Lookups.java", *STREAMS, "org.slf4j:slf4j-nop:1.7.36")
 USER = {"type": "record", "name": "User", "fields": [{"name": "email", "type": "string"}, {"name": "tags", "type": {"type": "array", "items": "string"}}]}
 # The schema id 1, and what avro.Marshal of github.com/hamba/avro/v2 2.31.0 writes for {"email": "zoe@corp.example", "tags": ["new"]}.
@@ -31,10 +32,10 @@ USERS = {"topics.txt": "users:1\nplain:1\n", "schemas/users-value.avsc": json.du
 UNDOES = "undoes your edits"
 
 
-def recipe(pattern: str) -> str:
-    found = re.search(pattern, MANUAL.read_text())
+def recipe(page: Path, pattern: str) -> str:
+    found = re.search(pattern, page.read_text())
     if not found:
-        raise RuntimeError(f"{MANUAL.name} has no recipe that matches {pattern!r}")
+        raise RuntimeError(f"{page.name} has no recipe that matches {pattern!r}")
     return found[1]
 
 
@@ -59,7 +60,7 @@ def the_masking_recipe_covers_decoded_and_plain_json(directory: Path, binary: Pa
     software.need("jq")
     with serving([binary, "--temporary", "--seed", write_folder(directory / "source", USERS)], directory / "log") as source:
         export(binary, source, directory / "kafka", "--all-records", "--decode")
-    tool("sh", "-ec", 'cd "$0"\n' + recipe(r"```sh\n([^`]*jq -c[^`]*)```"), directory)
+    tool("sh", "-ec", 'cd "$0"\n' + recipe(GUIDE, r"```sh\n([^`]*jq -c[^`]*)```"), directory)
     with serving([binary, "--temporary", "--seed", directory / "kafka"], directory / "log") as copy:
         same(values(binary, copy, "users"), ["\0\0\0\0\x01 user@example.com\0", FROM_GO.replace("zoe@corp.example", "user@example.com"), None], "the Avro records")
         masked = [it and re.sub(r'(a\\"b|\w+)@corp\.example', "user@example.com", it) for it in PLAIN]
@@ -120,7 +121,7 @@ def the_streams_recipe_keeps_the_tables_of_joins(directory: Path, binary: Path) 
                              "order.jsonl": '{"key": "order", "value": "customer-0"}\n'})
     with serving([binary, "--dev", "--temporary", "--seed", directory / "source"], directory / "log") as source:
         order(source, 1)
-        export(binary, source, directory / "kafka", *shlex.split(recipe(r"`(--last 1000 --group shop [^`]*)`")))
+        export(binary, source, directory / "kafka", *shlex.split(recipe(REFERENCE, r"`(--last 1000 --group shop [^`]*)`")))
     with serving([binary, "--dev", "--temporary", "--seed", directory / "kafka"], directory / "log") as copy:
         order(copy, 2)
 

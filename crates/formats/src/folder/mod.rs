@@ -1,5 +1,5 @@
-//! A cluster as a folder, which `ottla export` writes and `--seed` reads. `docs/seed.md` has the format,
-//! which later releases must go on reading.
+//! A cluster as a folder, which `ottla export` writes and `--seed` reads. `docs/reference/seeds.md` has
+//! the format, which later releases must go on reading.
 //!
 //! [`Folder::open`] reads and checks all but the records. Those can exceed the memory, so
 //! [`Folder::read_records`] hands them on in chunks.
