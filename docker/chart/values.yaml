@@ -1,4 +1,4 @@
-# The manual is docs/kubernetes.md.
+# The manual is docs/operate/kubernetes.md.
 
 # For the `condition` of a parent chart. This chart ignores it.
 enabled: true

@@ -63,7 +63,7 @@ def chart_passage(image: str, version: str) -> str:
     text = "The chart runs the latest published image. Choose a version in your own `values.yaml`:"
     if not image:
         image = "registry.example.com/ottla"
-        text = ("No image is published, so [build one](containers.md#build-the-image), without `--small`, and push it to your registry:\n\n"
+        text = ("No image is published yet, so [build one](../develop/docker.md), without `--small`, and push it to your registry:\n\n"
                 f"```sh\ndocker/build {image}:{version}\ndocker push {image}:{version}\n```\n\nName it in your own `values.yaml`:")
     return f'{text}\n\n```yaml\nimage:\n  repository: {image}\n  tag: "{version}"\n```'
 

@@ -1,6 +1,7 @@
-"""Follows docs/operations.md under load: an upgrade, new disks, more and fewer brokers, new addresses. Nothing is lost, and consumers keep reading.
+"""Follows the manual under load: an upgrade, new disks, more and fewer brokers, new addresses. Nothing is lost, and consumers keep reading.
 
-The commands are taken from that page. The load: Kafka's VerifiableProducer, whose records one group of Java and one of librdkafka read, and
+The commands are taken from the blocks of `PAGES` that are marked for this check.
+The load: Kafka's VerifiableProducer, whose records one group of Java and one of librdkafka read, and
 idempotent producers of librdkafka (clients/load.py). The cluster begins with an earlier Ottla, which is built from the history of git.
 A second cluster begins with the last release, is upgraded, and then goes on to Apache Kafka."""
 
@@ -17,12 +18,14 @@ from pathlib import Path
 
 from checks.coordination.transactions import CONFLUENT_KAFKA
 from checks.coordination.verifiable import PARTITIONS, TOPIC, Program, consumer, judge, last_offsets
+from checks.development.examples.page import blocks_checked_by
 from checks.migration.mixed_cluster import JVM
 from rig import add_option, software
 from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
+PAGES = ("operate/clusters.md", "operate/change-a-cluster.md", "reference/clusters.md")
 EARLIER_COMMIT = "9a830fd"
 LAST_RELEASE = "22a106d"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
@@ -45,11 +48,11 @@ def earlier_ottla(commit=EARLIER_COMMIT):
 
 
 class Manual:
-    """Runs the commands of docs/operations.md in a shell."""
+    """Runs the commands of the manual in a shell."""
 
     def __init__(self, cluster, directory, binary):
-        blocks = re.findall(r"(?s)```sh\n(.*?)```", (software.REPOSITORY / "docs/operations.md").read_text())
-        self.commands = "".join(blocks).splitlines()
+        blocks = [block for page in PAGES for block in blocks_checked_by("operations", software.REPOSITORY / "docs" / page)]
+        self.commands = "".join(block.body for block in blocks).splitlines()
         self.unused = set(self.commands)
         self.cluster, self.directory, self.binary, self.variables = cluster, directory, binary, {}
 

@@ -1,7 +1,7 @@
 """Installs the Helm chart on a real API server, and takes its pods through upgrades, scaling and lost volumes under load.
 
 The controllers of Kubernetes decide when a pod restarts, from the chart's own probes. rig/kubelet.py runs the pods in Docker. Needs root.
-It also needs micromamba. No record may be lost; docs/kubernetes.md says what is tested."""
+It also needs micromamba. No record may be lost; docs/reference/what-is-tested.md says what is tested."""
 
 import argparse
 import base64
@@ -18,6 +18,7 @@ from pathlib import Path
 
 from checks.containers.docker import Engine, NoEngine, docker
 from checks.coordination.transactions import CONFLUENT_KAFKA
+from checks.development.examples.page import blocks_checked_by
 from rig import add_option, software
 from rig.kubelet import DOMAIN, Kubelet, Pod, http_status
 from rig.kubernetes import CORE, NAMESPACE, Object, control_plane, programs, self_signed
@@ -385,9 +386,9 @@ def two_lost_volumes_wait_for_a_copy_of_the_metadata(release: Release) -> None:
     release.api.kubectl("delete", "pvc", "data-ottla-1", "data-ottla-2")
     release.upgrade()
     empty_pods_wait(release)
-    (commands,) = re.findall(r"(?s)```sh\n(for pod in .*?)```", (software.REPOSITORY / "docs/kubernetes.md").read_text())
+    (block,) = blocks_checked_by("kubernetes", software.REPOSITORY / "docs/reference/helm-chart.md")
     # Only a real kubelet serves `kubectl exec`.
-    commands = re.sub(r"kubectl exec (-i )?(\S+) --", r"docker exec \1$(kubectl get pod \2 -o jsonpath={.metadata.uid})", commands)
+    commands = re.sub(r"kubectl exec (-i )?(\S+) --", r"docker exec \1$(kubectl get pod \2 -o jsonpath={.metadata.uid})", block.body)
     sh(["bash", "-eo", "pipefail", "-c", commands], env=os.environ | release.api.environment, timeout=180)
     release.wait()
     release.has_numbers(1)

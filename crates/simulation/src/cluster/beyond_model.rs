@@ -1,5 +1,5 @@
-//! Seeds with more faults than the model of `docs/durability.md` allows. Ottla then keeps at least what
-//! Kafka keeps, and does not panic.
+//! Seeds with more faults than the model of `docs/reference/storage.md` allows. Ottla then keeps at
+//! least what Kafka keeps, and does not panic.
 //!
 //! First all nodes end at once, most by a power failure. Kafka compares no logs, so any replica that was
 //! in sync or eligible can lead afterwards. It keeps the metadata, and each log up to the first batch that

@@ -134,7 +134,7 @@ impl Examination {
     /// What the operator of a sole voter can do.
     fn way_on(&self, loss: Loss) -> String {
         let restore = format!(
-            "Replace {} with that of a broker or with a backup (docs/durability.md)",
+            "Replace {} with that of a broker or with a backup (docs/operate/disks.md)",
             self.dir.display()
         );
         if loss.offset == Offset::ZERO || !self.damaged_snapshots.is_empty() {
