@@ -433,7 +433,7 @@ def spring_boot_reads_the_variables(binary: Path) -> None:
 
 def the_variables_of_the_manual_lead_frameworks_away_from_another_broker(binary: Path) -> None:
     need_namespaces()
-    manual = (software.REPOSITORY / "docs/run.md").read_text()
+    manual = (software.REPOSITORY / "docs/reference/test-libraries.md").read_text()
     for application in APPLICATIONS:
         jars = software.jars(*application.jars)
         for name in application.variables:

@@ -1,4 +1,4 @@
-"""Applications whose files name the team's cluster, and the variables of docs/run.md that lead them away from it."""
+"""Applications whose files name the team's cluster, and the variables of docs/reference/test-libraries.md that lead them away from it."""
 
 from typing import NamedTuple
 
