@@ -1,7 +1,7 @@
-"""Tests the libraries for Python, Java, Go and Node and `ottla faults`, and runs the examples of docs/testing.md with correct and naive applications.
+"""Tests the libraries for Python, Java, Go and Node and `ottla faults`, and runs the projects in examples/ with correct and naive applications.
 
 A naive application has to fail for the reason that its example is about.
-The page must show the code that runs, and each framework must show the reports of failing tests. The frozen baseline/junit/OttlaExtension.java
+The guides in docs/test must show the code that runs, and each framework must show the reports of failing tests. The frozen baseline/junit/OttlaExtension.java
 must still work. `ottla faults` is refused by default, for other sites and without a super user."""
 
 import hashlib
@@ -33,7 +33,9 @@ sys.path.insert(0, str(PACKAGE))
 import ottla
 
 EXAMPLES = software.REPOSITORY / "examples"
-SOURCES = {"python": "pytest/*.py", "java": "*/src/**/*.java", "go": "go/*.go", "ts": "vitest/*.ts", "rust": "rust/tests/*.rs"}
+# For each guide, the language of its code and the files in examples/ that have this code. The check `examples` runs the guides for Python and Node.
+SOURCES = {"java.md": ("java", "junit/src/**/*.java"), "spring.md": ("java", "spring-*/src/**/*.java"), "go.md": ("go", "go/*.go"),
+           "rust.md": ("rust", "rust/tests/*.rs")}
 PYTHON = ("confluent-kafka==2.16.1", "pytest==9.2.0")
 NODE_FRAMEWORKS = ("vitest@5.1.2", "jest@30.5.2")
 COPIED_EXTENSION_SHA256 = "c4c24ccdbb26227cd10aa10ba9e24ccd5139652c4c8d77c4ef77af9bdeddeda7"
@@ -78,14 +80,15 @@ def examples_and_fixtures_with_pytest(directory):
 
 
 def junit(*arguments):
-    return [*software.JVM, "-cp", libraries.java_class_path(), "org.junit.platform.console.ConsoleLauncher", "execute", "--details=none",
+    class_path = f"{libraries.java_class_path()}:{EXAMPLES}/junit/src/test/resources"
+    return [*software.JVM, "-cp", class_path, "org.junit.platform.console.ConsoleLauncher", "execute", "--details=none",
             "--fail-if-no-tests", *arguments]
 
 
 def examples_and_extension_with_junit(directory):
     reports = Path(tempfile.mkdtemp(dir=directory))
-    run_suite(junit(f"--reports-dir={reports}", "--select-class=FailuresTest", "--select-class=OrdersTest", "--select-package=ottla"),
-              reports / "TEST-junit-jupiter.xml")
+    examples = [f"--select-class={file.stem}" for file in sorted(EXAMPLES.glob("junit/src/test/java/*Test.java"))]
+    run_suite(junit(f"--reports-dir={reports}", *examples, "--select-package=ottla"), reports / "TEST-junit-jupiter.xml")
 
 
 def copied_extension_still_works(directory):
@@ -118,14 +121,14 @@ def node_library(_directory):
 
 
 def page_shows_the_code_that_runs(_directory):
-    blocks = re.findall(r"```(\w+)\n(.*?)```", (software.REPOSITORY / "docs/testing.md").read_text(), re.DOTALL)
-    for language, pattern in SOURCES.items():
+    for page, (language, pattern) in SOURCES.items():
+        blocks = re.findall(r"```(\w+)\n(.*?)```", (software.REPOSITORY / "docs/test" / page).read_text(), re.DOTALL)
         sources = "".join(each.read_text() for each in EXAMPLES.glob(pattern))
         shown = [code for kind, code in blocks if kind == language]
-        same(bool(shown), True, f"the page has code in {language}")
+        same(bool(shown), True, f"{page} has code in {language}")
         for code in shown:
-            if code not in sources and textwrap.indent(code, "    ") not in sources:
-                raise RuntimeError(f"not in examples/{pattern}:\n{code}")
+            if not any(textwrap.indent(code, indent) in sources for indent in ("", " " * 4, " " * 8)):
+                raise RuntimeError(f"{page} has code that is not in examples/{pattern}:\n{code}")
 
 
 def faults(url, *arguments, code=0, **variables):

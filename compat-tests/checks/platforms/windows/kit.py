@@ -143,3 +143,4 @@ def add_go(kit: Path) -> None:
         shutil.copy(Path(__file__).with_name("for_wine.go"), library)
         for name, module in {"example": go_project(Path(directory), library), "library": library}.items():
             libraries.go("test", "-c", "-vet=off", "-ldflags=-checklinkname=0", "-o", kit / f"go/{name}.test.exe", cwd=module, GOOS="windows", GOARCH="amd64")
+    shutil.copytree(software.REPOSITORY / "examples/go/testdata", kit / "go/testdata", dirs_exist_ok=True)

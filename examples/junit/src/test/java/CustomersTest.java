@@ -11,7 +11,7 @@ class CustomersTest {
             .withTopics("orders:3", "invoices")
             .with("auto.create.topics.enable", false)
             .withSchemaRegistry()
-            .withSeed("classpath:kafka");
+            .withSeed("classpath:seed");
 
     @Test
     void theSeedIsLoaded() throws Exception {
