@@ -101,7 +101,7 @@ class Rehearsal:
         """The command in the manual that begins so."""
         sys.path.append(str(REPOSITORY / "packages"))
         names = importlib.import_module("publishing.names")
-        pages = "".join(names.applied((REPOSITORY / page).read_text(), names.Names(**self.names), VERSION) for page in ("docs/installation.md", "docs/switch-your-tests.md"))
+        pages = "".join(names.applied(page.read_text(), names.Names(**self.names), VERSION) for page in sorted(REPOSITORY.glob("docs/**/*.md")))
         return next(command for command in re.findall(rf'["\n]({re.escape(start)}[^"\n]*)', pages) if USER in command)
 
     def as_user(self, project, command, **variables):
