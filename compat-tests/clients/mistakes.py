@@ -35,7 +35,11 @@ def librdkafka() -> None:
         while (record := consumer.poll()).error():
             print(record.error(), flush=True)
         handle()
-        consumer.commit(record, asynchronous=False)
+        if "COMMITS" in os.environ:
+            for _ in range(int(os.environ["COMMITS"])):
+                consumer.commit(asynchronous=False)
+        else:
+            consumer.commit(record, asynchronous=False)
     elif ACTION == "transact":
         producer = Producer(SETTINGS)
         producer.init_transactions()

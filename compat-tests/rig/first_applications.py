@@ -3,6 +3,7 @@
 A program gets ACTION ADDRESS TOPIC [KEY=VALUE…], and prints `done` if it succeeds. The actions are `create`, `produce`, `consume` (one record, which it
 commits) and `transact`. Before a commit it prints `record`, and waits for the end of its input. The variables SIZE, KEY, PARTITION and TIMESTAMP
 describe the record, and REPLICAS the new topic. librdkafka writes COUNT records, and with POLL waits for each. With CODEC, KafkaJS has Snappy.
+With COMMITS, librdkafka commits its stored offsets that many times, instead of the offset of the record.
 
 Settings have librdkafka's names here. `translated` gives Java and kafka-python their own; the programs for Node and Go do so themselves."""
 

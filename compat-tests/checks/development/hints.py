@@ -1,6 +1,6 @@
 """Real clients make the mistakes that hints explain, and do similar things that are none: each gets exactly the hints that are true.
 
-docs/hints.md lists the mistakes. The route of the hints must obey rights."""
+docs/reference/hints.md lists the mistakes. The route of the hints must obey rights."""
 
 import argparse
 import base64

@@ -133,7 +133,7 @@ def no_tls(trial: Trial) -> None:
     on_secure_port(trial, {}, hint="does not use TLS.*SASL_SSL")
 
 
-@under("The listener needs a login")
+@under("The listener needs authentication")
 def no_login(trial: Trial) -> None:
     on_secure_port(trial, {"security.protocol": "SSL", **TRUST}, hint="does not log in.*SASL_SSL")
 
@@ -360,6 +360,51 @@ def no_offset(trial: Trial) -> None:
     strict = {"auto.offset.reset": "error" if trial.client == LIBRDKAFKA else "none"}
     trial.watch(*(trial.launch("consume", {**strict, "group.id": group}) for group in ("billing", "shipping")))
     trial.works("consume", {"group.id": "payroll"})
+
+
+@under("The consumer has nothing to commit", LIBRDKAFKA)
+def nothing_to_commit(trial: Trial) -> None:
+    trial.start()
+    trial.fill()
+    manual = {"enable.auto.commit": "false"}
+    never_stores = {**manual, "enable.auto.offset.store": "false"}
+    # Both have auto.offset.reset=earliest, which is the remedy for the other message with "No offset stored".
+    for consumer in trial.launch("consume", manual, COMMITS=2), trial.launch("consume", {**never_stores, "group.id": "shipping"}, COMMITS=1):
+        until("the commit fails", consumer.end_input().has_ended, START_SECONDS)
+        expect("_NO_OFFSET", consumer.output())
+        trial.watch(consumer)
+    trial.works("consume", {**manual, "group.id": "payroll"}, COMMITS=1)
+    trial.works("consume", {**never_stores, "group.id": "audit"})
+
+
+@under("Two consumers have the same `group.instance.id`", JAVA, LIBRDKAFKA, PYTHON_3)
+def same_instance_id(trial: Trial) -> None:
+    def polling(settings: Settings) -> Process:
+        """Its topic is still empty, so it keeps polling while another consumer joins."""
+        consumer = trial.launch("consume", settings, topic="payments")
+        trial.ottla(f"wait assigned {settings['group.id']} --timeout {START_SECONDS}")
+        return consumer
+
+    trial.start(topics="orders,payments")
+    trial.fill()
+    classic = {"group.instance.id": "shop"}
+    # In a classic group the older consumer fails, and with the consumer protocol the newer one.
+    losers = [trial.in_handler("consume", classic)]
+    trial.works("consume", classic)
+    if trial.client == JAVA:
+        # After its heartbeat has failed, a commit throws what it throws after a slow handler. Only a poll names the cause.
+        until("the heartbeat fails", lambda: "fenced" in losers[0].output(), START_SECONDS)
+        losers.append(polling({**classic, "group.id": "audit"}))
+        trial.works("consume", {**classic, "group.id": "audit"})
+    if trial.client != PYTHON_3:
+        modern = {**classic, "group.protocol": "consumer", "group.id": "shipping"}
+        trial.in_handler("consume", modern)
+        losers.append(trial.launch("consume", modern))
+    trial.watch(*losers)
+    first = polling({"group.instance.id": "shop-1", "group.id": "payroll"})
+    trial.works("consume", {"group.instance.id": "shop-2", "group.id": "payroll"})
+    trial.ottla("produce payments", "book\n")
+    trial.succeeds(first)
 
 
 @under("The client lacks the compression codec", NODE, PYTHON_3, PYTHON_2)
