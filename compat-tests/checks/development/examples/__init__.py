@@ -20,13 +20,14 @@ from rig.steps import PASSED, Counts, isolated, select_names, total
 
 PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.1", "pytest==9.2.0")
 NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
+JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
 # The pages mostly wait for brokers, so more of them can run than there are cores.
 PAGES_AT_ONCE = 3
 
 
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.binary(parser)
-    add_option.quick(parser, "leave out the blocks that need Python or Node")
+    add_option.quick(parser, "leave out the blocks that need Python, Node or Java")
     parser.add_argument("--page", action="append", metavar="TEXT", help="only the pages with this text in their paths; can be repeated")
     parser.add_argument("--rewrite", action="store_true", help="replace each output that differs with the real one")
 
@@ -37,7 +38,10 @@ def pages_with_examples() -> dict[str, Path]:
 
 
 def setup_for(language: str) -> str:
-    """Returns the shell commands that give a page's shell this language, a Kafka client and Ottla's test library."""
+    """Returns the shell commands that give a page's shell this language, a Kafka client and, except for Java, Ottla's test library."""
+    if language == "java":
+        software.need("javac")
+        return f"export CLASSPATH='{software.jars(*JAVA_PACKAGES)}/*'"
     if language == "python":
         programs = software.venv(*PYTHON_PACKAGES).parent
         return f"export PATH={programs}:$PATH PYTHONPATH={software.REPOSITORY}/packages/python PYTEST_PLUGINS=ottla.fixture PYTHONDONTWRITEBYTECODE=1"

@@ -13,7 +13,7 @@ HERE_DOCUMENT = re.compile(r"(?<!<)<<-? *['\"]?(\w+)")
 ACTIONS = ("broker", "run", "stop", "kill", "vary")
 # These comments say how to treat the next block.
 MARKS = ("file", "keeps-running", "fails", "retry", "any-order", "needs", "checked-by")
-LANGUAGES = ("python", "node")
+LANGUAGES = ("python", "node", "java")
 CHECKS = Path(__file__).parents[2]
 
 
