@@ -359,7 +359,7 @@ def cluster_survives_a_kill(file, brokers, victims):
 
 
 def secured_example(secrets):
-    """docker/secured, and the commands of docs/security.md."""
+    """docker/secured, and the commands of docs/operate/security.md."""
     def check():
         port, http_port = free_ports(2)
         variables = {"OTTLA_SECRETS": str(secrets), "OTTLA_PORT": str(port), "OTTLA_HTTP_PORT": str(http_port), "COMPOSE_PROJECT_NAME": f"{PROJECT}-secured"}

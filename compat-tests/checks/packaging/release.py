@@ -176,7 +176,7 @@ def the_manual_and_the_chart_get_the_image(it):
     for image in ("ghcr.io/rehearsal/ottla", "registry.example.org:5000/other"):
         files = named(image)
         for name, start in [("docker/chart/values.yaml", "repository: "), ("docs/operate/kubernetes.md", "repository: "), ("docs/containers.md", "image: "),
-                            ("docs/containers.md", "docker run .* "), ("docs/testcontainers.md", r'parse\("'), ("docs/use-with.md", "image-name=")]:
+                            ("docs/containers.md", "docker run .* "), ("docs/testcontainers.md", r'parse\("'), ("docs/develop/other-tools.md", "image-name=")]:
             expect(start + re.escape(image), files[name])
         manual = "".join(text for name, text in files.items() if name == "README.md" or name.startswith("docs/"))
         same(re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published|example.com/ottla", manual), [], "left in the manual")
