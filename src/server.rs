@@ -21,11 +21,11 @@ const END_OF_INPUT: &str = "the end of the standard input";
 /// How long the start of a temporary broker may go on after it was told to stop.
 const REST_OF_START: Duration = Duration::from_secs(5);
 
-const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start a second one with \
-                             --port 9192 --data-dir DIRECTORY";
+const SECOND_BROKER: &str = ". If another broker is already running, stop it, or start a second one \
+                             with --port 9192 --data-dir DIRECTORY";
 
 const ADDED_PORTS: &str =
-    "SASL_SSL has the port of ottla.sasl.ssl.port, and DOCKER that of --docker-port";
+    "Use ottla.sasl.ssl.port and --docker-port to move the SASL_SSL and DOCKER listeners";
 
 /// Runs a broker until SIGTERM, SIGINT, or SIGHUP unless that is ignored. Returns 0 after a clean
 /// stop, 1 when the broker does not start or fails.
@@ -90,7 +90,7 @@ async fn serve(
     let started = tokio::select! {
         started = &mut start => started,
         signal = &mut stop => {
-            info!("Stopped by {} during the start", signal.unwrap_or(END_OF_INPUT));
+            info!("Stopped by {} during startup", signal.unwrap_or(END_OF_INPUT));
             // The threads of an abandoned start would still create files while the data is removed.
             if removes_data && let Some(Ok(broker)) = within(REST_OF_START, start).await {
                 broker.shut_down(removes_data).await;
@@ -112,6 +112,7 @@ async fn serve(
         tokio::select! {
             signal = &mut stop => {
                 match signal {
+                    _ if ShortLog::current().is_some() => info!("Shutting down"),
                     Some(name) => info!("Terminating process due to signal {name}"),
                     None => info!("Terminating process due to {END_OF_INPUT}"),
                 }

@@ -56,7 +56,7 @@ impl Broker {
         lines.extend(self.schema_registry_url().map(|url| format!("  Schema registry at {url}")));
         lines.push(match self.http_page() {
             Some((title, url)) => format!("  {title} at {url}"),
-            None => "  No web UI or metrics; ottla.http.listener turns them on".to_owned(),
+            None => "  No web UI or metrics. Set ottla.http.listener to turn them on".to_owned(),
         });
         lines.extend(
             self.sasl_ssl_rows().iter().map(|(label, value)| format!("  {label}: {value}")),
@@ -105,7 +105,7 @@ impl Broker {
         let mut open = Vec::from_iter(plain.map(|it| it.listener.as_str()));
         open.extend(self.http_page().filter(|_| !needs_credentials(&config)).map(|it| it.0));
         if !open.is_empty() {
-            rows.push(("No login", open.join(", ")));
+            rows.push(("No auth", open.join(", ")));
         }
         rows
     }

@@ -88,8 +88,8 @@ fn start(
     let is_exposed = !address.ip().to_canonical().is_loopback();
     if needs_login && security.users.is_none() && !security.certificates {
         warn!(
-            "Nobody can log in to the schema registry of this secured broker: that needs a SASL \
-             listener, or ottla.http.ssl.enable and listener.name.http.ssl.client.auth"
+            "The schema registry of this secured broker cannot authenticate anyone. Add a SASL \
+             listener, or set ottla.http.ssl.enable and listener.name.http.ssl.client.auth"
         );
     } else if is_exposed && !needs_login {
         if !listeners::is_published_on_loopback(&broker.parts.config.current()) {
@@ -97,7 +97,8 @@ fn start(
         }
     } else if is_exposed && security.tls.is_none() {
         warn!(
-            "The schema registry at {address} takes passwords without TLS; see ottla.http.ssl.enable"
+            "The schema registry at {address} accepts passwords without TLS. Set \
+             ottla.http.ssl.enable=true to encrypt them"
         );
     }
     let url = url(&config, &listener);

@@ -69,14 +69,14 @@ def a_cluster_has_the_banner(binary: Path) -> None:
 def a_banner_and_then_only_news(binary: Path) -> None:
     with local_broker(binary) as broker:
         terminal = broker.terminal
-        command = terminal.see(r"\AOttla \S+ is ready\n\n  Kafka .*\n  Web UI .*\n  Data +/.*\n  Try +(.*)\n\nCtrl-C.*\n\Z")[1]
+        command = terminal.see(r"\AOttla \S+ is ready\n\n  Kafka .*\n  Web UI .*\n  Data +/.*\n  Try +(.*)\n\nPress Ctrl-C.*\n\Z")[1]
         software.sh(["sh", "-c", command])
         news = [("topics alter greetings -p 3", "now has 3 partitions"), ("consume greetings -e -g readers", "is empty"),
                 ("consume greetings -e -g modern -X group.protocol=consumer", "has left"), ("topics delete greetings", "Deleted")]
         for command, line in news:
             broker.run(command)
             terminal.see(line)
-        expect(r'UTC.\n\S+ Created topic "greetings" with 1 partition\n.*now has.*\n.*Stabilized group "readers".*\n.*is empty.*\n'
+        expect(r'full log.\n\S+ Created topic "greetings" with 1 partition\n.*now has.*\n.*Stabilized group "readers".*\n.*is empty.*\n'
                r'.*assigned 3 partitions.*\n.*has left\n.*Deleted topic "greetings"\n\Z', terminal.text())
         broker.run("topics create prices -c cleanup.policy=compact")
         broker.run("produce prices", "no key", code=1)
@@ -90,7 +90,7 @@ def warnings_and_errors_are_shown(binary: Path) -> None:
     client, controller = free_ports(2)
     start = [binary, "--temporary", f"--override=listeners=PLAINTEXT://:{client},CONTROLLER://127.0.0.1:{controller}", "--override=ottla.http.listener="]
     with closing(Terminal(*start, "--override=no.such\x1b[2J.key=1")) as terminal:
-        terminal.see(r"(?s)Warning: .*no\.such.*is ready.*\nWarning: Other hosts can connect[^\n]{,48}\n")
+        terminal.see(r"(?s)Warning: .*no\.such.*is ready.*\nWarning: Other hosts can connect[^\n]{,48}\n +Run with --verbose")
         refute(r"\x1b", terminal.text())
         same(terminal.text().count("Other hosts"), 1)
         expect("Error: The broker failed to start", Terminal(*start).wait())

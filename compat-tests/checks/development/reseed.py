@@ -25,7 +25,7 @@ from rig.values import same
 
 RESEED = "ottla.seed.reload.enable=true"
 PULLED = FILES | {"topics.txt": FILES["topics.txt"] + "refunds:6 cleanup.policy=compact\n"}
-CHANGED = "has changed since its load"
+CHANGED = "has changed since it was loaded"
 LEAVE_A_TRANSACTION_OPEN = """import os, sys
 from confluent_kafka import Producer
 producer = Producer({"bootstrap.servers": sys.argv[1], "transactional.id": "mine"})
@@ -91,10 +91,10 @@ def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: 
                          "records/events.jsonl": '{"value": "new"}\n', "schemas/refunds-value.avsc": '"int"'}).joinpath(LAST_FILE).unlink()
     warning = start(clone)
     for part in ("new topics refunds; changed topics large; removed topics zone; changed records of events; removed records of zone; ",
-                 "new schemas of refunds-value", "changed offsets of audit", "The cluster lacks refunds", "start with --reseed"):
+                 "new schemas of refunds-value", "changed offsets of audit", "Missing topics: refunds", "start with --reseed"):
         expect(part, warning)
     reloaded = first.replace("zone\n", "").replace("users\n", "refunds\nusers\n")
-    expect(rf"\A--reseed has discarded the data.*new topics refunds.*{reloaded}\Z", start(clone, "--reseed"))
+    expect(rf"\A--reseed deleted the old data.*new topics refunds.*{reloaded}\Z", start(clone, "--reseed"))
     for flags in (["--reseed"], []):
         same(start(clone, *flags), reloaded, "warnings and topics after the reload")
 
@@ -105,7 +105,7 @@ def a_reload_prints_three_lines_and_says_to_restart_clients(directory: Path, bin
         write_folder(directory / "pulled", files)
         with contextlib.closing(Terminal(binary, *flags)) as terminal:
             before_banner = terminal.see(r"(?s)(.*)Ottla \S+ is ready")[1]
-    expect(r"\A.*The seed has changed.*\n.*Loaded 5 topics.*\n.*Warning: --reseed has discarded the data.*Restart .*clients.*\n\Z", before_banner)
+    expect(r"\A.*The seed folder has changed.*\n.*Loaded 5 topics.*\n.*Warning: --reseed deleted the old data.*Restart .*clients.*\n\Z", before_banner)
 
 
 def a_reload_frees_the_old_data_before_it_writes_the_new(directory: Path, binary: Path) -> None:
@@ -189,9 +189,9 @@ def data_that_no_seed_has_filled_is_refused(directory: Path, binary: Path) -> No
         cluster.tool("produce orders", "mine\n")
         node = cluster.nodes[0].configure(cluster.setting)
         node.stop()
-        expect("data that no seed has filled", tool(binary, node.properties, "--reseed", code=1).stdout)
+        expect("is known to come from a seed folder", tool(binary, node.properties, "--reseed", code=1).stdout)
         node.start()
-        expect("is not loaded now, because the cluster has topics already. The cluster lacks events, large, users, zone", last_start(node))
+        expect("was not loaded, because the cluster already has topics. Missing topics: events, large, users, zone", last_start(node))
         same(cluster.values("orders"), ["mine"], "the records")
 
 
@@ -218,10 +218,10 @@ def a_reset_is_no_load(directory: Path, binary: Path) -> None:
     seed = f"--seed={folder}"
     run("own", "$o topics create mine")
     run("own", "$o faults reset --keep-topics", seed)
-    expect("no seed has filled", run("own", "true", seed, "--reseed", code=125))
+    expect("is known to come from a seed folder", run("own", "true", seed, "--reseed", code=125))
     run("seeded", "echo 2 | $o produce a_b && $o faults reset", seed)
     run("seeded", f"echo '{{' > {folder}/records/a.b.jsonl && ! $o faults reset && rm {folder}/records/a.b.jsonl", seed)
-    expect(r"(?s)^1\n.*has discarded the data", run("seeded", "$o consume a_b -e", seed, "--reseed"))
+    expect(r"(?s)^1\n.*deleted the old data", run("seeded", "$o consume a_b -e", seed, "--reseed"))
     first_schema = f"""mkdir {folder}/schemas && echo '"long"' > {folder}/schemas/a_b-value.avsc && $o faults reset"""
     run("seeded", first_schema, seed)
     expect(r"^1\n", run("seeded", "$o consume a_b -e --decode", seed, "--override=ottla.schema.registry.listener=127.0.0.1:0"))
@@ -312,7 +312,7 @@ def thousands_of_topics_are_remembered(directory: Path, binary: Path) -> None:
     names = [f"a-topic-with-quite-a-long-name-{number:04}" for number in range(3000)]
     command = [binary, "--data-dir", directory / "large", "--seed", directory / "many"]
     for topics, flags, warning in [(names, [], ""), (names, [], ""), (names[:-1], [], f"removed topics {names[-1]}."),
-                                   (names[:5], ["--reseed"], "has discarded the data"), (names[:5], [], "")]:
+                                   (names[:5], ["--reseed"], "deleted the old data"), (names[:5], [], "")]:
         write_folder(directory / "many", {"topics.txt": "\n".join(topics)})
         with serving([*command, *flags], directory / "many.log") as ready:
             same([warning in it for it in ready["warnings"]], [True] if warning else [], f"the warnings {ready['warnings']}")

@@ -130,7 +130,7 @@ def the_registry_needs_the_login_and_nothing_shows_it(directory: Path) -> None:
                      ottla("config", "--print", f"--sasl-ssl={SECRET}")):
             expect("sasl.ssl", text)
             require(SECRET not in text, f"the password is in {text[:200]}")
-    expect("No login: PLAINTEXT, CONTROLLER, Web UI", (directory / "log").read_text())
+    expect("No auth: PLAINTEXT, CONTROLLER, Web UI", (directory / "log").read_text())
     with node(directory, "--schema-registry", "--override=ottla.http.ssl.enable=true") as started:
         expect("^https:", started["schema_registry"])
         expect("^SUBJECT", ottla("schemas", "list", "--command-config", started["sasl_ssl"]["java_file"]))
@@ -169,7 +169,7 @@ def a_secured_broker_refuses(_directory: Path) -> None:
 def the_advice_against_open_ports_can_be_followed(directory: Path) -> None:
     with node(directory, "--override=listeners=PLAINTEXT://:0", "--override=ottla.docker.port=0"):
         pass
-    setting, = re.findall(r"To serve only this host, set (\S+);", (directory / "log").read_text())
+    setting, = re.findall(r"only from this host, set (\S+)\. ", (directory / "log").read_text())
     expect(re.escape(setting), ottla("config", "--print", "--sasl-ssl=app:secret", "--docker-port=1", f"--override={setting}"))
 
 

@@ -66,10 +66,11 @@ impl ShortLog {
             let label = Style::Warning.paint("Warning:");
             let _ = writeln!(
                 text,
-                "{label} Other hosts can connect without authentication; --verbose has the fix."
+                "{label} Other hosts can connect to this broker without authentication.\n         \
+                 Run with --verbose to see the setting that prevents this."
             );
         }
-        let note = "Ctrl-C stops it. --verbose prints the whole log. Times are in UTC.";
+        let note = "Press Ctrl-C to stop. Times are in UTC, and --verbose shows the full log.";
         let _ = writeln!(text, "{}", Style::Dim.paint(note));
         self.output.add(text.as_bytes());
     }

@@ -111,8 +111,8 @@ pub fn exposure_warning<'l>(
     }
     (!exposed.is_empty()).then(|| {
         format!(
-            "Other hosts can connect without authentication to {}. To serve only this host, set \
-             {}; in a container, publish the ports on 127.0.0.1 instead",
+            "Other hosts can connect without authentication to {}. To accept connections only \
+             from this host, set {}. In a container, publish the ports on 127.0.0.1 instead",
             exposed.join(", "),
             settings.join(" and ")
         )

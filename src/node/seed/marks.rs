@@ -73,7 +73,7 @@ pub fn differences(image: &ClusterImage, fingerprint: &Fingerprint) -> String {
     let pieces =
         (0..).map_while(|index| stored_setting(image, &format!("{CONTENTS_PREFIX}{index}")));
     match fingerprint.differences(&pieces.collect::<String>()).as_slice() {
-        [] => "a reset has loaded another version of it, or only a part".to_owned(),
+        [] => "a reset loaded another version of it, or did not finish".to_owned(),
         phrases => phrases.join("; "),
     }
 }

@@ -86,8 +86,8 @@ impl Seeding {
         };
         if config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
             return Err(start_error(format!(
-                "{} keeps the topics of an unfinished load, which a seed would delete. Remove one \
-                 of the two",
+                "{} keeps the topics of an unfinished load, but loading a seed folder would delete \
+                 them. Remove either that setting or the seed folder from the configuration",
                 keys::OTTLA_SEED_PARTIAL_ENABLE.name
             )));
         }

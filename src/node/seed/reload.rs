@@ -53,9 +53,9 @@ pub async fn decide(
         return Ok(Decision::Keep(reason));
     }
     if !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
-        return Err("a reload deletes topics, which delete.topic.enable=false forbids".into());
+        return Err("--reseed must delete topics, but delete.topic.enable is false".into());
     }
-    info!(target: LOGGER, "The seed has changed. Checking it before it replaces the data");
+    info!(target: LOGGER, "The seed folder has changed. Checking it before replacing the data");
     rehearse(parts, folder, topics).await.map_err(|reason| {
         format!("{}. The cluster keeps its data", reason.trim_end_matches('.'))
     })?;

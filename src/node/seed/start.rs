@@ -52,14 +52,14 @@ pub async fn load_or_wait(
         StartAction::NoData if local.is_empty && !is_loading(&image) => {
             metadata::set_mark(parts, RESETTING, false).await?;
             metadata::finish_load(parts, fingerprint).await?;
-            return Ok(vec![format!("The seed {shown} has no topics and no schemas")]);
+            return Ok(vec![format!("The seed folder '{shown}' has no topics and no schemas")]);
         }
         StartAction::NoData => {}
         StartAction::Refuse => {
             return Err(format!(
-                "{RESEED_OPTION} would discard data that no seed has filled, or a seed of an earlier \
-                 release, which left no proof. Start without that option to keep the data, or with \
-                 an empty data directory"
+                "{RESEED_OPTION} only deletes data that is known to come from a seed folder. This \
+                 data did not, or an earlier release loaded it. Start without that option to keep \
+                 the data, or use an empty data directory"
             ));
         }
         StartAction::Vote => {
@@ -71,13 +71,12 @@ pub async fn load_or_wait(
             info!(
                 name: ROUTINE,
                 target: LOGGER,
-                "Discarding the data for the changed seed {shown}: {differences}"
+                "Discarding the data, because the seed folder '{shown}' has changed: {differences}"
             );
             // `ottla run` and `ottla cluster` show only warnings.
             discarded.push(format!(
-                "--reseed has discarded the data, and loaded {shown} again: {differences}. \
-                 Restart any running clients, because the schema ids and offsets that they have \
-                 cached are no longer valid"
+                "--reseed deleted the old data and loaded '{shown}' again ({differences}). Restart \
+                 running clients, because their cached offsets and schema ids are no longer valid"
             ));
         }
         StartAction::Unchanged | StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
@@ -104,16 +103,16 @@ pub async fn load_or_wait(
     };
     // Other brokers may serve clients as soon as this is sent, so nothing may be undone after it.
     metadata::finish_load(parts, fingerprint).await?;
-    info!(target: LOGGER, "Loaded {summary} from {shown}");
+    info!(target: LOGGER, "Loaded {summary} from '{shown}'");
     Ok([&discarded[..], &folder.warnings, &warnings].concat())
 }
 
 /// The short log on a terminal leaves this line out for a reload, which has already announced itself.
 fn announce_load(path: &Path, is_reload: bool) {
     if is_reload {
-        info!(name: ROUTINE, target: LOGGER, "Loading the seed {}", path.display());
+        info!(name: ROUTINE, target: LOGGER, "Loading the seed folder '{}'", path.display());
     } else {
-        info!(target: LOGGER, "Loading the seed {}", path.display());
+        info!(target: LOGGER, "Loading the seed folder '{}'", path.display());
     }
 }
 
@@ -128,8 +127,8 @@ fn check_unfinished_load(
     let others = topics_at_risk(image, &is_created_by_load);
     if !others.is_empty() {
         return Err(format!(
-            "the cluster is marked with an unfinished load, but may have topics of its own: {}. To \
-             keep them, start once without the seed and with {}=true. To discard them, use an empty \
+            "an earlier load did not finish, and the cluster has topics that may not come from it: \
+             {}. To keep them, start once without the seed and with {}=true. To discard them, use an empty \
              data directory",
             listed(&others),
             keys::OTTLA_SEED_PARTIAL_ENABLE.name
@@ -154,13 +153,14 @@ fn warnings(
     let missing_note = match missing.is_empty() {
         true => String::new(),
         false => format!(
-            " The cluster lacks {}, which a client may create with other partitions and settings.",
+            " Missing topics: {}. If a client creates one, it will not get the partitions and \
+             settings from the seed folder.",
             listed(&missing)
         ),
     };
     let changed = |advice: &str| {
         format!(
-            "The seed {shown} has changed since its load: {}.{missing_note} {advice}",
+            "The seed folder '{shown}' has changed since it was loaded: {}.{missing_note} {advice}",
             marks::differences(image, fingerprint)
         )
     };
@@ -168,27 +168,29 @@ fn warnings(
         // A reset without the seed deletes all topics. If only some are missing, the user deleted them.
         StartAction::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
             Some(format!(
-                "All topics of the seed {shown} were deleted since its load. To start from it, use an empty data directory"
+                "All topics from the seed folder '{shown}' have been deleted. To load it again, use \
+                 an empty data directory"
             ))
         }
         StartAction::Unchanged | StartAction::NoData => None,
         StartAction::WarnOfChange => Some(changed(&format!(
-            "To discard the cluster's data and load the folder, start with {RESEED_OPTION}"
+            "The broker keeps its current data. To delete all of it and load the folder again, start \
+             with {RESEED_OPTION}"
         ))),
         StartAction::Vote => Some(changed(&format!(
-            "It is not loaded now, because {}. Stop all brokers, and start them with the same \
+            "It was not loaded again, because {}. Stop all brokers, and start them with the same \
              folder and {RESEED_OPTION}",
             obstacle.unwrap_or("another broker has loaded its own folder")
         ))),
         StartAction::WarnOfOtherData | StartAction::Refuse => Some(format!(
-            "The seed {shown} is not loaded now, because the cluster has topics already.{missing_note} To \
-             start from it, use --temporary or an empty data directory"
+            "The seed folder '{shown}' was not loaded, because the cluster already has \
+             topics.{missing_note} To load it, use --temporary or an empty data directory"
         )),
     };
     let mut all = Vec::from_iter(warning);
     if has_mark(image, RESETTING) {
         all.push(format!(
-            "The cluster has only a part of the seed {shown}, because a reset has not finished. Run \
+            "The seed folder '{shown}' is only partly loaded, because a reset did not finish. Run \
              `ottla faults reset` again"
         ));
     }
@@ -265,7 +267,7 @@ async fn attempt(
     // A broker without the seed may have served clients while this one waited.
     let image = parts.controller.image();
     if load_role(&image, local) != LoadRole::Load {
-        return Err(StepError::Failed("the cluster has got other topics meanwhile".into()));
+        return Err(StepError::Failed("a client created other topics in the meantime".into()));
     }
     metadata::store(parts, &marks::begin_load(&image, local.digest))
         .await
