@@ -269,7 +269,7 @@ def produce_warns_of_duplicates_when_the_only_replica_restarts(binary: Path, dir
         stored = read_with_kcat(broker.address, "orders")
     same((producer.returncode, len(set(stored))), (0, len(lines)), "the exit code and the number of different records")
     require(len(stored) > len(lines), "no record was duplicated, so this step shows nothing")
-    expect("records may be duplicated in orders-0", errors)
+    expect("records? may be duplicated in orders-0", errors)
 
 
 CLUSTER_STEPS = [export_gets_every_key_of_a_topic_that_is_compacted_meanwhile, consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile,

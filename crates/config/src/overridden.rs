@@ -108,7 +108,9 @@ fn warning(
     let owner = if is_of_broker { "this broker" } else { "all brokers" };
     // A stored setting cannot refer to a config provider, and what a provider returns stays hidden.
     let wanted = if config.is_provided(name) { "YOUR_VALUE" } else { text.trim() };
-    let commands = Vec::from_iter(stored.iter().map(|stored| command(config, *stored, wanted)));
+    let server = bootstrap_server(config);
+    let commands = stored.iter().map(|it| format!("{} -b {server}", command(config, *it, wanted)));
+    let commands = Vec::from_iter(commands);
     let value = config.shown(name, text).trim().escape_debug();
     let stored_value = if is_secret(stored_key) { HIDDEN } else { stored_text }.escape_debug();
     Some(format!(
@@ -116,6 +118,14 @@ fn warning(
          {stored_key}={stored_value} for {owner}. To use your value, run: {}",
         commands.join(" && ")
     ))
+}
+
+/// Returns this broker's address for a command. Without it, a pasted command would change the
+/// user's default cluster, which may be another one.
+fn bootstrap_server(config: &Config) -> String {
+    let endpoint = config.node().advertised_listeners.first().filter(|it| it.port != 0);
+    let url = endpoint.map(ToString::to_string).unwrap_or_default();
+    url.split_once("://").map_or("HOST:PORT", |(_, address)| address).to_owned()
 }
 
 /// Returns the command after which a stored setting no longer overrides the `wanted` value.
@@ -154,7 +164,10 @@ mod tests {
         };
         let config = RuntimeConfig::new(config);
         assert!(config.apply(&stored(of_all), &stored(of_broker)).is_empty());
-        warnings(&config.current())
+        let server = format!(" -b {}", bootstrap_server(&config.current()));
+        let found = warnings(&config.current());
+        assert!(server.ends_with(":9092") && found.iter().all(|it| it.ends_with(&server)));
+        found.iter().map(|warning| warning.replace(&server, "")).collect()
     }
 
     fn given(settings: Pairs<'_>) -> Config {

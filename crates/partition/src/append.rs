@@ -168,6 +168,8 @@ impl Partition {
             ..self.rules()
         };
         let plan = batch.validate(context.origin, &rules, batch.header().max_timestamp);
+        // The time is not from this broker's clock, so the write must not renew it.
+        let plan = plan.map(|plan| AppendPlan { log_append_time: None, ..plan });
         self.write(LeaderEpoch::NONE, plan, &context, Acks::All)
     }
 
@@ -212,7 +214,7 @@ impl Partition {
 
     /// Writes records under the lock. The caller validates them first, without the lock, since that is
     /// most of the work. As in Kafka, an error about leadership or replicas wins over invalid records.
-    fn write(
+    pub(super) fn write(
         self: &Arc<Self>,
         epoch: LeaderEpoch,
         plan: Result<AppendPlan, ValidateError>,
@@ -223,7 +225,15 @@ impl Partition {
         let began = self.clock.monotonic();
         let mut state = self.state.lock();
         state.check_may_append(epoch, acks)?;
-        let plan = plan.map_err(|error| PartitionError::Append(error.into()))?;
+        let mut plan = plan.map_err(|error| PartitionError::Append(error.into()))?;
+        if let Some(time) = plan.log_append_time {
+            // Kafka reads the clock under the lock. This batch has read it earlier, so another
+            // batch may have overtaken it.
+            if time < state.last_append_time {
+                plan.set_log_append_time(self.clock.wall());
+            }
+            state.last_append_time = plan.log_append_time.unwrap_or(time);
+        }
         let bytes = plan.total_len();
         let epoch = state.leader_epoch;
         let of_batches = state.epoch_ahead.unwrap_or(epoch);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_storage::log::{Log, LogError};
-use ottla_types::{BrokerId, LeaderEpoch, Offset};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use super::byte_marks::ByteMarks;
 use super::isr::{IsrAnswer, IsrChange};
@@ -61,6 +61,8 @@ pub(super) struct PartitionState {
     pub(super) epoch_ahead: Option<LeaderEpoch>,
     /// Its log cannot be compacted before a repair for which the disk is too full, so it must not grow.
     pub(super) waits_for_space: bool,
+    /// The time of the last batch that this replica has stamped with LogAppendTime.
+    pub(super) last_append_time: Timestamp,
     pub(super) replicated_end: ReplicatedEnd,
     pub(super) tier: Option<Box<Tier>>,
     pub(super) marks: ByteMarks,
@@ -98,6 +100,7 @@ impl PartitionState {
             high_watermark,
             has_caught_up: false,
             epoch_ahead: None,
+            last_append_time: Timestamp::NONE,
             waits_for_space: false,
             replicated_end: ReplicatedEnd::default(),
             tier: None,

@@ -134,6 +134,20 @@ impl AppendPlan {
         }
     }
 
+    /// Replaces the leader's time in all batches of a topic that uses LogAppendTime. This computes
+    /// their checksums again.
+    #[cold]
+    pub fn set_log_append_time(&mut self, time: Timestamp) {
+        debug_assert!(self.log_append_time.is_some(), "the producer's timestamps must stay");
+        for batch in &mut self.batches {
+            let whole = batch.to_bytes();
+            let view = BatchView::of(*batch.header(), &whole);
+            *batch = PlannedBatch::restamped(&view, &whole, TimestampType::LogAppendTime, time);
+        }
+        self.max_timestamp = time;
+        self.log_append_time = Some(time);
+    }
+
     /// Number of bytes to write.
     pub fn total_len(&self) -> usize {
         self.batches.iter().map(|batch| batch.header().total_len).sum()

@@ -22,6 +22,7 @@ pub fn text(layout: &Layout, config: &Config) -> String {
     if layout.is_plaintext() {
         rows.push(first_command(&program(), &first.address));
     }
-    let note = Style::Dim.paint("The nodes write their logs to the data directory, as node-1.log and so on.");
+    let note = Style::Dim
+        .paint("The nodes write their logs to the data directory, as node-1.log and so on.");
     format!("{}{note}\n", ShortLog::banner(&rows))
 }

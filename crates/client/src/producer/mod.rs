@@ -433,9 +433,11 @@ impl<T> Producer<T> {
             self.session.send(Lane::Leader(leader), leader, call, move |_| request);
         }
         for (partition, count) in self.sender.take_possible_duplicates() {
+            let records =
+                if count == 1 { "1 record".into() } else { format!("up to {count} records") };
             self.session.client.report(&format!(
-                "Warning: up to {count} records may be duplicated in {}-{partition}. They were not \
-                 acknowledged and are sent again, and the broker cannot tell whether it has them.",
+                "Warning: {records} may be duplicated in {}-{partition}. The broker did not \
+                 acknowledge the write, and cannot recognize the retry as a duplicate.",
                 self.topic
             ));
         }

@@ -669,3 +669,27 @@ fn timestamp_searches_on_a_slow_disk_do_not_lock_the_partition() {
     assert!(partition.check_found(&question, &search, search.run()).unwrap().is_none());
     assert_eq!(offset_for(&partition, &question).unwrap(), None);
 }
+
+#[test]
+fn a_batch_that_is_overtaken_before_its_write_gets_a_new_log_append_time() {
+    use ottla_records::batch::{BatchView, TimestampType};
+    use ottla_records::validate::{AppendRules, validate};
+
+    let config =
+        LogConfig { message_timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
+    let rules = AppendRules::from(&config);
+    let partition = partition_with(config);
+    partition.lead_or_follow(&leadership(1, 5, &[1], &[1])).unwrap();
+    let early = validate(&batch(2), AppendOrigin::Client, &rules, Timestamp(999_000)).unwrap();
+    let now = append(&partition, 1).info.log_append_time;
+
+    let late = partition.write(LeaderEpoch::NONE, Ok(early.clone()), &client(), Acks::All).unwrap();
+    assert_eq!(late.info.log_append_time, now);
+
+    let mut plan = early;
+    plan.set_log_append_time(now);
+    let bytes = plan.batches[0].to_bytes();
+    let stored = BatchView::parse(&bytes).unwrap();
+    stored.check_crc().unwrap();
+    assert_eq!(stored.header().max_timestamp, now);
+}
