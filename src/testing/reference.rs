@@ -22,8 +22,11 @@ fn assert_current(path: &str, text: &str) {
 
 const SETTINGS_HEAD: &str = "# Settings
 
-To look up one setting, run `ottla config log.retention.ms`. [Configuration](configuration.md) says how to set it.
-A dynamic setting can be changed with [`ottla configs`](tools.md) while the broker runs.
+This page lists every setting that Ottla accepts, with its type and default. Kafka's settings have their usual names and meanings, and
+Ottla's own settings begin with `ottla.`. To look up one setting in your terminal, run `ottla config log.retention.ms`.
+
+[Change the configuration](../develop/configuration.md) shows how to set them. The last column says whether a change needs a restart, or can
+be made with `ottla configs` while the broker runs.
 ";
 
 /// Words that would be taken for markup or links become code.
@@ -48,7 +51,7 @@ fn the_page_of_settings_is_current() {
         let title = format!("{title} settings");
         let (effective, others): (Vec<_>, Vec<_>) =
             all.iter().filter(|key| section(key) == title).partition(|key| key.has_effect);
-        page += &format!("\n## {title}\n\n| key | description | type | default | change |\n");
+        page += &format!("\n## {title}\n\n| Setting | Description | Type | Default | How to change it |\n");
         page += "|---|---|---|---|---|\n";
         for key in effective {
             let cells = [&*key.description, &key.values, &key.default, key.change];
@@ -58,15 +61,17 @@ fn the_page_of_settings_is_current() {
         if !others.is_empty() {
             let names: Vec<_> = others.iter().map(|key| format!("`{}`", key.name)).collect();
             let lines: Vec<_> = names.chunks(3).map(|names| names.join(", ")).collect();
-            page += &format!("\nThese are accepted and have no effect:\n{}.\n", lines.join(",\n"));
+            page += &format!("\nOttla also accepts the following settings, but they have no effect:\n{}.\n", lines.join(",\n"));
         }
     }
-    assert_current("docs/settings.md", &page);
+    assert_current("docs/reference/settings.md", &page);
 }
 
-const ROUTES_HEAD: &str = "# HTTP routes
+const ROUTES_HEAD: &str = "# HTTP API
 
-A node serves these routes at `ottla.http.listener`. Fields in brackets are optional.
+Each node has an HTTP listener for health checks, metrics, the web UI and tests. Its address is the setting `ottla.http.listener`, which is
+`localhost:9404` if you start Ottla without a properties file. In the tables below, parameters in brackets are optional. The REST API of the
+schema registry has its own port, and is described in [Schema registry](schema-registry.md).
 
 ```sh
 curl localhost:9404/ready
@@ -78,30 +83,32 @@ curl -H 'Ottla-View: 1' localhost:9404/api/topics
 const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Probes and metrics",
-        "A probe responds with 200, or with 503 and the reason. See [Monitoring](monitoring.md).",
+        "A probe responds with status 200 if all is well, and otherwise with 503 and the reason. \
+         [Metrics and probes](metrics.md#probes) says what each one checks.",
         &["crates/http/src/lib.rs"],
     ),
     (
         "Reports and waits",
-        "These cover the whole cluster, and are also at the control address of `ottla cluster`. See \
-         [Waits and reports](waits-and-reports.md#over-http).",
+        "These routes cover the whole cluster. The control address of `ottla cluster` serves them too. \
+         [Waits and reports](waits-and-reports.md) describes their parameters and responses.",
         &["crates/http/src/report.rs"],
     ),
     (
         "Data of the web UI",
-        "These need the header `Ottla-View: 1`, and on a secured broker [a login](security.md). Fields \
-         are in the query, and responses are JSON.",
+        "These routes need the header `Ottla-View: 1`, and [credentials](../operate/security.md) on a \
+         secured broker. Parameters go into the query string, and the responses are JSON.",
         &["crates/http/src/view/mod.rs"],
     ),
     (
         "Changes from the web UI",
-        "These also need [`ottla.http.view.write.enable`](web-ui.md#settings). Fields are sent as a URL-encoded form.",
+        "These routes also need the setting [`ottla.http.view.write.enable`](web-ui.md). Send the \
+         parameters as a URL-encoded form.",
         &["crates/http/src/view/changes.rs"],
     ),
     (
-        "Failures on demand",
-        "These need `ottla.faults.enable=true`. Bodies are JSON; [Fault injection](fault-injection.md) \
-         has the fields of rules and actions.",
+        "Fault injection",
+        "These routes need the setting `ottla.faults.enable=true`, and their bodies are JSON. The \
+         [fault injection reference](faults.md) lists the fields of rules and actions.",
         &["crates/http/src/faults.rs", "src/command_line/cluster/control.rs"],
     ),
 ];
@@ -117,13 +124,13 @@ fn route(line: &str) -> Option<(&str, &str)> {
 fn the_page_of_routes_is_current() {
     let mut page = ROUTES_HEAD.to_owned();
     for (title, introduction, files) in ROUTE_SECTIONS {
-        page += &format!("\n## {title}\n\n{introduction}\n\n| route | purpose |\n|---|---|\n");
+        page += &format!("\n## {title}\n\n{introduction}\n\n| Route | Purpose |\n|---|---|\n");
         let code: String = files.iter().map(|file| read(file)).collect();
         for (route, purpose) in code.lines().filter_map(route) {
             page += &format!("| `{route}` | {purpose} |\n");
         }
     }
-    assert_current("docs/http-routes.md", &page);
+    assert_current("docs/reference/http-api.md", &page);
 }
 
 #[test]
@@ -148,12 +155,12 @@ fn each_arm_of_a_router_has_its_comment() {
 
 #[test]
 fn the_manual_has_each_row_of_dev() {
-    let page = read("docs/dev-mode.md");
+    let page = read("docs/reference/configuration.md");
     for (key, value) in ottla_config::defaults::DEV {
         let kinds = ["group.consumer.", "group.share.", "group.streams."];
         let of_any_kind = kinds.iter().find_map(|kind| key.strip_prefix(kind));
         let is_listed = page.contains(&format!("`{key}={value}`"))
             || of_any_kind.is_some_and(|it| page.contains(&format!("`group.KIND.{it}={value}`")));
-        assert!(is_listed, "docs/dev-mode.md lacks {key}={value}");
+        assert!(is_listed, "docs/reference/configuration.md lacks {key}={value}");
     }
 }

@@ -1,7 +1,8 @@
-"""Finds dead relative links and anchors in Markdown files, and source paths in them that do not exist as written."""
+"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds the manual's site."""
 
 import fnmatch
 import re
+import sys
 from pathlib import PurePosixPath
 
 from rig import software
@@ -52,8 +53,12 @@ def source_paths_exist(pages, files):
         raise RuntimeError("\n".join(["not in the repository:", *missing]))
 
 
+def the_site_builds_without_warnings(_pages, _files):
+    software.sh([sys.executable, software.REPOSITORY / "packages/site", "build"])
+
+
 def run(_arguments):
     listed = software.sh(["git", "ls-files", "--cached", "--others", "--exclude-standard"], cwd=software.REPOSITORY)
     files = [PurePosixPath(name) for name in listed.splitlines() if (software.REPOSITORY / name).exists()]
     pages = [file for file in files if file.suffix == ".md"]
-    return run_steps([links_and_anchors_exist, source_paths_exist], pages, files)
+    return run_steps([links_and_anchors_exist, source_paths_exist, the_site_builds_without_warnings], pages, files)

@@ -2,6 +2,7 @@
 
 Each page gets a new computer, with its own network and an empty project directory. The commands run one after the other in one shell, on a
 terminal. "Write the manual" in CONTRIBUTING.md explains the comments with which a page starts a broker or expects a failure.
+The check also compares the command reference with the commands' own help.
 
     compat-tests/run examples --page topics             run the pages with this text in their paths
     compat-tests/run examples --page topics --rewrite   replace each output that differs with the real one"""
@@ -12,7 +13,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from checks.development.examples import page
+from checks.development.examples import command_reference, page
 from checks.development.examples.session import follow_page
 from checks.platforms.computers.computer import run_on_new_computer
 from rig import add_option, libraries, network, software
@@ -23,6 +24,7 @@ NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
 JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
 # The pages mostly wait for brokers, so more of them can run than there are cores.
 PAGES_AT_ONCE = 3
+COMMANDS_PAGE = str(command_reference.COMMANDS_PAGE.relative_to(software.REPOSITORY))
 
 
 def options(parser: argparse.ArgumentParser) -> None:
@@ -60,15 +62,21 @@ def run(arguments: argparse.Namespace) -> Counts:
     binary = (arguments.binary or software.ottla()).resolve()
     pages = pages_with_examples()
 
+    def follow(path: Path) -> None:
+        languages = set() if arguments.quick else page.languages(page.parse(path.read_text()))
+        setups = {language: setup_for(language) for language in sorted(languages)}
+        run_on_new_computer(functools.partial(follow_page, path, setups, arguments.rewrite), binary)
+
     def check(name: str) -> Counts:
         counts: list[Counts] = []
         with isolated(name, counts):
-            languages = set() if arguments.quick else page.languages(page.parse(pages[name].read_text()))
-            setups = {language: setup_for(language) for language in sorted(languages)}
-            run_on_new_computer(functools.partial(follow_page, pages[name], setups, arguments.rewrite), binary)
+            if name == COMMANDS_PAGE:
+                command_reference.check_pages(binary, arguments.rewrite)
+            else:
+                follow(pages[name])
             counts.append(PASSED)
             print(f"ok    {name}", flush=True)
         return total(counts)
 
     with ThreadPoolExecutor(min(PAGES_AT_ONCE, (os.cpu_count() or 1) + 1)) as pool:
-        return total(list(pool.map(check, select_names(list(pages), arguments.page))))
+        return total(list(pool.map(check, select_names([*pages, COMMANDS_PAGE], arguments.page))))
