@@ -1,4 +1,4 @@
-"""Steps of the check `compose` that follow the README with each of our Compose files. The check `docker` has the secured one.
+"""Steps of the check `compose` that follow the README with each of our Compose files, and the manual's guides. The check `docker` has the secured one.
 
 The Dockerfile of their clone only names an image that was built before, so nothing is compiled in Docker."""
 
@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from checks.containers.docker import READY_SECONDS, build_image, docker, inspect
+from checks.development.examples.matching import matches
+from checks.development.examples.page import Block, blocks_checked_by
 from rig import clone, software
 from rig.broker import free_ports
 from rig.software import sh
@@ -140,7 +142,7 @@ def the_tiered_example(source: Path) -> None:
 
 def the_recipe_for_a_colleague(source: Path) -> None:
     """127.0.0.2 stands for the computer's name: a port that is published only on 127.0.0.1 refuses it."""
-    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (software.REPOSITORY / "docs/containers.md").read_text())
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (software.REPOSITORY / "docs/reference/image.md").read_text())
     (recipe,) = (block for block in blocks if "devbox.example.com" in block)
     port = os.environ["OTTLA_PORT"]
     address = f"127.0.0.2:{port}"
@@ -155,14 +157,52 @@ def the_recipe_for_a_colleague(source: Path) -> None:
 
 
 def the_build_gets_each_documented_argument(source: Path) -> None:
-    section = (software.REPOSITORY / "docs/containers.md").read_text().partition("## Build the image")[2].partition("\n#")[0]
+    section = (software.REPOSITORY / "docs/reference/image.md").read_text().partition("## Build arguments")[2].partition("\n#")[0]
     arguments = dict.fromkeys(re.findall(r"(?m)^\| `([A-Z_]+)` ", section), "given")
     config = json.loads(docker("compose", "config", "--format=json", cwd=source, env=os.environ | arguments))
     same(config["services"]["ottla"]["build"]["args"], arguments, "arguments")
 
 
+def follow_block(block: Block, directory: Path) -> None:
+    """Writes the block's file, or runs its commands. Docker chooses the host's ports, since the commands run inside the container."""
+    if "file" in block.marks:
+        file = directory / block.marks["file"]
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(re.sub(r"127\.0\.0\.1:\d+:", "127.0.0.1::", block.body))
+        return
+
+    def output_of(command: str) -> str:
+        environment = os.environ | {"COMPOSE_PROJECT_NAME": PROJECT}
+        return sh(["bash", "-ec", f"exec 2>&1\n{command}"], cwd=directory, env=environment, timeout=3 * READY_SECONDS)
+
+    if not block.commands:
+        output_of(block.body)
+    for command in block.commands:
+        output = output_of(command.text)
+        require(matches(command.output, output.splitlines()), f"`{command.text}` printed:\n{output}")
+
+
+def the_guides(source: Path) -> None:
+    """A page begins in the clone, and moves to a project of the reader's own when it shows a compose.yaml."""
+    def remove_containers() -> None:
+        docker("compose", "--project-name", PROJECT, "down", "--volumes", "--timeout", "0", cwd=source.parent)
+
+    for page in ("develop/docker", "migrate/from-an-image"):
+        blocks = blocks_checked_by("compose", software.REPOSITORY / f"docs/{page}.md")
+        require(bool(blocks), f"{page} has no examples")
+        directory = source
+        try:
+            for block in blocks:
+                if block.marks.get("file") == "compose.yaml":
+                    remove_containers()
+                    directory = source.parent / page
+                follow_block(block, directory)
+        finally:
+            remove_containers()
+
+
 STEPS = [one_node, three_nodes, three_brokers_with_separate_controllers, the_plain_example, the_tiered_example, the_recipe_for_a_colleague,
-         the_build_gets_each_documented_argument]
+         the_build_gets_each_documented_argument, the_guides]
 
 
 def run(scratch: Path, profile: str, steps: Sequence[Step]) -> tuple[int, int, int]:

@@ -1,4 +1,4 @@
-// Rows java-recipes of the check testcontainers: the recipes of docs/testcontainers.md that need no version in the tag, or no edit of a test.
+// Rows java-recipes of the check testcontainers: the recipes of docs/test/testcontainers.md that need no version in the tag, or no edit of a test.
 
 import java.io.InputStream;
 import java.net.URI;

@@ -278,10 +278,10 @@ mod tests {
         assert_eq!(read(""), [rack("")]);
     }
 
-    /// The compose files of `docs/containers.md`, as they are after the change.
+    /// The compose files of `docs/migrate/from-an-image.md`, as they are after the change.
     #[test]
     fn variables_for_other_images_are_accepted() {
-        let page = include_str!("../../../../docs/containers.md");
+        let page = include_str!("../../../../docs/migrate/from-an-image.md");
         let examples = page.split("```diff\n").skip(1).filter_map(|rest| rest.split("```").next());
         let mut count = 0;
         for example in examples {
