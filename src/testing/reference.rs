@@ -51,7 +51,9 @@ fn the_page_of_settings_is_current() {
         let title = format!("{title} settings");
         let (effective, others): (Vec<_>, Vec<_>) =
             all.iter().filter(|key| section(key) == title).partition(|key| key.has_effect);
-        page += &format!("\n## {title}\n\n| Setting | Description | Type | Default | How to change it |\n");
+        page += &format!(
+            "\n## {title}\n\n| Setting | Description | Type | Default | How to change it |\n"
+        );
         page += "|---|---|---|---|---|\n";
         for key in effective {
             let cells = [&*key.description, &key.values, &key.default, key.change];
@@ -61,7 +63,10 @@ fn the_page_of_settings_is_current() {
         if !others.is_empty() {
             let names: Vec<_> = others.iter().map(|key| format!("`{}`", key.name)).collect();
             let lines: Vec<_> = names.chunks(3).map(|names| names.join(", ")).collect();
-            page += &format!("\nOttla also accepts the following settings, but they have no effect:\n{}.\n", lines.join(",\n"));
+            page += &format!(
+                "\nOttla also accepts the following settings, but they have no effect:\n{}.\n",
+                lines.join(",\n")
+            );
         }
     }
     assert_current("docs/reference/settings.md", &page);

@@ -210,6 +210,24 @@ mod tests {
     }
 
     #[test]
+    fn a_released_port_is_free_until_the_listener_listens() {
+        let kind = ottla_protocol::apis::ListenerKind::Broker;
+        let info = crate::ListenerInfo { name: "PLAINTEXT".to_owned(), kind };
+        let settings = SocketSettings::default();
+        let mut listener = crate::Listener::bind(info, "127.0.0.1", 0, settings).unwrap();
+        let address = listener.local_address();
+        listener.release_until_listen();
+
+        // Without SO_REUSEADDR, this fails on every system if any socket has the port.
+        let other = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        other.bind(&address.into()).unwrap();
+        drop(other);
+
+        listener.listen().unwrap();
+        std::net::TcpStream::connect(address).unwrap();
+    }
+
+    #[test]
     fn a_taken_name_does_not_move_to_its_other_address() {
         assert_eq!(beside("127.0.0.1", LOCALHOST, true), None);
         assert_eq!(beside("::", EVERYWHERE, true).unwrap(), "0.0.0.0");

@@ -82,7 +82,10 @@ pub struct Shared {
 /// [`Listener::serve`].
 #[derive(Debug)]
 pub struct Listener {
+    /// The list is empty while the port is [released](Self::release_until_listen).
     sockets: Vec<std::net::TcpListener>,
+    /// The host as it was given, for binding a released port again.
+    host: String,
     address: SocketAddr,
     info: Arc<ListenerInfo>,
     authenticator: Option<Arc<Authenticator>>,
@@ -120,7 +123,15 @@ impl Listener {
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
         let info = Arc::new(info);
-        Ok(Self { sockets, address, info, authenticator: None, settings, aliases: None, tls: None })
+        let (host, authenticator) = (host.to_owned(), None);
+        Ok(Self { sockets, host, address, info, authenticator, settings, aliases: None, tls: None })
+    }
+
+    /// Closes the sockets, which have shown that the port is free, until [`Self::listen`] binds them
+    /// again. This makes every system refuse connections in the meantime. As on Linux, another
+    /// program can then take the port, and `listen` fails.
+    pub fn release_until_listen(&mut self) {
+        self.sockets.clear();
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
@@ -160,15 +171,18 @@ impl Listener {
     }
 
     /// Lets clients connect. Until then their connections are refused, and they try other brokers.
-    pub fn listen(&self) -> Result<(), BindError> {
+    pub fn listen(&mut self) -> Result<(), BindError> {
+        let (name, address) = (&self.info.name, self.address);
+        let failed = |reason| {
+            let (name, host) = (name.clone(), address.ip().to_string());
+            BindError { name, host, port: address.port(), reason }
+        };
+        if self.sockets.is_empty() {
+            let bind = || binding::bind(&self.host, address.port(), &self.settings);
+            self.sockets = once_free(bind).map_err(failed)?.sockets;
+        }
         let backlog = self.settings.backlog.max(1);
-        let listening = self.sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog));
-        listening.map_err(|reason| BindError {
-            name: self.info.name.clone(),
-            host: self.address.ip().to_string(),
-            port: self.address.port(),
-            reason,
-        })
+        self.sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog)).map_err(failed)
     }
 
     /// For a protocol other than Kafka's. Call it within the runtime that will accept.
@@ -177,7 +191,7 @@ impl Listener {
     }
 
     /// Accepts connections until stopped.
-    pub fn serve(self, shared: Arc<Shared>) -> io::Result<Serving> {
+    pub fn serve(mut self, shared: Arc<Shared>) -> io::Result<Serving> {
         self.listen().map_err(|error| error.reason)?;
         let (stop, stopping) = watch::channel(false);
         let runtime = shared.runtimes.first().cloned().unwrap_or_else(Handle::current);

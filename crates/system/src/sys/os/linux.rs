@@ -85,6 +85,10 @@ pub fn refuses_overlapping_binds() -> bool {
     true
 }
 
+pub fn refuses_connections_before_listen() -> bool {
+    true
+}
+
 #[inline]
 pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize> {
     match preadv2(file, &mut [IoSliceMut::new(into)], position, ReadWriteFlags::NOWAIT) {

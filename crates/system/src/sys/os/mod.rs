@@ -139,6 +139,9 @@ per_system! {
     /// True if `0.0.0.0` cannot be bound while a dual-stack socket listens on the same port.
     fn refuses_overlapping_binds() -> bool;
 
+    /// True if a connection to a port that is bound but does not listen yet is refused at once.
+    fn refuses_connections_before_listen() -> bool;
+
     /// One read from the page cache: `WouldBlock` if it would wait for the disk, `Unsupported` if
     /// the system or the file system cannot tell.
     fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize>;

@@ -47,6 +47,11 @@ pub fn refuses_overlapping_binds() -> bool {
     false
 }
 
+/// macOS drops such a connection silently, and the client tries again after a second.
+pub fn refuses_connections_before_listen() -> bool {
+    cfg!(windows)
+}
+
 pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
