@@ -100,13 +100,13 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     ),
     (
         "Data of the web UI",
-        "These routes need the header `Ottla-View: 1`, and [credentials](../operate/security.md) on a \
+        "These routes need the header `Ottla-View: 1`, and [credentials](security.md#authentication-for-the-web-ui-and-metrics) on a \
          secured broker. Parameters go into the query string, and the responses are JSON.",
         &["crates/http/src/view/mod.rs"],
     ),
     (
         "Changes from the web UI",
-        "These routes also need the setting [`ottla.http.view.write.enable`](web-ui.md). Send the \
+        "These routes also need the setting [`ottla.http.view.write.enable`](web-ui.md#settings). Send the \
          parameters as a URL-encoded form.",
         &["crates/http/src/view/changes.rs"],
     ),

@@ -11,7 +11,7 @@ from rig.terminal import Terminal
 
 COMMANDS_PAGE = software.REPOSITORY / "docs/reference/commands.md"
 TOOLS_PAGE = software.REPOSITORY / "docs/reference/kafka-tools.md"
-GENERATED = "<!-- Generated from the commands' help by `compat-tests/run examples --page commands --rewrite`. -->"
+GENERATED = "<!-- Generated from the commands' help by `compat-tests/run examples --page reference/commands --rewrite`. -->"
 COMMANDS_INTRODUCTION = """# Commands
 
 This page lists each command of `ottla` with its options. `ottla help COMMAND` prints the same text in your terminal.
@@ -119,4 +119,4 @@ def check_pages(binary: Path, is_rewriting: bool) -> None:
         if is_rewriting:
             path.write_text(text)
         elif path.read_text() != text:
-            raise RuntimeError(f"{path.name} is out of date: run compat-tests/run examples --page commands --rewrite")
+            raise RuntimeError(f"{path.name} is out of date: run compat-tests/run examples --page reference/commands --rewrite")
