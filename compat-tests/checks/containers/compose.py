@@ -1,7 +1,7 @@
 """Runs `docker compose up` in a new clone, which compiles Ottla in Docker.
 
 The clone is made as on Windows. Java clients, on this machine and in a container, must be served, and so must the registry and the web UI. A tiny
-workspace shows that the cache keeps dependencies but no old code, and that a git URL builds. The README's commands run through
+workspace shows that the cache keeps dependencies but no old code, and that a git URL builds. Ottla's commands run through
 `docker compose exec`, with each of our Compose files, and overrides for earlier releases must work.
 No image is downloaded, and the image `ottla` is replaced and removed."""
 

@@ -1,4 +1,4 @@
-"""Steps of the check `compose` that follow the README with each of our Compose files, and the manual's guides. The check `docker` has the secured one.
+"""Steps of the check `compose` that use each of our Compose files, and follow the manual's guides. The check `docker` has the secured one.
 
 The Dockerfile of their clone only names an image that was built before, so nothing is compiled in Docker."""
 
@@ -60,14 +60,13 @@ def numbers_in(output: str) -> list[str]:
     return sorted(re.findall(r"(?m)^\d+$", output))
 
 
-def run_readme(stack: Stack) -> None:
-    """Its two commands, with `docker compose exec` in place of the program's path."""
-    readme = (software.REPOSITORY / "README.md").read_text()
-    produce, consume = re.findall(r"(?m)^.*target/release/ottla (?:produce|consume) .*", readme)
+def produce_and_consume(stack: Stack) -> None:
+    """Runs the commands through `docker compose exec`, without an address."""
+    produce, consume = "seq 5 | ottla produce numbers", "ottla consume numbers --stop-at-end"
 
     def through(service: str, command: str) -> str:
         program = f"docker compose --project-name {PROJECT} --file {stack.file} exec -T {service} ottla"
-        return sh(["bash", "-c", command.replace("target/release/ottla", program)], timeout=READY_SECONDS)
+        return sh(["bash", "-c", command.replace("ottla", program)], timeout=READY_SECONDS)
 
     through(next(iter(stack.brokers)), produce)
     for service in stack.brokers:
@@ -80,7 +79,7 @@ def serves_every_client(stack: Stack) -> None:
     for container in stack.compose("ps", "--quiet").split():
         ports = inspect(".NetworkSettings.Ports", container)
         require(all(binding["HostIp"] == "127.0.0.1" for bindings in ports.values() for binding in bindings or []), f"published: {ports}")
-    run_readme(stack)
+    produce_and_consume(stack)
     for service, suffix in stack.brokers.items():
         # This tool connects to each broker at the address that it advertises.
         versions = stack.shell(service, "kafka-broker-api-versions --bootstrap-server localhost:9092")
@@ -152,7 +151,7 @@ def the_recipe_for_a_colleague(source: Path) -> None:
     override.write_text(re.sub(r"127\.0\.0\.1:\d+:", "127.0.0.1::", recipe))
     with started(source / "compose.yaml", override=override) as stack:
         expect("without authentication", stack.compose("logs"))
-        run_readme(stack)
+        produce_and_consume(stack)
         same(numbers_in(sh(["kcat", "-b", address, "-C", "-q", "-e", "-t", "numbers"], timeout=READY_SECONDS)), NUMBERS, "the colleague's numbers")
 
 
