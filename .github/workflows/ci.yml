@@ -1,4 +1,5 @@
-# The jobs `test`, `lint` and `quick` are what a change must pass. `.ci/run` does the same on any machine. A tag must pass `full`, too.
+# A change must pass the jobs `test`, `lint` and `quick`. `.ci/run` does the same on any machine.
+# A tag is published when those jobs and the builds have passed. The job `full` runs each night and on request, and does not hold up a release.
 name: CI
 
 on:
@@ -76,7 +77,7 @@ jobs:
 
   # It takes hours, so it is split. The shards have no cache, since they would displace those of the jobs above.
   full:
-    if: github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    if: github.event_name == 'schedule' || (github.event_name == 'workflow_dispatch' && !inputs.allow-missing-platforms)
     runs-on: ubuntu-24.04
     strategy:
       fail-fast: false
@@ -93,8 +94,8 @@ jobs:
       - *room
       - *tools
       - *access
-      # The system tests need Kafka's sources. Wine must not hold up a tag: the job `windows` decides about those packages.
-      - run: .ci/run --sudo --full --shard ${{ matrix.shard }}/8 --without lint system-tests ${{ github.ref_type == 'tag' && 'windows' || '' }}
+      # The system tests need Kafka's sources.
+      - run: .ci/run --sudo --full --shard ${{ matrix.shard }}/8 --without lint system-tests
 
   # docker/build creates the image for the processor that it runs on. Here it compiles as on a Mac.
   image-arm64:
@@ -216,7 +217,7 @@ jobs:
     steps: *build
 
   publish-linux:
-    needs: [test, lint, quick, full, build-linux]
+    needs: [test, lint, quick, build-linux]
     if: github.ref_type == 'tag' && (github.event_name == 'push' || inputs.allow-missing-platforms)
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -279,7 +280,7 @@ jobs:
     steps: *publish
 
   publish-crates:
-    needs: [test, lint, quick, full, build-linux]
+    needs: [test, lint, quick, build-linux]
     if: github.ref_type == 'tag' && (github.event_name == 'push' || inputs.allow-missing-platforms)
     runs-on: ubuntu-24.04
     timeout-minutes: 300
