@@ -19,6 +19,7 @@ FORMS = {
     "go_module": (r"[a-z0-9-]+(\.[a-z0-9-]+)+(/[\w.-]+)*/ottlatest", "github.com/OWNER/NAME/ottlatest"),
     "homebrew_tap": (r"[A-Za-z0-9][\w-]*/homebrew-[\w.-]+", "OWNER/homebrew-NAME"),
 }
+UNPUBLISHED = "Ottla is not published yet, so you build it from this repository."
 # What docker/build names the image.
 LOCAL_IMAGE = "ottla"
 # What comes before the image's name in a command, in a compose file, in the chart's values, in Testcontainers and in Quarkus.
@@ -68,38 +69,89 @@ def chart_passage(image: str, version: str) -> str:
     return f'{text}\n\n```yaml\nimage:\n  repository: {image}\n  tag: "{version}"\n```'
 
 
-def passages(names: Names, version: str) -> dict[str, str]:
-    """The text between each pair of marks in the manual. It is empty while a channel has no name."""
-    def block(name: str, command: str, after: str = "From a clone:", language: str = "sh") -> str:
-        return f"```{language}\n{command}\n```\n\n{after}".strip() if name else ""
+def code(*lines: str, language: str = "sh") -> str:
+    return "\n".join([f"```{language}", *lines, "```"])
 
-    releases = f"https://github.com/{names.repository}/releases"
-    script = f"curl -fsSL {releases}/latest/download/install.sh | sh"
-    others = [f"brew install {names.homebrew_tap.replace('/homebrew-', '/')}/ottla" * bool(names.homebrew_tap),
-              f"docker run -p 9092:9092 {names.image}" * bool(names.image)]
+
+def paragraphs(*texts: str) -> str:
+    return "\n\n".join(filter(None, texts))
+
+
+def install_script(names: Names) -> str:
+    return f"curl -fsSL https://github.com/{names.repository}/releases/latest/download/install.sh | sh"
+
+
+def brew_install(names: Names) -> str:
+    return f"brew install {names.homebrew_tap.replace('/homebrew-', '/')}/ottla"
+
+
+def docker_run_in_dev_mode(names: Names) -> str:
+    return code(f"docker run --rm -p 127.0.0.1:9092:9092 -p 127.0.0.1:9404:9404 {names.image}:dev")
+
+
+def start_passage(names: Names) -> str:
+    """The first commands of the README."""
+    if not names.repository:
+        return paragraphs(f"{UNPUBLISHED} You need Rust 1.95 and a C compiler, and the first build takes several minutes.",
+                          code("cargo run --release -- --dev"),
+                          "To put `ottla` on your `PATH`, run `cargo install --locked --path .`. With only Docker, run `docker compose up` instead.")
+    return paragraphs("Install Ottla on Linux or macOS, and start a broker:",
+                      code(install_script(names), "ottla --dev"),
+                      "The script installs `ottla` in `~/.local/bin`, which must be on your `PATH`."
+                      + (f" With Homebrew, run `{brew_install(names)}` instead." if names.homebrew_tap else ""),
+                      names.image and paragraphs("With Docker, run the image:", docker_run_in_dev_mode(names)))
+
+
+def install_passage(names: Names) -> str:
+    """It follows the page's introduction, and precedes the ways to build Ottla from source."""
+    if not names.repository:
+        return UNPUBLISHED
+    return paragraphs("## Install a release",
+                      "On Linux and macOS, run the install script:",
+                      code(install_script(names)),
+                      "The script downloads the latest release, verifies its checksum, and installs `ottla` in `~/.local/bin`. Set `OTTLA_INSTALL_DIR` to choose\n"
+                      "another directory. Make sure that the directory is on your `PATH`. To uninstall Ottla, delete the file.",
+                      names.homebrew_tap and paragraphs("With Homebrew, run this instead, and remove it later with `brew uninstall ottla`:", code(brew_install(names))),
+                      names.image and paragraphs("With Docker, you do not have to install anything. This starts a broker in dev mode:", docker_run_in_dev_mode(names)),
+                      f"Each [release](https://github.com/{names.repository}/releases) also has archives, and packages for Debian. When you have installed Ottla,\n"
+                      "go on with [First steps](first-steps.md). The next three sections are needed only if you want to build it from source.")
+
+
+def image_passage(image: str) -> str:
+    """It precedes the instructions for building the image."""
+    return image and paragraphs(f"Download the published image. The second command gives it the short name `{LOCAL_IMAGE}`, which some examples use:",
+                                code(f"docker pull {image}", f"docker tag {image} {LOCAL_IMAGE}"),
+                                "You can also build the image yourself.")
+
+
+def passages(names: Names, version: str) -> dict[str, str]:
+    """The text between each pair of marks in the manual. A library's passage is empty while its channel has no name."""
+    def library(name: str, command: str, remark: str, language: str = "sh") -> str:
+        return name and paragraphs(code(command, language=language), remark, "The rest of this section is needed only if you want to build it from source.")
+
     # An alias keeps `import "ottla"` valid.
     npm = "ottla" if names.npm == "ottla" else f"ottla@npm:{names.npm}"
-    unpublished = "Ottla is not published yet, so you build it from this repository."
     return {
-        "start": block(names.repository, f"{script}\n~/.local/bin/ottla", "The commands below have `target/release/ottla` for that program.") or unpublished,
-        "install": block(names.repository, "\n".join(filter(None, [script, *others])),
-                         "Choose one. " * any(others) + "The script checks the archive's checksum, and writes `ottla` to `~/.local/bin` or to "
-                         f"`OTTLA_INSTALL_DIR`.\nEach [release]({releases}) also has archives, and packages for Debian.") or unpublished,
+        "start": start_passage(names),
+        "install": install_passage(names),
+        "image": image_passage(names.image),
         "chart": chart_passage(names.image, version),
-        "python": block(names.pypi, f"pip install {names.pypi}"),
-        "java": block(names.maven_group, f'testImplementation "{names.maven_group}:ottla-test:{version}"',
-                      "Maven has the same coordinates. A build from a clone has the group `ottla`.", "groovy"),
-        "spring": block("ottla", f'testImplementation "{names.maven_group or "ottla"}:ottla-spring-kafka:{version}"', "", "groovy"),
-        "go": block(names.go_module, f"go get {names.go_module}", "Import that path. The first test downloads the binary to the user's cache "
-                    "directory, unless `OTTLA_BINARY` names one."),
-        "node": block(names.npm, f"npm install --save-dev {npm}"),
-        "rust": block(names.crate, f"cargo add --dev {names.crate} --no-default-features"),
+        "python": library(names.pypi, f"pip install {names.pypi}", "The examples on this page also use `pytest` and `confluent-kafka[avro,schemaregistry]`."),
+        "java": library(names.maven_group, f'testImplementation "{names.maven_group}:ottla-test:{version}"',
+                        "With Maven, use the same coordinates and the scope `test`.", "groovy"),
+        "spring": code(f'testImplementation "{names.maven_group or "ottla"}:ottla-spring-kafka:{version}"', language="groovy"),
+        "go": library(names.go_module, f"go get {names.go_module}",
+                      "Import that path where the examples have `ottla/ottlatest`. The first test downloads the broker to your cache directory, unless the\n"
+                      "environment variable `OTTLA_BINARY` names a binary."),
+        "node": library(names.npm, f"npm install --save-dev {npm}", "The examples on this page also use `kafkajs`."),
+        "rust": library(names.crate, f"cargo add --dev {names.crate} --no-default-features",
+                        "The example on this page also uses `rskafka` and `tokio`."),
     }
 
 
 def image_command(image: str) -> str:
-    """What gives a user the image, under the name that the examples in docker/ have."""
-    return f"docker build --tag {image} ." if image == LOCAL_IMAGE else f"docker pull {image}\ndocker tag {image} {LOCAL_IMAGE}    # for the examples in docker/"
+    """The command that gives a user the image."""
+    return f"docker build --tag {image} ." if image == LOCAL_IMAGE else f"docker pull {image}"
 
 
 def with_image(page: str, old: str, new: str) -> str:
@@ -111,6 +163,7 @@ def with_image(page: str, old: str, new: str) -> str:
 def applied(page: str, names: Names, version: str) -> str:
     source = f"github.com/{names.repository}" if names.repository else "example.com/ottla"
     page = re.sub(r"(?<=\bbuild: https://)\S+(?=\.git\b)", source, page)
+    page = re.sub(r"(?<=`)[\w.-]+(?=:ottla-test:)", names.maven_group or "ottla", page)
     for mark, text in passages(names, version).items():
         before, found, rest = page.partition(f"<!-- {mark} -->")
         if found:

@@ -26,7 +26,7 @@ from checks.packaging.packages import maven_test, new_project, npm_installs_with
 from rig import add_option, libraries, registries, software, wine
 from rig.registries import USER, token_of
 from rig.software import REPOSITORY, need, sh
-from rig.steps import expect, run_steps
+from rig.steps import expect, refute, run_steps
 from rig.values import same
 
 VERSION = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -149,9 +149,13 @@ def the_workflow_publishes_windows_only_after_its_tests(_: Rehearsal) -> None:
         same(publishing_jobs(results), {"publish-linux": linux, "publish-all": artifacts, "publish-crates": []}, f"with {results}")
 
 
-def the_workflow_publishes_only_after_all_checks(_: Rehearsal) -> None:
-    for job in "test", "lint", "quick", "full":
+def the_workflow_publishes_only_after_the_tests_and_builds(_: Rehearsal) -> None:
+    for job in "test", "lint", "quick", "build-linux":
         same(publishing_jobs({job: "failure"}), {}, f"after a failure of {job}")
+
+
+def the_full_tier_does_not_hold_up_a_release(_: Rehearsal) -> None:
+    same(list(publishing_jobs({"full": "failure"})), ["publish-linux", "publish-all", "publish-crates"], "after a failure of full")
 
 
 def scripts_say_which_python_they_need(_):
@@ -163,9 +167,61 @@ def scripts_say_which_python_they_need(_):
         expect(r"^\S+ ends with 1: error: .* needs Python 3.11 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
 
 
+def scratch_copy(it: Rehearsal) -> Path:
+    """A copy of the repository that `packages/release` may change. Its only name is that of the rehearsal's repository."""
+    copy = Path(tempfile.mkdtemp(dir=it.directory)) / "clone"
+    shutil.copytree(REPOSITORY, copy, symlinks=True, ignore=shutil.ignore_patterns(".*", "target", "node_modules", "compat-tests"))
+    (copy / "packages/names.toml").write_text(f'repository = "{NAMES["repository"]}"\n')
+    return copy
+
+
+def check_tag(copy: Path, version: str, changelog_heading: str) -> str:
+    """Returns the exit code and the error of `packages/release check`, for a changelog with this heading."""
+    changelog = copy / "CHANGELOG.md"
+    original = changelog.read_text()
+    changelog.write_text(f"# Changelog\n\n## {changelog_heading}\n\n- A change.\n")
+    done = subprocess.run([copy / "packages/release", "check", f"v{version}"], env=os.environ | {"GITHUB_REPOSITORY": NAMES["repository"]},
+                          capture_output=True, text=True, check=False)
+    changelog.write_text(original)
+    return f"{done.returncode} {done.stderr}".strip()
+
+
+def a_tag_needs_a_dated_section_in_the_changelog(it: Rehearsal) -> None:
+    copy = scratch_copy(it)
+    sh([copy / "packages/release", "names"])
+    for heading in f"{VERSION} (unreleased)", VERSION, "0.0.1 (2027-01-04)", f"1{VERSION} (2027-01-04)":
+        expect(f"^1 error: CHANGELOG.md has no dated section for {VERSION}", check_tag(copy, VERSION, heading))
+    same(check_tag(copy, VERSION, f"{VERSION} (2027-01-04)"), "0", "the result with a date")
+
+
+def a_new_version_reaches_the_whole_manual(it: Rehearsal) -> None:
+    copy = scratch_copy(it)
+    sh([copy / "packages/release", "version", "1000.2.3"])
+    sh([copy / "packages/release", "names"])
+    old = re.compile(rf"(?<![\d.]){re.escape(VERSION)}(?!\.?\d)")
+    # Another project may have the same version, and two pages describe earlier versions.
+    pages = [page for page in [copy / "README.md", *copy.glob("docs/**/*.md")] if page.name not in ("upgrade.md", "benchmarks.md")]
+    left = [f"{page.name}: {line}" for page in pages for line in page.read_text().splitlines()
+            if old.search(line) and re.search("(?i)ottla|version|tag:", line)]
+    same(left, [], "lines with the old version")
+    expect("^1 error: CHANGELOG.md", check_tag(copy, "1000.2.3", f"{VERSION} (unreleased)"))
+    same(check_tag(copy, "1000.2.3", "1000.2.3 (2027-01-04)"), "0", "the result with a date")
+
+
+def the_readme_leads_with_the_published_ways_to_install(it: Rehearsal) -> None:
+    copy = scratch_copy(it)
+    names = NAMES | {"image": "ghcr.io/rehearsal/broker"}
+    (copy / "packages/names.toml").write_text("".join(f'{key} = "{name}"\n' for key, name in names.items()))
+    sh([copy / "packages/release", "names"])
+    for page in "README.md", "docs/start/install.md":
+        text = (copy / page).read_text()
+        refute("not published", text)
+        expect(r"(?s)install.sh \| sh.*brew install rehearsal/tap/ottla.*docker run [^\n]*-p 127.0.0.1:9092:9092 [^\n]*ghcr.io/rehearsal/broker:dev\n",
+               text.partition("cargo run")[0])
+
+
 def the_manual_and_the_chart_get_the_image(it):
-    copy = it.directory / "clone"
-    shutil.copytree(REPOSITORY, copy, symlinks=True, ignore=shutil.ignore_patterns(".*", "target", "node_modules", "crates", "compat-tests"))
+    copy = scratch_copy(it)
 
     def named(image):
         (copy / "packages/names.toml").write_text(f'repository = "rehearsal/broker"\nimage = "{image}"\n')
@@ -175,14 +231,15 @@ def the_manual_and_the_chart_get_the_image(it):
     unnamed = named("")
     for image in ("ghcr.io/rehearsal/ottla", "registry.example.org:5000/other"):
         files = named(image)
-        for name, start in [("docker/chart/values.yaml", "repository: "), ("docs/operate/kubernetes.md", "repository: "), ("docs/containers.md", "image: "),
-                            ("docs/containers.md", "docker run .* "), ("docs/testcontainers.md", r'parse\("'), ("docs/develop/other-tools.md", "image-name=")]:
+        for name, start in [("docker/chart/values.yaml", "repository: "), ("docs/operate/kubernetes.md", "repository: "), ("docs/develop/docker.md", "image: "),
+                            ("docs/develop/docker.md", "docker run .* "), ("docs/test/testcontainers.md", "docker pull "),
+                            ("docs/test/testcontainers.md", r'parse\("'), ("docs/develop/other-tools.md", "image-name=")]:
             expect(start + re.escape(image), files[name])
         manual = "".join(text for name, text in files.items() if name == "README.md" or name.startswith("docs/"))
         same(re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published|example.com/ottla", manual), [], "left in the manual")
         # The workflow runs it before the image is published.
         same(files["docker/compose.yaml"], unnamed["docker/compose.yaml"], "the compose file")
-        sh([copy / "packages/release", "check", f"v{VERSION}"], env=os.environ | {"GITHUB_REPOSITORY": NAMES["repository"]})
+        same(check_tag(copy, VERSION, f"{VERSION} (2027-01-04)"), "0", "the result of the tag's check")
     same([name for name, text in named("").items() if text != unnamed[name]], [], "files that keep a name")
 
 
@@ -463,8 +520,10 @@ def cargo_adds(it):
     expect("1 passed", sh(["cargo", "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"], cwd=project, env=environment))
 
 
-STEPS = [the_workflow_is_valid, the_workflow_publishes_windows_only_after_its_tests, the_workflow_publishes_only_after_all_checks,
-         scripts_say_which_python_they_need, the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
+STEPS = [the_workflow_is_valid, the_workflow_publishes_windows_only_after_its_tests, the_workflow_publishes_only_after_the_tests_and_builds,
+         the_full_tier_does_not_hold_up_a_release, scripts_say_which_python_they_need, a_tag_needs_a_dated_section_in_the_changelog,
+         a_new_version_reaches_the_whole_manual, the_readme_leads_with_the_published_ways_to_install,
+         the_manual_and_the_chart_get_the_image, linux_is_built, packages_have_a_readme,
          pip_takes_the_wheel_for_alpine, npm_and_maven_wait_for_all_platforms, the_owner_can_publish_without_a_platform,
          channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
          pip_installs, go_gets, the_image_runs, other_platforms_come_later, each_platform_gets_its_wheel, npm_installs, maven_resolves,
