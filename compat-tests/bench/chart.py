@@ -1,16 +1,18 @@
 """Draws the ratios of CPU time, with their quartiles, as SVG."""
 
 import math
+from collections.abc import Sequence
 from html import escape
 
-from bench.figures import Figure, rounded
+from bench.figures import BUILDS, Figure, rounded
 
 WIDTH = 760
 LEFT = 300
 RIGHT = WIDTH - 60
-TOP = 84
-ROW = 26
-TITLE = "Kafka's CPU time divided by Ottla's"
+TOP = 110
+BAR = 18
+GAP = 8
+TITLE = "How many times as much CPU time Kafka needs as Ottla"
 # The chart has a background of its own, so it is readable whether or not the page around it follows the reader's colour scheme.
 STYLE = """
 text { font-family: Helvetica, Arial, sans-serif; fill: #1f2328 }
@@ -18,8 +20,7 @@ line { stroke: #1f2328 }
 .background { fill: #ffffff }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } line { stroke: #e6edf3 } .background { fill: #0d1117 } }
 """
-OTTLA_AHEAD = "#2f9e94"
-KAFKA_AHEAD = "#d9822b"
+COLOURS = {"release": "#2f9e94", "dist": "#9a86e0"}
 
 
 def text(x: float, y: float, content: str, anchor: str = "start", size: int = 14) -> str:
@@ -30,22 +31,26 @@ def line(x1: float, y1: float, x2: float, y2: float, dashes: str = "none") -> st
     return f'<line x1="{x1:.1f}" y1="{y1}" x2="{x2:.1f}" y2="{y2}" stroke-dasharray="{dashes}"/>'
 
 
-def bar(title: str, figure: Figure, y: int, scale: float) -> list[str]:
+def box(x: float, y: int, width: float, build: str) -> str:
+    return f'<rect x="{x}" y="{y - BAR // 2}" width="{width:.1f}" height="{BAR - 1}" fill="{COLOURS[build]}"/>'
+
+
+def bar(build: str, figure: Figure, y: int, scale: float) -> list[str]:
     low = LEFT + figure.low * scale
     high = LEFT + figure.high * scale
-    colour = KAFKA_AHEAD if figure.ratio < 1 else OTTLA_AHEAD
     return [
-        text(LEFT - 10, y + 5, title, "end"),
-        f'<rect x="{LEFT}" y="{y - 9}" width="{figure.ratio * scale:.1f}" height="18" fill="{colour}"/>',
+        box(LEFT, y, figure.ratio * scale, build),
         line(low, y, high, y),
         *(line(x, y - 4, x, y + 4) for x in (low, high)),
         text(max(high, LEFT + scale) + 8, y + 5, f"{rounded(figure.ratio)}×"),
     ]
 
 
-def draw(figures: dict[str, Figure]) -> str:
-    scale = (RIGHT - LEFT) / math.ceil(max([2, *(figure.high for figure in figures.values())]))
-    bottom = TOP + ROW * len(figures)
+def draw(builds: Sequence[str], figures: dict[str, dict[str, Figure]]) -> str:
+    """`figures` are by the title of the load, and then by build."""
+    row_height = BAR * len(builds) + GAP
+    scale = (RIGHT - LEFT) / math.ceil(max([2, *(figure.high for row in figures.values() for figure in row.values())]))
+    bottom = TOP + row_height * len(figures)
     height = bottom + 24
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">',
@@ -53,9 +58,15 @@ def draw(figures: dict[str, Figure]) -> str:
         f"<style>{STYLE}</style>",
         f'<rect class="background" width="{WIDTH}" height="{height}" rx="6"/>',
         text(20, 30, TITLE, size=18),
-        text(20, 52, "The same load on Apache Kafka 4.4.0 and Ottla, on one core. Medians with quartiles; above 1, Ottla needs less.", size=12),
+        text(20, 52, "The same workload on Apache Kafka 4.4.0 and Ottla, on one core. Bars are medians, lines are quartiles. Longer is better for Ottla.", size=12),
     ]
-    for row, (title, figure) in enumerate(figures.items()):
-        parts += bar(title, figure, TOP + ROW * row, scale)
+    for place, build in enumerate(builds):
+        x = LEFT + 180 * place
+        parts += [box(x, 76, BAR, build), text(x + BAR + 6, 81, f"Ottla, {BUILDS[build]}")]
+    for number, (title, row) in enumerate(figures.items()):
+        y = TOP + row_height * number
+        parts.append(text(LEFT - 10, y + BAR * (len(builds) - 1) // 2 + 5, title, "end"))
+        for place, build in enumerate(builds):
+            parts += bar(build, row[build], y + BAR * place, scale)
     parts += [line(LEFT + scale, TOP - 16, LEFT + scale, bottom - 8, "3 3"), text(LEFT + scale, bottom + 8, "1× (equal)", "middle", 12), "</svg>"]
     return "\n".join(parts) + "\n"

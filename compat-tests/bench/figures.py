@@ -12,6 +12,8 @@ from pathlib import Path
 Sample = dict[str, float]
 UNITS = {"cpu": "CPU, µs", "throughput": "MB/s", "p50": "p50, ms", "p99": "p99, ms", "start": "start, ms", "memory": "memory, MiB"}
 START = "start"
+# The builds of Ottla, by their Cargo profiles.
+BUILDS = {"release": "release build", "dist": "profile-guided build"}
 # If a ratio's quartiles differ by more than this factor, it measures the machine.
 MAX_SPREAD = 2
 
@@ -44,7 +46,7 @@ def figure(pairs: Sequence[tuple[float, float]], more_is_better: bool = False) -
 
 @dataclass
 class Result:
-    """Of one load. Each pair has the reference first, which is Kafka or the older build."""
+    """Of one load. Each round has the reference first, which is Kafka or the older build, and then the candidates."""
 
     rounds: list[list[Sample]]
     # The part of the time of all cores that the host took.
@@ -54,12 +56,13 @@ class Result:
     # The part of a core that each side used without a load.
     idle: list[float] = field(default_factory=list)
 
-    def figures(self) -> dict[str, Figure]:
+    def figures(self, side: int = 1) -> dict[str, Figure]:
+        """Of the candidate at this place in a round."""
         keys = [key for key in UNITS if key in self.rounds[0][0]]
-        return {key: figure([(pair[0][key], pair[1][key]) for pair in self.rounds], key == "throughput") for key in keys}
+        return {key: figure([(samples[0][key], samples[side][key]) for samples in self.rounds], key == "throughput") for key in keys}
 
     def jit_share(self) -> float:
-        return jit_share([pair[0] for pair in self.rounds])
+        return jit_share([samples[0] for samples in self.rounds])
 
 
 @dataclass
@@ -67,11 +70,18 @@ class Run:
     commit: str
     machine: str
     results: dict[str, Result] = field(default_factory=dict)
+    # The candidates, as keys of BUILDS, in their order in a round.
+    builds: list[str] = field(default_factory=lambda: ["dist"])
+
+    def figures(self, name: str) -> dict[str, dict[str, Figure]]:
+        """The figures of a load, by their key in UNITS and then by build."""
+        by_build = {build: self.results[name].figures(side) for side, build in enumerate(self.builds, 1)}
+        return {key: {build: figures[key] for build, figures in by_build.items()} for key in by_build[self.builds[0]]}
 
     @staticmethod
     def read(path: Path) -> "Run":
         raw = json.loads(path.read_text())
-        return Run(raw["commit"], raw["machine"], {name: Result(**result) for name, result in raw["results"].items()})
+        return Run(**raw | {"results": {name: Result(**result) for name, result in raw["results"].items()}})
 
     def write(self, path: Path) -> None:
         """With five digits, and a line for each sample. An interruption leaves the old file or the new."""

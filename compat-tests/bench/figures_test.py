@@ -28,7 +28,7 @@ class Figures(unittest.TestCase):
         self.assertEqual([rounded(value) for value in (0, 0.0534, 0.996, 9.96, 7149)], ["0.0", "0.053", "1.0", "10", "7,100"])
 
     def test_a_run_is_read_as_it_was_written(self) -> None:
-        run = Run("abc", "a machine", {"produce": Result([[{"cpu": 3.25}, {"cpu": 1}]], 0.5, 1, 20, [0.01, 0])})
+        run = Run("abc", "a machine", {"produce": Result([[{"cpu": 3.25}, {"cpu": 1}]], 0.5, 1, 20, [0.01, 0])}, ["release"])
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, "data/raw.json")
             run.write(path)

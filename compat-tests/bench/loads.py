@@ -36,12 +36,12 @@ class Load:
 
 
 LOADS = {
-    "single": Load("Java, single records with consumer", "java", "end-to-end", 1000, AT_ONCE, partitions=1, weight=2.2),
+    "single": Load("Java, single records to a consumer", "java", "end-to-end", 1000, AT_ONCE, partitions=1, weight=2.2),
     "produce": Load("Java producer", "java", "produce", 60_000, weight=1.2),
     "lz4": Load("Java producer, lz4", "java", "produce", 50_000, ("compression.type=lz4",)),
     "backlog": Load("Java consumer", "java", "consume", 300_000),
-    "backlog-cold": Load("Java consumer, cold cache", "java", "consume", 300_000, cold_cache=True),
-    "flush": Load("Java, single records, flush.messages=1", "java", "acknowledged", 400, AT_ONCE, (("flush.messages", "1"),), partitions=1),
+    "backlog-cold": Load("Java consumer, reading from disk", "java", "consume", 300_000, cold_cache=True),
+    "flush": Load("Java, single records, each synced", "java", "acknowledged", 400, AT_ONCE, (("flush.messages", "1"),), partitions=1),
     "transactions": Load("Java transactions", "java", "transactions", 300, partitions=1, weight=2),
     "rd-produce": Load("librdkafka producer", "librdkafka", "produce", 120_000, FULL_BATCHES),
     "rd-consume": Load("librdkafka consumer", "librdkafka", "consume", 200_000, NO_RESTS),

@@ -1,59 +1,85 @@
-"""Writes the performance page, its chart and the README's headline from a run. Only the blocks between `<!-- name -->` comments change."""
+"""Writes the benchmarks page, its chart and the README's headline from a run. Only the blocks between `<!-- name -->` comments change."""
 
 import re
 import statistics
+from collections.abc import Sequence
 from pathlib import Path
 
 from bench import chart
-from bench.figures import START, UNITS, Result, Run, rounded, table
+from bench.figures import BUILDS, START, Figure, Run, rounded, table
 from bench.loads import LOADS, Load
 
 RAW = "docs/data/performance.json"
-PAGE = "docs/performance.md"
+PAGE = "docs/reference/benchmarks.md"
 CHART = "docs/images/performance.svg"
 BLOCK = re.compile(r"<!-- ([\w-]+) -->.*?<!-- /\1 -->", re.DOTALL)
-COMPARED = ("Kafka", "Ottla", "ratio")
+MEASURES = {"throughput": "Throughput (MB/s)", "p50": "Median latency (ms)", "p99": "99th percentile (ms)",
+            "start": "Time to the first acknowledged record (ms)", "memory": "Memory when idle (MiB)"}
 
 
-def measured(run: Run) -> list[tuple[Load, Result]]:
-    return [(load, run.results[name]) for name, load in LOADS.items() if name in run.results]
+def measured(run: Run) -> dict[str, Load]:
+    return {name: load for name, load in LOADS.items() if name in run.results}
 
 
 def headline(run: Run) -> str:
     if START not in run.results:
         return ""
-    figures = run.results[START].figures()
-    start = figures["start"]
-    memory = figures["memory"]
-    return (f"Ottla acknowledges its first record **{rounded(start.candidate)} ms** after its start, and rests in **{rounded(memory.candidate)} MiB** "
-            f"of memory. Kafka 4.4.0, with its default heap, needs {rounded(start.reference / 1000)} s and {rounded(memory.reference)} MiB.")
+    figures = run.figures(START)
+    start, memory = figures["start"], figures["memory"]
+    first, *others = run.builds
+    sentences = [(f"Ottla's {BUILDS[first]} acknowledges its first record **{rounded(start[first].candidate)} ms** after you start it, and uses "
+                  f"**{rounded(memory[first].candidate)} MiB** of memory when idle."),
+                 f"Kafka 4.4.0, with its default heap, needs {rounded(start[first].reference / 1000)} s and {rounded(memory[first].reference)} MiB."]
+    sentences += [f"Ottla's {BUILDS[build]} needs {rounded(start[build].candidate)} ms and {rounded(memory[build].candidate)} MiB." for build in others]
+    return "\n".join(sentences)
+
+
+def compared(run: Run) -> list[str]:
+    """The headers above `cells`."""
+    return ["Kafka", *(head for build in run.builds for head in (f"Ottla, {BUILDS[build]}", "Times better"))]
+
+
+def cells(figures: dict[str, Figure], hides_noise: bool = False) -> list[str]:
+    """Kafka's value, and then the value and the ratio of each build."""
+    row = [rounded(next(iter(figures.values())).reference)]
+    for figure in figures.values():
+        row += ["too noisy", ""] if hides_noise and not figure.is_published else figure.cells()[1:]
+    return row
+
+
+def start_table(run: Run) -> str:
+    figures = run.figures(START) if START in run.results else {}
+    return table(["Measure", *compared(run)], [[MEASURES[key], *cells(each)] for key, each in figures.items()])
 
 
 def cpu_table(run: Run) -> str:
-    rows = [[load.title, *result.figures()["cpu"].cells(), f"{result.jit_share():.0%}", f"{result.steal:.0%}"] for load, result in measured(run)]
-    return table(["load", *COMPARED, "JIT", "steal"], rows)
+    return table(["Workload", *compared(run)], [[load.title, *cells(run.figures(name)["cpu"])] for name, load in measured(run).items()])
 
 
-def speed_table(run: Run) -> str:
-    rows = []
-    for load, result in measured(run):
-        title = load.title
-        for key, figure in result.figures().items():
-            if key != "cpu" and figure.is_published:
-                rows.append([title, UNITS[key], *figure.cells()])
-                title = ""
-    return table(["load", "figure", *COMPARED], rows)
+def speed_table(run: Run, keys: Sequence[str]) -> str:
+    rows = [[load.title, MEASURES[key], *cells(figures, hides_noise=True)]
+            for name, load in measured(run).items() for key, figures in run.figures(name).items()
+            if key in keys and any(figure.is_published for figure in figures.values())]
+    return table(["Workload", "Measure", *compared(run)], rows)
+
+
+def noise_table(run: Run) -> str:
+    rows = [[load.title, f"{run.results[name].jit_share():.0%}", f"{run.results[name].steal:.0%}"] for name, load in measured(run).items()]
+    return table(["Workload", "JIT compiler's share of Kafka's CPU time", "Steal time"], rows)
 
 
 def setup(run: Run) -> str:
-    sentences = [f"Ottla is commit {run.commit}, on {run.machine}."]
-    if counts := sorted({len(result.rounds) for _, result in measured(run)}):
-        sentences.append(f"Each load has {counts[0]}{f' to {counts[-1]}' if counts[1:] else ''} rounds.")
-    if idle := [result.idle for load, result in measured(run) if load.nodes == 1]:
-        shares = [f"{statistics.median(side):.1%}" for side in zip(*idle)]
-        sentences.append(f"Between slices, one node of Kafka uses {shares[0]} of a core, and one of Ottla {shares[1]}.")
+    sentences = [f"Machine: {run.machine}."]
+    results = {load: run.results[name] for name, load in measured(run).items()}
+    if counts := sorted({len(result.rounds) for result in results.values()}):
+        sentences.append(f"Each workload ran for {counts[0]}{f' to {counts[-1]}' if counts[1:] else ''} rounds.")
+    if idle := [result.idle for load, result in results.items() if load.nodes == 1]:
+        kafka, *shares = [f"{statistics.median(side):.1%}" for side in zip(*idle)]
+        ottla = " and ".join(f"{share} with the {BUILDS[build]}" for build, share in zip(run.builds, shares))
+        sentences.append(f"While idle, a Kafka broker used {kafka} of a core, and Ottla used {ottla}.")
+    sentences += [f"The {label} was not measured in this run." for build, label in BUILDS.items() if build not in run.builds]
     if missing := [name for name in (START, *LOADS) if name not in run.results]:
-        sentences.append(f"Not measured: {', '.join(missing)}.")
+        sentences.append(f"These workloads were not measured: {', '.join(missing)}.")
     return "\n".join(sentences)
 
 
@@ -67,9 +93,10 @@ def fill(text: str, blocks: dict[str, str]) -> str:
 
 def render(run: Run, repository: Path) -> dict[str, str]:
     """The new text of each file."""
-    blocks = {"headline": headline(run), "cpu": cpu_table(run), "speed": speed_table(run), "setup": setup(run)}
-    files = {name: fill((repository / name).read_text(), blocks) for name in (PAGE, "README.md")}
-    return files | {CHART: chart.draw({load.title: result.figures()["cpu"] for load, result in measured(run)})}
+    blocks = {"startup": start_table(run), "cpu": cpu_table(run), "throughput": speed_table(run, ["throughput"]),
+              "latency": speed_table(run, ["p50", "p99"]), "setup": setup(run), "noise": noise_table(run)}
+    files = {name: fill((repository / name).read_text(), own) for name, own in {PAGE: blocks, "README.md": {"headline": headline(run)}}.items()}
+    return files | {CHART: chart.draw(run.builds, {load.title: run.figures(name)["cpu"] for name, load in measured(run).items()})}
 
 
 def write(run: Run, repository: Path) -> None:

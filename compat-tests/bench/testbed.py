@@ -16,7 +16,7 @@ from bench.session import Session
 
 
 class Testbed:
-    """`binaries` are the reference and the candidate. None stands for Kafka."""
+    """`binaries` are the reference and the candidates. None stands for Kafka."""
 
     def __init__(self, directory: Path, binaries: Sequence[Path | None]) -> None:
         self.directory = directory

@@ -1,4 +1,4 @@
-"""Gives two sides slices of the same load by turns, so that the machine's noise meets both."""
+"""Gives the sides slices of the same load by turns, so that the machine's noise meets them all."""
 
 import math
 import time
@@ -16,8 +16,8 @@ MIN_ROUNDS = 5
 WARM_JIT_SHARE = 0.02
 WARM_SLICES = 40
 MAX_WARM_UP_SECONDS = 240
-# The warm-up leaves this for each round.
-ROUND_SECONDS = 2
+# The warm-up leaves this for each side in each round.
+TURN_SECONDS = 1
 # Between two builds of Ottla, only the client needs it.
 CLIENT_WARM_UP_SECONDS = 2
 IDLE_SECONDS = 1
@@ -39,10 +39,10 @@ def alternate(sides: Sequence[Callable[[], Sample]], plan: Plan) -> Result:
     whole = neighbours.Neighbours()
     while len(rounds) < required or (len(rounds) < plan.rounds and time.monotonic() < plan.deadline):
         watch = neighbours.Neighbours()
-        order = (1, 0) if len(rounds) % 2 else (0, 1)
+        order = [(len(rounds) + turn) % len(sides) for turn in range(len(sides))]
         samples = {side: sides[side]() for side in order}
         if plan.accepts_neighbours or watch.share() <= neighbours.DISTURBED:
-            rounds.append([samples[0], samples[1]])
+            rounds.append([samples[side] for side in range(len(sides))])
             continue
         disturbed += 1
         if disturbed > plan.rounds:
@@ -50,9 +50,9 @@ def alternate(sides: Sequence[Callable[[], Sample]], plan: Plan) -> Result:
     return Result(rounds, whole.steal(), disturbed)
 
 
-def warm_up(session: Session, plan: Plan) -> None:
+def warm_up(session: Session, deadline: float) -> None:
     seconds = MAX_WARM_UP_SECONDS if session.brokers.is_kafka else CLIENT_WARM_UP_SECONDS
-    end = min(time.monotonic() + seconds, plan.deadline - plan.rounds * ROUND_SECONDS)
+    end = min(time.monotonic() + seconds, deadline)
     samples: list[Sample] = []
     with session.brokers.compiling_on_all_cores():
         while time.monotonic() < end:
@@ -74,7 +74,7 @@ def compare(sessions: Sequence[Session], plan: Plan) -> Result:
         session.open()
     begun = time.monotonic()
     for session in reversed(sessions):
-        warm_up(session, plan)
+        warm_up(session, plan.deadline - plan.rounds * len(sessions) * TURN_SECONDS)
     warm_up_seconds = time.monotonic() - begun
     result = alternate([session.measure for session in sessions], plan)
     result.warm_up_seconds = warm_up_seconds

@@ -8,19 +8,22 @@ from unittest.mock import patch
 from bench.turns import MIN_ROUNDS, Plan, alternate
 
 
-def turns(plan: Plan, shares_of_others: Iterable[float]) -> list[list[float]]:
+def turns(plan: Plan, shares_of_others: Iterable[float], sides: int = 2) -> list[list[float]]:
     """For each round that counts, when each side had its turn. The host takes half of the time."""
     clock = itertools.count()
     with patch("bench.neighbours.Neighbours") as watch:
         watch.return_value.share.side_effect = shares_of_others
         watch.return_value.steal.return_value = 0.5
-        result = alternate([lambda: {"turn": next(clock)}] * 2, plan)
+        result = alternate([lambda: {"turn": next(clock)}] * sides, plan)
     return [[sample["turn"] for sample in pair] for pair in result.rounds]
 
 
 class Turns(unittest.TestCase):
     def test_the_order_alternates(self) -> None:
         self.assertEqual(turns(Plan(3), [0, 0, 0]), [[0, 1], [3, 2], [4, 5]])
+
+    def test_each_of_three_sides_gets_each_place(self) -> None:
+        self.assertEqual(turns(Plan(3), [0, 0, 0], sides=3), [[0, 1, 2], [5, 3, 4], [7, 8, 6]])
 
     def test_a_disturbed_round_is_repeated_in_the_same_order(self) -> None:
         self.assertEqual(turns(Plan(2), [0, 1, 0]), [[0, 1], [5, 4]])

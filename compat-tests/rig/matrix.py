@@ -1,39 +1,39 @@
-"""The tables in docs/compatibility.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives the same result.
-They are generated from the recorded expectations and the known differences, so they are correct as long as `run` passes."""
+"""The tables in docs/reference/what-is-tested.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives
+the same result. They are generated from the recorded expectations and the known differences, so they are correct as long as `run` passes."""
 
 from rig import software
 
-PAGE = software.REPOSITORY / "docs/compatibility.md"
+PAGE = software.REPOSITORY / "docs/reference/what-is-tested.md"
 BEGIN, END = "<!-- matrix: written by compat-tests/run --table -->\n", "<!-- /matrix -->\n"
 SECURITY_BEGIN, SECURITY_END = "<!-- security matrix: written by compat-tests/run --table -->\n", "<!-- /security matrix -->\n"
 GROUPS_BEGIN, GROUPS_END = "<!-- group matrix: written by compat-tests/run --table -->\n", "<!-- /group matrix -->\n"
 
 # The columns: the title, and prefixes of the operations that belong to it. The first match counts; the last column has no prefix and takes all others.
 COLUMNS = {
-    "topics": ("connect", "create-topic", "describe", "add-partitions", "delete-topic", "topics-"),
-    "records": ("acks", "none", "gzip", "snappy", "lz4", "zstd", "idempotent", "records", "console", "producer-perf"),
-    "offsets": ("seek", "delete-records", "get-offsets"),
-    "groups": ("group", "static-member", "cooperative", "consumer-group", "reset", "verifiable-consumer"),
-    "transactions": ("transactions",),
-    "administration, other": ("",),
+    "Topics": ("connect", "create-topic", "describe", "add-partitions", "delete-topic", "topics-"),
+    "Produce and consume": ("acks", "none", "gzip", "snappy", "lz4", "zstd", "idempotent", "records", "console", "producer-perf"),
+    "Offsets": ("seek", "delete-records", "get-offsets"),
+    "Consumer groups": ("group", "static-member", "cooperative", "consumer-group", "reset", "verifiable-consumer"),
+    "Transactions": ("transactions",),
+    "Administration and other": ("",),
 }
 SECURITY_COLUMNS = {
     "TLS": ("tls",),
-    "mutual TLS": ("mutual-tls",),
+    "Mutual TLS": ("mutual-tls",),
     "PLAIN": ("plain",),
     "SCRAM": ("scram",),
     "OAUTHBEARER": ("oauthbearer",),
     "ACLs": ("acl",),
-    "quotas": ("quota",),
+    "Quotas": ("quota",),
 }
-GROUP_COLUMNS = {"consumer groups": ("consumer",), "share groups": ("share",), "streams groups": ("streams",)}
+GROUP_COLUMNS = {"Consumer protocol (KIP-848)": ("consumer",), "Share groups": ("share",), "Streams groups": ("streams",)}
 # Cells that do not show a result of the client.
 OWN = ("program", "stop", "dump-log")
 
 
 def column_of(operation, titles):
     if operation == "records-delete":
-        return "offsets"
+        return "Offsets"
     return next(title for title, beginnings in titles.items() if operation.startswith(beginnings))
 
 
@@ -41,7 +41,7 @@ def cell(operations, different):
     """`operations`: {operation: status with Kafka}; `different`: those with a known difference."""
     present = [operation for operation, status in operations.items() if status != "skip"]
     if not present:
-        return "not in client" if operations else "not tested"
+        return "client lacks it" if operations else "not tested"
     same = [operations[operation] for operation in present if operation not in different]
     counts = [(same.count("ok"), "1 passes", "{} pass"), (len(same) - same.count("ok"), "1 fails with Kafka too", "{} fail with Kafka too"),
               (len(present) - len(same), "**1 differs**", "**{} differ**")]
@@ -50,7 +50,7 @@ def cell(operations, different):
 
 def table(rows, known, titles):
     """`rows`: {name: {operation: (status, detail)}}; `known`: {(row, operation): reason}. Lines of Markdown."""
-    lines = ["| client | " + " | ".join(titles) + " |", "|---|" + "---|" * len(titles)]
+    lines = ["| Client | " + " | ".join(titles) + " |", "|---|" + "---|" * len(titles)]
     untried = [name for name, seen in rows.items() if not seen]
     rows = {name: seen for name, seen in rows.items() if seen}
     for name, seen in rows.items():
@@ -61,13 +61,13 @@ def table(rows, known, titles):
         different = {operation for row, operation in known if row == name}
         lines.append(f"| {name} | " + " | ".join(cell(operations, different) for operations in columns.values()) + " |")
     if untried:
-        lines += ["", f"Not tested: {', '.join(untried)}."]
-    notes = [f"- {row}, `{operation}`: {reason}" for (row, operation), reason in known.items() if operation in rows.get(row, ())]
-    return lines + (["", "What differs:", "", *notes] if notes else [])
+        lines += ["", f"These tests are not run for: {', '.join(untried)}."]
+    notes = [f"- {row}, in the test `{operation}`: {reason}." for (row, operation), reason in known.items() if operation in rows.get(row, ())]
+    return lines + (["", "These results differ from Kafka's:", "", *notes] if notes else [])
 
 
 def current(general, security, groups, known):
-    """docs/compatibility.md as it should be."""
+    """docs/reference/what-is-tested.md as it should be."""
     page = PAGE.read_text()
     for begin, end, rows, titles in ((BEGIN, END, general, COLUMNS), (SECURITY_BEGIN, SECURITY_END, security, SECURITY_COLUMNS),
                                      (GROUPS_BEGIN, GROUPS_END, groups, GROUP_COLUMNS)):

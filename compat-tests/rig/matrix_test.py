@@ -10,5 +10,5 @@ class Cells(unittest.TestCase):
         for operations, different, expected in (({"a": "ok", "b": "ok", "c": "skip"}, {"c"}, "2 pass"), ({"a": "ok"}, set(), "1 passes"),
                                                 ({"a": "ok", "b": "ok"}, {"b"}, "1 passes, **1 differs**"),
                                                 ({"a": "FAIL"}, set(), "1 fails with Kafka too"),
-                                                ({"a": "skip"}, set(), "not in client"), ({}, set(), "not tested")):
+                                                ({"a": "skip"}, set(), "client lacks it"), ({}, set(), "not tested")):
             self.assertEqual(matrix.cell(operations, different), expected)
