@@ -30,7 +30,7 @@ type fields = map[string]any
 // call sends a request to a route below /faults/, and decodes the response into result unless that is nil.
 func (b *Broker) call(method, path string, body fields, result any) (status int, err error) {
 	if b.addresses.Control == "" {
-		return 0, errors.New("failures on demand are off: ottla.faults.enable is false")
+		return 0, errors.New("fault injection is off: ottla.faults.enable is false")
 	}
 	return b.request(method, b.URL()+"/faults/"+path, callTimeout, body, result)
 }

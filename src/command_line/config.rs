@@ -8,14 +8,15 @@ use ottla_config::{Scope, UpdateMode, Value, explanation, ignored, table};
 
 use super::{CommandError, Settings};
 
-const ARGUMENT: &str = "A key or its variable, to explain it. With --print, a properties file";
+const ARGUMENT: &str = "The setting or environment variable to explain. With --print, a properties \
+    file";
 
 #[derive(Debug, Args)]
 #[command(override_usage = "ottla config --print [OPTIONS] [FILE]\n       ottla config <KEY>")]
 #[command(mut_arg("file", |it| it.required_unless_present("print").help(ARGUMENT)))]
 #[command(group(ArgGroup::new("sources").args(["port", "data_dir", "overrides"]).multiple(true).requires("print")))]
 pub struct Arguments {
-    /// Print every key with its current value and where it was set.
+    /// Print every setting with its value and where it was set.
     #[arg(long)]
     print: bool,
     #[command(flatten)]
@@ -49,8 +50,8 @@ fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
         writeln!(out, "{gap}{} ({} setting)\n  {}", key.name, key.scope, key.description)?;
         writeln!(out, "  Type:    {}\n  Default: {}", key.values, key.default)?;
         match key.has_effect {
-            true => writeln!(out, "  Change:  {}\n  Effect:  yes", key.change)?,
-            false => writeln!(out, "  Effect:  none in Ottla; it is accepted for compatibility")?,
+            true => writeln!(out, "  Change:  {}", key.change)?,
+            false => writeln!(out, "  Effect:  none. Ottla accepts this setting, but ignores it.")?,
         }
     }
     Ok(0)

@@ -23,7 +23,7 @@ pub struct Fixture {
     /// Print the addresses as JSON, and the log to stderr.
     #[arg(long)]
     pub json: bool,
-    /// Stop when stdin closes. With --json, ignore KAFKA_... variables.
+    /// Stop when stdin closes. With --json, also ignore KAFKA_* variables.
     #[arg(long)]
     pub stop_with_stdin: bool,
     /// With --port=0, the first node serves clients at localhost:PORT. The libraries' option for a port.

@@ -10,12 +10,13 @@ use serde_json::Value;
 use super::faults::client::{CallError, Client, Connect};
 use super::faults::{Failure, output, run_async};
 
-const OFF: &str = "Hints are off. Start the broker with ottla.hints.enable=true, or with the variable \
+const OFF: &str = "Hints are off. Start the broker with --override ottla.hints.enable=true, or set \
+    the environment variable \
                    KAFKA_OTTLA_HINTS_ENABLE=true.";
 
 #[derive(Debug, Args)]
-#[command(after_help = "Times are UTC. In a cluster, each node knows of its own clients, and the \
-    control address of all.")]
+#[command(after_help = "Times are UTC. In a cluster, each node reports only its own clients. Use \
+    the control address of `ottla cluster` to see all clients.")]
 pub struct Arguments {
     #[command(flatten)]
     connect: Connect,

@@ -46,24 +46,24 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (Kafka 4.4.0)");
 /// Where settings come from.
 #[derive(Debug, Default, Args)]
 struct Settings {
-    /// Properties file. KAFKA_... variables take precedence over it.
+    /// Properties file. KAFKA_... environment variables override its settings.
     file: Option<PathBuf>,
-    /// Port instead of 9092; 0 is a free one on 127.0.0.1.
+    /// Listen on this port instead of 9092; 0 picks a free loopback port.
     #[arg(long, conflicts_with = "file")]
     port: Option<u16>,
-    /// Directory for the data instead of ./ottla-data.
+    /// Store data in this directory instead of ./ottla-data.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
-    /// Let consumers keep their partitions in a debugger.
+    /// Let consumers keep their partitions while paused in a debugger.
     #[arg(long)]
     breakpoints: bool,
-    /// Start with the topics, schemas and records of this folder.
+    /// Load topics, schemas and records from this seed folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
-    /// If that folder has changed, discard the data and load it again.
+    /// If the seed folder has changed, delete all data and load it again.
     #[arg(long)]
     reseed: bool,
     /// Also serve a schema registry, usually on port 8081.
@@ -71,18 +71,18 @@ struct Settings {
     schema_registry: bool,
     #[command(flatten)]
     listeners: AddedListeners,
-    /// Set this over file and variables. Can be repeated.
+    /// Override a setting of the file or environment; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
 }
 
 #[derive(Debug, Default, Args)]
 struct AddedListeners {
-    /// Also serve SASL_SSL, usually on port 9094.
+    /// Add a SASL_SSL listener for this user, usually on port 9094.
     // The settings check its form, since clap's error would quote the password.
     #[arg(long, value_name = "USER:PASSWORD", value_parser = NonEmptyStringValueParser::new())]
     sasl_ssl: Option<String>,
-    /// Also serve Docker Desktop at host.docker.internal:PORT.
+    /// Add a listener for Docker Desktop at host.docker.internal:PORT.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     docker_port: Option<u16>,
 }
@@ -92,24 +92,29 @@ enum Command {
     /// Start several nodes on this computer, for development.
     Cluster(cluster::Arguments),
     /// Print the script that completes commands and options in a shell.
-    Completions { shell: clap_complete::Shell },
-    /// Explain a setting, or show those that a broker would start with.
+    Completions {
+        /// The shell to print the script for.
+        shell: clap_complete::Shell,
+    },
+    /// Explain a setting, or print the configuration that a broker would start with.
     Config(config::Arguments),
-    /// Make a running broker fail on demand, and show what its clients have sent.
+    /// Inject faults into a running broker, and show the requests that its clients have sent.
     Faults(Box<faults::Arguments>),
-    /// Check whether the broker on this computer serves requests. The exit code is the result.
+    /// Check whether the broker on this computer serves requests, and exit with 0 if it does.
     Healthcheck(healthcheck::Arguments),
-    /// Show the mistakes of clients that a running broker has noticed, and the requests it has refused.
+    /// Show the client mistakes that a running broker has noticed, and the requests that it has
+    /// refused.
     Hints(hints::Arguments),
-    /// Show the clients, topics, groups and open transactions of a running broker in a few lines.
+    /// Summarize the clients, topics, groups and open transactions of a running broker.
     Report(wait::ReportArguments),
     /// Run a command, such as a test suite, with a temporary broker.
     Run(run::Arguments),
-    /// Wait until a group has its partitions or has committed all records, or a topic has records.
+    /// Wait until a group is assigned its partitions or has caught up, or until a topic has
+    /// records.
     Wait(wait::WaitArguments),
     /// Run only a schema registry, for any Kafka cluster.
     SchemaRegistry(registry::Arguments),
-    /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
+    /// List the Kafka tools that are built in. Run one as a command, such as `ottla acls --list`.
     Tools,
     /// Print the version.
     Version,
@@ -388,7 +393,7 @@ mod tests {
     #[test]
     fn a_setting_is_explained_by_any_of_its_names() {
         for (name, facts) in [
-            ("num.partitions", &["int, at least 1", "Default: 1\n", "Effect:  yes", "restart"][..]),
+            ("num.partitions", &["int, at least 1", "Default: 1\n", "restart"][..]),
             ("KAFKA_NUM_IO_THREADS", &["num.io.threads (broker", "Effect:  none"]),
             ("min.insync.replicas", &["(broker setting)", "(topic setting)"]),
             ("listener.name.a.ssl.client.auth", &["required, requested, none"]),

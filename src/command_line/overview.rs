@@ -14,17 +14,17 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("groups", "List groups, show their lag, and reset their offsets"),
             ("schemas", "List, show, register, check and delete schemas"),
             ("status", "Show a cluster's brokers, topics, groups and health"),
-            ("export", "Write a cluster to a folder, for --seed"),
+            ("export", "Export a cluster to a seed folder, for --seed"),
         ],
     ),
     (
         "Testing and debugging commands",
         &[
             ("run", "Run a command, such as tests, with a temporary broker"),
-            ("hints", "Show the mistakes of clients, and refused requests"),
+            ("hints", "Show client mistakes and refused requests"),
             ("report", "Summarize clients, topics, groups and transactions"),
             ("wait", "Wait for a group's partitions or commits, or for records"),
-            ("faults", "Inject failures, and show what clients have sent"),
+            ("faults", "Inject faults, and show the requests of clients"),
         ],
     ),
     (
@@ -32,14 +32,14 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("cluster", "Start several nodes on this computer"),
             ("schema-registry", "Run only a schema registry, for any Kafka cluster"),
-            ("config", "Explain a setting, or show those of a start"),
+            ("config", "Explain a setting, or print the effective configuration"),
             ("healthcheck", "Check whether the local broker serves requests"),
         ],
     ),
     (
         "Other commands",
         &[
-            ("tools", "List Kafka's tools, such as acls; each is a command"),
+            ("tools", "List the built-in Kafka tools, such as acls"),
             ("completions", "Print a shell's completion script"),
             ("version", "Print the version"),
             ("help", "Explain a command, or list them all"),

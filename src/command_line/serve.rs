@@ -21,10 +21,10 @@ use crate::server;
 pub struct Arguments {
     #[command(flatten)]
     settings: Settings,
-    /// Use a temporary directory, and remove it at the end.
+    /// Store data in a temporary directory, and delete it on exit.
     #[arg(long, conflicts_with_all = ["file", "data_dir"])]
     temporary: bool,
-    /// Print the whole log on a terminal, too.
+    /// Print the full log, which is shortened on a terminal by default.
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]

@@ -16,7 +16,8 @@ const REPORT_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "--timeout limits the wait, to at most 300 s. Then it prints the report and exits with 1."
+    after_help = "If --timeout (at most 300 seconds) expires, the command prints a report and \
+        exits with 1."
 )]
 pub struct WaitArguments {
     #[command(subcommand)]
@@ -27,36 +28,38 @@ pub struct WaitArguments {
 
 #[derive(Debug, Subcommand)]
 enum Condition {
-    /// Until a group has its partitions, so that it gets each record that is sent afterwards.
+    /// Wait until a group is assigned its partitions, so that it receives every record sent
+    /// afterwards.
     Assigned {
         /// The id of the group.
         group: String,
-        /// The least number of members.
+        /// Wait for at least this many members.
         #[arg(long, default_value_t = 1)]
         members: usize,
-        /// The partitions of this topic, instead of those of the group's topics.
+        /// Wait for the partitions of this topic instead of all the group's topics.
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Until a group has committed all records.
+    /// Wait until a group has committed the offsets of all records.
     Committed {
         /// The id of the group.
         group: String,
-        /// The records of this topic, instead of those of the group's topics.
+        /// Wait for the records of this topic instead of all the group's topics.
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Until a topic has at least so many records.
+    /// Wait until a topic has at least COUNT records.
     Records {
         /// The name of the topic.
         topic: String,
-        /// Records of aborted and open transactions do not count.
+        /// The number of records to wait for. Records in aborted or open transactions are not
+        /// counted.
         count: u64,
-        /// Only the records after this mark of `ottla wait mark`.
+        /// Count only records after this mark, which `ottla wait mark` prints.
         #[arg(long, value_name = "MARK", allow_hyphen_values = true)]
         after: Option<String>,
     },
-    /// Prints where a topic ends now, for `records --after`.
+    /// Print a mark for the current end of a topic, to use with `ottla wait records --after`.
     Mark {
         /// The name of the topic, which need not exist yet.
         topic: String,
@@ -65,7 +68,7 @@ enum Condition {
 
 #[derive(Debug, Args)]
 pub struct ReportArguments {
-    /// Only what has happened in the last seconds.
+    /// Show only what happened within this many seconds before now.
     #[arg(long, value_name = "SECONDS")]
     last: Option<u32>,
     #[command(flatten)]

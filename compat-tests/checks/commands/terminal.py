@@ -245,7 +245,7 @@ def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
     old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
     with local_broker(binary) as broker:
         told = broker.run("produce copy --json", old).stderr
-        expect(r"\AWriting to copy at .*\nCreated.*\n.* 5 so far.*keys will move.\nSet retention.ms=-1 .*\n\Z", told)
+        expect(r"\AWriting to copy at .*\nCreated.*\n.* 5 so far.*each key stays in its partition.\nSet retention.ms=-1 .*\n\Z", told)
         expect("PartitionCount: 5.*retention.ms=-1", broker.run("topics describe copy").stdout)
         same(broker.run("consume copy -e").stdout, "v\nv\n")
         broker.run("topics create existing")

@@ -163,7 +163,7 @@ def records_and_groups_come_only_on_request(source: Source) -> None:
     # Neither the registry of `ottla run` nor none may replace the schemas.
     without_registry = source.security.client.file(source.directory, f"bootstrap.servers={source.kafka.address}")
     export = [source.binary, "export", folder, "--command-config", without_registry]
-    expect("(?s)No schemas are read.*any schema", tool(source.binary, "run", "--port=0", "--schema-registry", "--", *export, code=1).stderr)
+    expect("(?s)Schemas are not exported.*any schema", tool(source.binary, "run", "--port=0", "--schema-registry", "--", *export, code=1).stderr)
 
 
 def a_failed_export_names_its_gaps_and_leaves_the_previous_one(source: Source) -> None:

@@ -46,7 +46,7 @@ MODERN = "group.protocol=consumer"
 COMMITTED = f"{FILL}consumer a T {EARLIEST} enable.auto.commit=false; read a 2; commit a; close a; "
 OPEN = "producer p transactional.id=T; init p; begin p; send p T 1; "
 SCENARIOS = [
-    Scenario("late", "began-at-end", f"{FILL}consumer a T; assigned a", text="late-0 at its end, offset 2,.*auto.offset.reset=earliest"),
+    Scenario("late", "began-at-end", f"{FILL}consumer a T; assigned a", text="end of late-0 .offset 2. .*auto.offset.reset=earliest"),
     Scenario("late-modern", "began-at-end", f"{FILL}consumer a T {MODERN}; assigned a"),
     Scenario("early", None, "consumer a T; assigned a"),
     Scenario("curious", None, f"{FILL}consumer a T {EARLIEST} enable.auto.commit=false; read a 2; ask a"),

@@ -85,7 +85,7 @@ def each_replica_is_damaged_in_another_place(binary: str) -> None:
             expect(r"(?s)ottla_log_damage_found_total 1\b.*\nottla_log_damaged_replicas 0\b", metrics.read().decode())
         expect(r"^1 .*is in use", "{} {}".format(*verify(first)))
         cluster.stop()
-        expect(r"^0 Checked \d+ segments", "{} {}".format(*verify(first)))
+        expect(r"^0 Checked \d+ segment", "{} {}".format(*verify(first)))
 
 
 def all_replicas_crash_with_damage_that_was_not_synced(binary: str) -> None:

@@ -185,11 +185,13 @@ pub fn why_not_emptied(results: &[(&TopicPartition, &Result<i64, ClientError>)])
     let done = results.iter().filter(|(_, result)| result.is_ok()).count();
     let reason = match error.code() {
         Some(ErrorCode::PolicyViolation) => {
-            "Its cleanup.policy does not include delete.".to_owned()
+            "The topic's cleanup.policy does not include delete. Delete the topic instead, or set \
+             cleanup.policy=compact,delete first."
+                .to_owned()
         }
         Some(ErrorCode::InvalidTopicException) => "It is an internal topic.".to_owned(),
         _ => error.to_string(),
     };
     let total = results.len();
-    Some(format!("{name} was not emptied; {done} of {total} partitions were. {reason}"))
+    Some(format!("{name} was not emptied ({done} of {total} partitions were). {reason}"))
 }

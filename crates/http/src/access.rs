@@ -91,7 +91,7 @@ fn check_site(broker: &Started, headers: &HeaderMap) -> Result<(), Refusal> {
     let forbidden = |reason: &str| Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     let config = broker.parts.config.current();
     if !config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
-        return forbidden("This page is switched off: ottla.http.view.enable is false.");
+        return forbidden("The web UI is turned off, because ottla.http.view.enable is false.");
     }
     if is_cross_origin(headers) || !headers.contains_key(HEADER) {
         return forbidden("Only the page of this broker can use this data.");
@@ -150,7 +150,10 @@ pub fn require_super_user(broker: &Started, user: &User) -> Result<(), Refusal> 
     if super_users(&config).any(|it| it == (&*principal.kind, &*principal.name)) {
         return Ok(());
     }
-    let reason = format!("Failures on demand need a user in {SUPER_USERS}; {principal} is none.");
+    let reason = format!(
+        "Fault injection needs a user in {SUPER_USERS}, and {principal} is not \
+        listed there."
+    );
     Err(Refusal::new(StatusCode::FORBIDDEN, reason))
 }
 

@@ -155,31 +155,31 @@ async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result
         id.parse().map_err(|_| FaultError::NotFound(format!("There is no rule {id:?}.")))
     };
     let json = match (method, &segments[..]) {
-        // GET /faults/rules: lists the rules
+        // GET /faults/rules: Lists the rules.
         ("GET", ["rules"]) => return Ok(list("rules", &faults.rules(), format::status)),
-        // POST /faults/rules: adds a rule, and returns it with its `id`
+        // POST /faults/rules: Adds a rule, and returns it with its `id`.
         ("POST", ["rules"]) => {
             let id = faults.add_rule(format::parse_rule(body)?)?;
             format::status(&faults.rule(id)?)
         }
-        // DELETE /faults/rules: removes all rules
+        // DELETE /faults/rules: Removes all rules.
         ("DELETE", ["rules"]) => {
             faults.clear_rules();
             json!({})
         }
         (_, ["rules"]) => return Err(Failure::Method("GET, POST, DELETE")),
-        // GET /faults/rules/ID: returns a rule with its `hits`
+        // GET /faults/rules/ID: Returns a rule. `hits` is how often it has fired.
         ("GET", ["rules", id]) => format::status(&faults.rule(rule_id(id)?)?),
-        // DELETE /faults/rules/ID: removes a rule, and returns it with its final `hits`
+        // DELETE /faults/rules/ID: Removes a rule, and returns it with its final `hits`.
         ("DELETE", ["rules", id]) => format::status(&faults.remove_rule(rule_id(id)?)?),
-        // GET /faults/requests [after]: lists recent requests; with `?after=ID` only later ones
+        // GET /faults/requests [after]: Lists recent requests. Add `?after=ID` to get only newer requests.
         ("GET", ["requests"]) => {
             let after = query.map_or(Some(0), |query| query.strip_prefix("after=")?.parse().ok());
             let invalid = || FaultError::Invalid("The only valid query is after=ID.".to_owned());
             let requests = faults.requests_after(after.ok_or_else(invalid)?);
             return Ok(list("requests", &requests, format::request));
         }
-        // DELETE /faults/requests: forgets recent requests
+        // DELETE /faults/requests: Clears the list of recent requests.
         ("DELETE", ["requests"]) => {
             faults.clear_requests();
             json!({})
@@ -192,7 +192,7 @@ async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result
             let reason = "Only the control address of `ottla cluster` has this route.";
             return Err(FaultError::NotFound(reason.to_owned()).into());
         }
-        // POST /faults/actions/NAME: runs an action
+        // POST /faults/actions/NAME: Runs an action.
         ("POST", ["actions", name]) => act(faults, name, body).await?,
         (_, ["actions", _]) => return Err(Failure::Method("POST")),
         _ => {

@@ -27,7 +27,7 @@ pub(super) async fn admit<'a>(
     let broker = node.started.get().ok_or_else(starting)?;
     let parts = &broker.parts;
     if !parts.config.current().get(keys::OTTLA_HTTP_VIEW_ENABLE) {
-        let reason = "This route is switched off: ottla.http.view.enable is false.";
+        let reason = "This route is turned off, because ottla.http.view.enable is false.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     }
     faults::check_site(request, Some(parts)).map_err(|(status, it)| Refusal::new(status, it))?;

@@ -433,21 +433,21 @@ impl HttpState {
             return answer;
         }
         match (request.uri.path(), peer) {
-            // GET /health: succeeds while the process runs
+            // GET /health: Succeeds while the process is running.
             ("/health", _) => text(StatusCode::OK, format!("{}\n", self.state())),
-            // GET /ready: succeeds while the node serves clients
+            // GET /ready: Succeeds while the node is serving clients.
             ("/ready", _) => probed(self.ready().await.map(|_| "ready".to_owned())),
-            // GET /in-sync: succeeds while it is also in the ISR of all its partitions
+            // GET /in-sync: Succeeds while the node is ready and is an in-sync replica of all its partitions.
             ("/in-sync", _) => probed(self.in_sync(peer).await),
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
-            // GET /metrics: metrics for Prometheus
+            // GET /metrics: Returns metrics in the Prometheus format.
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
-            // GET /hints [since]: hints and refused requests, with `?since=MILLISECONDS` only later ones
+            // GET /hints [since]: Lists hints and refused requests. Add `?since=MILLISECONDS` to get only newer entries.
             ("/hints", Some(peer)) => json_result(hints::respond(self, peer, &request).await),
             (path, Some(peer)) if report::owns(path) => {
                 json_result(Box::pin(report::respond(self, peer, &request, slot)).await)
             }
-            // GET /: the web UI, with `/view.css`, `/view.js` and its other scripts
+            // GET /: Serves the web UI, which also loads `/view.css`, `/view.js` and other scripts.
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, ROUTES),

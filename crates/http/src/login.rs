@@ -62,7 +62,10 @@ pub enum LoginFailure {
          listener.name.http.ssl.client.auth."
     )]
     Impossible,
-    #[error("Log in with a user and password, a token, or a client certificate.")]
+    #[error(
+        "This broker requires credentials. Log in with a user and password, a token, or a \
+        client certificate."
+    )]
     Missing,
     #[error("The credentials are not valid.")]
     Invalid,

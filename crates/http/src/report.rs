@@ -76,25 +76,25 @@ impl Fields {
             field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
         };
         let condition = match path.strip_prefix("/wait").unwrap_or(path) {
-            // GET /report [since] [without]: the report as `text`; it does not wait for the nodes in `without`, such as `2,3`
+            // GET /report [since] [without]: Returns the report in the field `text`. `without` lists nodes not to wait for, such as `2,3`.
             "/report" if path == "/report" => return Ok(Route::Report),
-            // GET /wait/mark [topic] [timeout_ms]: where a topic ends, as `mark`; without a topic, the `marks` of all that have had records
+            // GET /wait/mark [topic] [timeout_ms]: Returns a topic's current end as `mark`. Without `topic`, returns `marks` for all topics that have ever had records.
             "/mark" => {
                 self.timeout_ms = None;
                 return Ok(Route::Mark(self.topic.take()));
             }
-            // GET /wait/assigned group [members] [topic] [timeout_ms] [since]: waits until a group has its partitions
+            // GET /wait/assigned group [members] [topic] [timeout_ms] [since]: Waits until a group is assigned its partitions.
             "/assigned" => Condition::Assigned {
                 group: required(&mut self.group, "group")?,
                 members: self.members.take().unwrap_or(1),
                 topic: self.topic.take(),
             },
-            // GET /wait/committed group [topic] [timeout_ms] [since]: waits until a group has committed all records
+            // GET /wait/committed group [topic] [timeout_ms] [since]: Waits until a group has committed the offsets of all records.
             "/committed" => Condition::Committed {
                 group: required(&mut self.group, "group")?,
                 topic: self.topic.take(),
             },
-            // GET /wait/records topic count [after] [timeout_ms] [since]: waits until a topic has so many records, in all or after a mark
+            // GET /wait/records topic count [after] [timeout_ms] [since]: Waits until a topic has `count` records, in total or after the mark in `after`.
             "/records" => {
                 let topic = required(&mut self.topic, "topic")?;
                 let count = self.count.take().ok_or_else(|| Refusal::missing("count"))?;

@@ -219,7 +219,7 @@ struct Connect {
     /// Property file with settings of the client.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Connect to the second address in place of the first, as for a tunnel.
+    /// Replace an advertised address (left) with a reachable one (right), such as an SSH tunnel.
     #[arg(long, value_name = "HOST:PORT=HOST:PORT")]
     map_address: Vec<String>,
 }

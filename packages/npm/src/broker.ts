@@ -66,7 +66,7 @@ export class Broker {
   /** The address of the JSON API, for `ottla faults --url`. */
   get url(): string {
     if (this.#process.addresses.control === null) {
-      throw new Error("Failures on demand are off: ottla.faults.enable is false");
+      throw new Error("Fault injection is off: ottla.faults.enable is false");
     }
     return this.#process.addresses.control;
   }

@@ -168,7 +168,7 @@ impl Control {
         let after = query.map_or(Some(0), |query| query.strip_prefix("after=")?.parse().ok());
         let done = |()| json!({});
         match (request.method.as_str(), &segments[..], query, after) {
-            // GET /faults/nodes: lists the nodes; only at the control address of `ottla cluster`
+            // GET /faults/nodes: Lists the nodes. Only the control address of `ottla cluster` serves this route.
             ("GET", ["nodes"], None, _) => Ok(json!({ "nodes": processes.describe() })),
             ("GET", ["rules", id @ ..], None, _) if id.len() <= 1 => {
                 let mut ledger = ledger().await;

@@ -48,51 +48,55 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Number of nodes. Each is broker and controller.
+    /// Start this many nodes. Each node is both a broker and a controller.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=99))]
     nodes: u16,
-    /// Port of the first node. The others have the next ones, and controllers 1000 more. With 0, all
-    /// have free ports on 127.0.0.1.
+    /// The port of the first node. The other nodes use the following ports, and each controller
+    /// uses its node's port plus 1000. Use 0 to pick free ports on 127.0.0.1.
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(0..=60_000))]
     port: u16,
-    /// Directory for the data, properties and log output of all nodes. It can be used again.
+    /// Store the data, properties files and logs of all nodes in this directory. Reuse it to
+    /// restart the cluster.
     #[arg(long, visible_alias = "data-dir", default_value = "ottla-cluster")]
     directory: PathBuf,
-    /// Use a new temporary directory, and remove it at the end.
+    /// Store data in a temporary directory, and delete it on exit.
     #[arg(long, conflicts_with = "directory")]
     temporary: bool,
-    /// Port of the first node for metrics and the web UI. The others have the next ones. By default
-    /// 9404, or free ports.
+    /// The first node's port for metrics and the web UI. The other nodes use the following ports.
+    /// Defaults to 9404, or to free ports.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     http_port: Option<u16>,
     /// Shorten Kafka's timers, for development and tests.
     #[arg(long)]
     dev: bool,
-    /// Let consumers keep their partitions in a debugger.
+    /// Let consumers keep their partitions while paused in a debugger.
     #[arg(long)]
     breakpoints: bool,
-    /// Start with the topics, schemas and records of this folder.
+    /// Load topics, schemas and records from this seed folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
-    /// If that folder has changed, discard the data and load it again.
+    /// If the seed folder has changed, delete all data and load it again.
     #[arg(long)]
     reseed: bool,
-    /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
+    /// Serve a schema registry on each node, on ports starting at 8081, or on free ports with
+    /// --port=0.
     #[arg(long)]
     schema_registry: bool,
-    /// Also serve Docker Desktop: the first node at host.docker.internal:PORT, the others on the next ports.
+    /// Add listeners for Docker Desktop. The first node is at host.docker.internal:PORT, and the
+    /// other nodes use the following ports.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=60_000))]
     docker_port: Option<u16>,
     /// Only to say why it is refused.
     #[arg(long, hide = true)]
     sasl_ssl: Option<String>,
-    /// Port on 127.0.0.1 for `ottla faults`, which can also kill, pause and restart nodes; by default
-    /// a free one. Needs --override ottla.faults.enable=true.
+    /// The port on 127.0.0.1 through which `ottla faults` controls the cluster, including killing,
+    /// pausing and restarting nodes. Defaults to a free port. Requires `--override
+    /// ottla.faults.enable=true`.
     #[arg(long, value_name = "PORT")]
     control_port: Option<u16>,
     #[command(flatten)]
     fixture: Fixture,
-    /// A setting of all nodes. Can be repeated.
+    /// Set a broker setting on all nodes; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = setting)]
     overrides: Vec<(String, String)>,
     /// This process is the watchdog of another one.
@@ -186,7 +190,7 @@ async fn supervise(
     } else {
         processes.print(out)?;
         if let Some(address) = address {
-            writeln!(out, "Failures on demand are enabled: ottla faults --url {address}")?;
+            writeln!(out, "Fault injection is enabled: ottla faults --url {address}")?;
         }
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;

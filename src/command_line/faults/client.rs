@@ -26,18 +26,18 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub struct Connect {
-    /// HOST:PORT of the HTTP listener, or of the control address of `ottla cluster`. By default
-    /// $OTTLA_FAULTS_URL, or else localhost:9404. For TLS, begin with "https://".
+    /// HOST:PORT of the broker's HTTP listener, or the control address of `ottla cluster`. Defaults
+    /// to `$OTTLA_FAULTS_URL`, or localhost:9404. For TLS, start with `https://`.
     #[arg(long, global = true, value_name = "URL")]
     url: Option<String>,
-    /// A user of a secured broker, with the password in $OTTLA_FAULTS_PASSWORD; for failures, a super
-    /// user. Without one, $OTTLA_FAULTS_TOKEN is sent if it is set.
+    /// Authenticate as this user, with the password in `$OTTLA_FAULTS_PASSWORD`. Fault injection
+    /// needs a super user. Without --user, the token in `$OTTLA_FAULTS_TOKEN` is sent if it is set.
     #[arg(long, global = true, value_name = "NAME")]
     user: Option<String>,
-    /// Property file with a client's ssl.* settings, for https.
+    /// Read the `ssl.*` client settings for HTTPS from this properties file.
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Seconds to wait for a response.
+    /// Give up after this many seconds.
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 60)]
     timeout: u16,
 }

@@ -23,7 +23,8 @@ use self::client::{CallError, Client, Connect};
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 const AFTER_HELP: &str = "\
-The broker needs ottla.faults.enable=true and ottla.http.listener.
+Start the broker with --override ottla.faults.enable=true. It also needs an HTTP listener \
+(ottla.http.listener).
 
 Examples:
   id=$(ottla faults lose-response Produce --topic orders --times 1)
@@ -33,7 +34,8 @@ Examples:
   ottla faults requests --client-id shop --follow
   ottla faults reset
 
-Exit codes: 0 done; 1 the broker is not reached, refuses or has nothing to act on; 2 invalid arguments.";
+The exit code is 0 on success, 2 for invalid arguments, and 1 if the broker is unreachable, \
+refuses the request, or finds nothing to act on.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -42,29 +44,30 @@ pub struct Arguments {
     command: Command,
     #[command(flatten)]
     connect: Connect,
-    /// Print the broker's response as JSON; for requests, one line each.
+    /// Print the broker's response as JSON. `ottla faults requests` prints one line per request.
     #[arg(long, global = true, help_heading = "Common options")]
     json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Add a rule: respond with an error instead of carrying out the request. Prints its id.
+    /// Add a rule that returns an error instead of executing the request, and print the rule's id.
     Fail(WithError),
-    /// Add a rule: carry out the request, then respond with an error. Prints its id.
+    /// Add a rule that executes the request but returns an error, and print the rule's id.
     FailAfter(WithError),
-    /// Add a rule: carry out the request, and delay its response. Prints its id.
+    /// Add a rule that executes the request but delays the response, and print the rule's id.
     Delay {
         #[command(flatten)]
         scope: Scope,
-        /// How long the response waits.
+        /// How long to delay the response.
         milliseconds: u64,
     },
-    /// Add a rule: close the connection instead of carrying out the request. Prints its id.
+    /// Add a rule that disconnects instead of executing the request, and print the rule's id.
     Disconnect(Scope),
-    /// Add a rule: carry out the request, then close the connection. Prints its id.
+    /// Add a rule that executes the request but disconnects before responding, and print the rule's
+    /// id.
     LoseResponse(Scope),
-    /// List the rules with their hits.
+    /// List the rules, and how often each one has fired.
     Rules,
     /// Print how often a rule has fired.
     Hits(RuleId),
@@ -74,53 +77,55 @@ enum Command {
     ClearRules,
     /// List the recent requests of clients, oldest first. Times are UTC.
     Requests(Filter),
-    /// Forget the recent requests.
+    /// Clear the list of recent requests.
     ClearRequests,
-    /// Begin a rebalance of a group.
+    /// Trigger a rebalance of a group.
     Rebalance {
         /// The id of the group.
         group: String,
     },
-    /// End the session of a member of a group.
+    /// Expire a group member's session, as if it had stopped sending heartbeats.
     ExpireMember {
         /// The id of the group.
         group: String,
-        /// A member id, instance id or client id. By default all members.
+        /// The member id, instance id or client id of the member. Defaults to all members.
         member: Option<String>,
     },
-    /// Abort an open transaction as if its time were up.
+    /// Abort an open transaction as if it had timed out.
     TimeOutTransaction {
         /// The producer's transactional.id.
         transactional_id: String,
     },
-    /// Delete now what is beyond retention.ms or retention.bytes.
+    /// Apply retention.ms and retention.bytes now, and delete the records that exceed them.
     RunRetention(AnyTopic),
-    /// Compact now.
+    /// Run log compaction now.
     RunCompaction(AnyTopic),
-    /// Delete all records, groups, rules and recent requests. Only the topics at start and schemas remain.
+    /// Delete all topics, groups, rules and recent requests. Schemas are kept, and startup topics
+    /// are created again.
     Reset {
-        /// Keep the topics, their end offsets and groups with members, so that running clients go on.
+        /// Keep the topics, their end offsets, and groups that have members, so that running
+        /// clients can continue.
         #[arg(long)]
         keep_topics: bool,
     },
-    /// Give a partition another leader, and print its id.
+    /// Move a partition's leadership to another broker, and print the new leader's id.
     MoveLeader {
         /// The name of the topic.
         topic: String,
         /// The number of the partition.
         partition: i32,
-        /// The id of the new leader. By default any other in-sync replica.
+        /// The id of the new leader. Defaults to any other in-sync replica.
         node: Option<i32>,
     },
     /// List the nodes of `ottla cluster`.
     Nodes,
-    /// End a node of `ottla cluster` with SIGKILL.
+    /// Kill a node of `ottla cluster` with SIGKILL.
     KillNode(NodeId),
-    /// Stop a node of `ottla cluster` with SIGSTOP.
+    /// Pause a node of `ottla cluster` with SIGSTOP.
     PauseNode(NodeId),
-    /// Let a paused node go on.
+    /// Resume a paused node.
     ResumeNode(NodeId),
-    /// Start a node of `ottla cluster` again. One that runs is first shut down.
+    /// Restart a node of `ottla cluster`. If the node is running, it is shut down first.
     RestartNode(NodeId),
 }
 
@@ -137,34 +142,34 @@ struct WithError {
 struct Scope {
     /// The name or number of the API, such as Produce, Fetch, OffsetCommit or EndTxn; or `all`.
     api: String,
-    /// Only requests about this topic.
+    /// Match only requests for this topic.
     #[arg(long)]
     topic: Option<String>,
-    /// Only requests about this partition of the topic.
+    /// Match only requests for this partition of --topic.
     #[arg(long, requires = "topic")]
     partition: Option<i32>,
-    /// Only requests about this group.
+    /// Match only requests for this group.
     #[arg(long)]
     group: Option<String>,
-    /// Only requests with this transactional id.
+    /// Match only requests with this transactional id.
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// Only requests with this client id.
+    /// Match only requests with this client id.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Only requests to the broker with this id.
+    /// Match only requests to the broker with this id.
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
-    /// Let so many matching requests pass first.
+    /// Let the first N matching requests through.
     #[arg(long, value_name = "N")]
     skip: Option<u64>,
-    /// Fire only so often. By default always.
+    /// Fire at most N times. By default, there is no limit.
     #[arg(long, value_name = "N")]
     times: Option<u64>,
     /// Fire with this probability, above 0 and at most 1.
     #[arg(long, value_name = "P", value_parser = probability)]
     probability: Option<f64>,
-    /// The same seed fires on the same matching requests. By default 0.
+    /// Seed the random choices of --probability, so that a run can be repeated. Defaults to 0.
     #[arg(long, requires = "probability")]
     seed: Option<u64>,
 }
@@ -182,28 +187,28 @@ struct RuleId {
 
 #[derive(Debug, Args)]
 struct NodeId {
-    /// The id of the node, from 1.
+    /// The id of the node. The first node has id 1.
     node: i32,
 }
 
 #[derive(Debug, Args)]
 struct AnyTopic {
-    /// By default all topics.
+    /// The name of the topic. Defaults to all topics.
     topic: Option<String>,
 }
 
 #[derive(Debug, Args)]
 struct Filter {
-    /// Only those of this API.
+    /// Show only requests of this API.
     #[arg(long, value_parser = api_name)]
     api: Option<String>,
-    /// Only those about this topic.
+    /// Show only requests for this topic.
     #[arg(long)]
     topic: Option<String>,
-    /// Only those with this client id.
+    /// Show only requests with this client id.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Go on printing new requests, until Ctrl-C.
+    /// Keep printing new requests until you press Ctrl-C.
     #[arg(long)]
     follow: bool,
 }

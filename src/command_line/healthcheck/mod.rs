@@ -46,16 +46,17 @@ pub struct Arguments {
     /// Connect to this address instead of the first listener in the settings.
     #[arg(short, long, value_name = "HOST:PORT", value_parser = host_and_port)]
     bootstrap_server: Option<Address>,
-    /// Succeed only if the node is also in the ISR of all its partitions. Needs ottla.http.listener.
+    /// Succeed only if the node is also an in-sync replica of all its partitions. Requires
+    /// ottla.http.listener.
     #[arg(long, conflicts_with = "bootstrap_server")]
     in_sync: bool,
-    /// Seconds after which a broker that has not answered counts as unhealthy.
+    /// Report the broker as unhealthy if it does not respond within this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     timeout: u16,
-    /// Property file with a client's settings for TLS and SASL.
+    /// Read the client settings for TLS and SASL from this properties file.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Such a setting, which takes precedence over the file. Can be repeated.
+    /// Set a client setting for TLS or SASL, overriding --command-config; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     command_property: Vec<String>,
     /// For the image: ask only /ready on this port of localhost, and read no settings.
@@ -179,7 +180,13 @@ fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandErro
     }
     let config: Config = settings.load()?;
     if in_sync {
-        let missing = || CommandError::Refused("--in-sync needs ottla.http.listener".to_owned());
+        let missing = || {
+            CommandError::Refused(
+                "--in-sync needs the broker's HTTP port. Set \
+        ottla.http.listener for both the broker and this command."
+                    .to_owned(),
+            )
+        };
         return Ok((http_target(&config, "/in-sync").ok_or_else(missing)?, None));
     }
     let first = target(&config, protocol, security)?;
@@ -434,7 +441,14 @@ mod tests {
         assert_eq!((code, err.as_str()), (0, ""));
         assert!(out.ends_with(" in sync in 0 partitions\n"), "{out}");
         let (code, _, err) = check(&["--in-sync"]);
-        assert_eq!((code, err.as_str()), (1, "--in-sync needs ottla.http.listener\n"));
+        assert_eq!(
+            (code, err.as_str()),
+            (
+                1,
+                "--in-sync needs the broker's HTTP port. Set \
+        ottla.http.listener for both the broker and this command.\n"
+            )
+        );
     }
 
     #[test]

@@ -21,10 +21,11 @@ use crate::node::registry::bind_port;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Properties file of Confluent's registry. SCHEMA_REGISTRY_... variables take precedence over it.
+    /// A properties file in the format of Confluent Schema Registry. `SCHEMA_REGISTRY_...`
+    /// environment variables override its settings.
     file: Option<PathBuf>,
-    /// A setting that takes precedence over file and variables, such as
-    /// kafkastore.bootstrap.servers=localhost:9092. Can be repeated.
+    /// Override a setting of the file or environment, such as
+    /// kafkastore.bootstrap.servers=localhost:9092; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
 }

@@ -35,8 +35,9 @@ const USAGE: &str = "error: put the command after `--`, as in `ottla run -- npm 
 const AFTER_HELP: &str = "\
 Example: ottla run -- npm test
 
-The broker is at localhost:9092, and in KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS and
-OTTLA_BOOTSTRAP_SERVER. The exit code is the command's, or 125 if the broker does not start.";
+The broker listens on localhost:9092. The command gets this address in the environment variables
+KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS and OTTLA_BOOTSTRAP_SERVER. Ottla exits with
+the command's exit code, or with 125 if the broker does not start.";
 
 #[derive(Debug, Args)]
 #[command(override_usage = "ottla run [OPTIONS] -- <COMMAND>...", after_help = AFTER_HELP)]
@@ -119,8 +120,9 @@ fn unused(usage: Usage, servers: &str) -> Option<String> {
         Usage::Records => return None,
     };
     Some(format!(
-        "No Kafka client {fact} {servers}. If tests were skipped or used another broker, name their \
-         variable for the address with --env NAME."
+        "No Kafka client {fact} {servers}. Your tests may have been skipped, or used another \
+         broker. If they read the address from an environment variable, pass its name with --env \
+         NAME."
     ))
 }
 

@@ -19,19 +19,19 @@ const REGISTRY: &str = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
 
 #[derive(Debug, Args)]
 pub struct Options {
-    /// Port instead of 9092; 0 is a free one.
+    /// Listen on this port instead of 9092; 0 picks a free port.
     #[arg(long)]
     port: Option<u16>,
-    /// Also set this variable to the broker's address. Can be repeated.
+    /// Also set this environment variable to the broker's address; may be repeated.
     #[arg(long = "env", value_name = "NAME", value_parser = variable_name)]
     pub variables: Vec<String>,
     /// Keep the data in this directory.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Start with the topics, schemas and records of this folder.
+    /// Load topics, schemas and records from this seed folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
-    /// If that folder has changed, discard the data and load it again.
+    /// If the seed folder has changed, delete all data and load it again.
     #[arg(long)]
     reseed: bool,
     /// Also serve a schema registry, usually on port 8081.
@@ -39,22 +39,22 @@ pub struct Options {
     schema_registry: bool,
     #[command(flatten)]
     listeners: AddedListeners,
-    /// Give Spring Boot the CA and the login of --sasl-ssl, in place of its own.
+    /// Replace a Spring Boot application's truststore and credentials with the ones for --sasl-ssl.
     #[arg(long, requires = "sasl_ssl")]
     pub spring: bool,
-    /// A setting of the broker. Can be repeated.
+    /// Set a broker setting; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub overrides: Vec<(String, String)>,
     /// Print the broker's log to stderr.
     #[arg(short, long)]
     pub verbose: bool,
-    /// The default. --override ottla.dev.enable=false gives Kafka's timers.
+    /// Use dev mode (the default). To turn it off, pass `--override ottla.dev.enable=false`.
     #[arg(long)]
     dev: bool,
-    /// Let consumers keep their partitions in a debugger.
+    /// Let consumers keep their partitions while paused in a debugger.
     #[arg(long)]
     breakpoints: bool,
-    /// The default: remove the data at the end.
+    /// Delete the data on exit (the default).
     #[arg(long, conflicts_with = "data_dir")]
     temporary: bool,
 }

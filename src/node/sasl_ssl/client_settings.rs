@@ -4,7 +4,7 @@ use ottla_security::sasl::jaas::quote;
 
 use super::SaslSsl;
 
-const HEAD: &str = "# Ottla writes this file at each start.\n";
+const HEAD: &str = "# Ottla overwrites this file at every startup. Edit a copy.\n";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 pub struct ClientSettings<'a> {

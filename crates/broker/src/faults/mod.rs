@@ -42,8 +42,8 @@ impl FaultState {
     /// `None` unless the setting is on, which is then logged.
     pub fn of(config: &Config, recent: Arc<dyn RequestList>) -> Option<Arc<Self>> {
         config.get(keys::OTTLA_FAULTS_ENABLE).then(|| {
-            let line = "Failures on demand are on (ottla.faults.enable): requests can be made to \
-                        fail, and all topics can be deleted. Use this broker only for tests";
+            let line = "Fault injection is on (ottla.faults.enable): requests can be made to fail, \
+                and all topics can be deleted. Use this broker only for tests";
             // A test library has turned them on, and its user has nothing to change.
             let is_of_test = config.is_temporary()
                 || config.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|it| it == "127.0.0.1:0");
@@ -76,8 +76,8 @@ impl FaultState {
 pub enum FaultError {
     /// The broker was started without `ottla.faults.enable`.
     #[error(
-        "Failures on demand are off. Start the broker with ottla.faults.enable=true, or with the \
-         variable KAFKA_OTTLA_FAULTS_ENABLE=true."
+        "Fault injection is off. Start the broker with --override ottla.faults.enable=true, or set \
+         the environment variable KAFKA_OTTLA_FAULTS_ENABLE=true."
     )]
     Disabled,
     /// The rule, or an argument of the action, is not valid.

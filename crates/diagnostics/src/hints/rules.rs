@@ -182,9 +182,9 @@ impl Past<'_> {
             None if was_told_end => (
                 "began-at-end",
                 format!(
-                    "began to read {partition} at its end, offset {offset}, and skips all before \
-                     it. Group {name} has no committed offset there, so unless the client seeks by \
-                     itself, auto.offset.reset=earliest makes it begin with the first record."
+                    "started at the end of {partition} (offset {offset}) and skipped the earlier \
+                     records. Group {name} has no committed offset there. To read them, set \
+                     auto.offset.reset=earliest, unless the client seeks by itself."
                 ),
             ),
             Some(committed) if committed == offset && is_at_end && !self.takes_over(group) => (
@@ -366,8 +366,8 @@ fn different_subscriptions(
 
 fn similar_topic(client: &Client, topic: &Arc<str>, other: &Arc<str>) -> Finding {
     let rest = format!(
-        "has created the topic {} by asking for it, and there is also {}. If it meant that one, \
-         correct the name; auto.create.topics.enable=false turns such mistakes into errors.",
+        "auto-created the topic {}. Did you mean {}? Set auto.create.topics.enable=false to turn \
+         such typos into errors.",
         Quoted(topic),
         Quoted(other)
     );

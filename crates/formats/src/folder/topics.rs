@@ -43,7 +43,8 @@ pub(super) fn read(
     if path.try_exists().is_ok_and(|exists| !exists) {
         return Err(in_file(
             path,
-            "it is missing, so this is no seed folder, or its export has not finished",
+            "the file is missing. Create it, with a line such as orders:3 for each topic. If \
+             `ottla export` wrote this folder, the export has not finished",
         ));
     }
     let lines = parse_lines(&read_text(path)?).map_err(|(line, it)| at_line(path, line, it))?;

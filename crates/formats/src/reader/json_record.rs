@@ -25,8 +25,8 @@ pub const MAX_EXPANSION: usize = 6;
 /// The memory for a record's headers, unless its text is longer than a third of that.
 const MAX_HEADER_BYTES: usize = 16 << 20;
 const NOT_UTF8: &str = "the text is not UTF-8";
-const ONLY_IN_FOLDER: &str = "the record has `key_schema` or `value_schema`, whose ids count only in the \
-    folder that `ottla export --decode` has written. Start a broker with that folder as --seed, and \
+const ONLY_IN_FOLDER: &str = "the record has `key_schema` or `value_schema`, so it comes from \
+    `ottla export --decode`, and its schema ids are valid only in that seed folder. Start a broker with that folder as --seed, and \
     copy the topic from there";
 
 type Result<T, E = String> = std::result::Result<T, E>;

@@ -186,7 +186,7 @@ fn decide(
             Plan::Fail(Failure::Whole(call.unknown_api_versions()))
         }
         Some(error) => {
-            context.explain(error, &format_args!("rule {id} of the failures on demand has fired"));
+            context.explain(error, &format_args!("injected by fault rule {id}"));
             let is_served = matches!(effect, Effect::ErrorAfter(_));
             let fails = |part: Part<'_>| named(&image, part).is_matched_by(&rule);
             let failure = request.fail(call, error, is_served, &fails);

@@ -69,25 +69,25 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         forbidden("This page can only read: ottla.http.view.write.enable is false.")?;
     }
     let done = match change {
-        // POST /api/check-schema name [schema] [files]: tells why a subject would refuse a schema; it changes nothing, and needs no setting
+        // POST /api/check-schema name [schema] [files]: Explains why a subject would refuse a schema. This route changes nothing, so it also works in a read-only web UI.
         "check-schema" => return schemas::check(source, &parsed(form)?),
-        // POST /api/register-schema name [schema] [files]: adds a version to a subject; `schema` is the JSON that the registry takes; `files` are schema files, whose references it registers too
+        // POST /api/register-schema name [schema] [files]: Adds a version to a subject. Pass either `schema`, the JSON that the registry accepts, or `files`, schema files whose references are registered too.
         "register-schema" => return schemas::register(source, &parsed(form)?),
-        // POST /api/resend name topic partition start end [repartition] [original]: writes the records that `/api/count` counts with the same fields to the topic `name`, and lists the offsets that `failed`; with `original=true`, its dead letters return to their partitions
+        // POST /api/resend name topic partition start end [repartition] [original]: Copies records to the topic `name`, and lists the offsets that `failed`. It selects records with the parameters of `/api/count`. With `original=true`, that topic's dead letters return to their original partitions.
         "resend" => return super::resend::send(source, form),
-        // POST /api/delete-schema name [version]: deletes a subject or a version; records can still be read with it
+        // POST /api/delete-schema name [version]: Deletes a subject or one version. Existing records can still be decoded.
         "delete-schema" => schemas::delete(source, &parsed(form)?),
-        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: resets a group to `earliest`, `latest`, `offset` or `time`, by a `shift`, or to `offsets` written as `TOPIC:PARTITION:OFFSET,…`
+        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: Resets a group's offsets. `to` is `earliest`, `latest`, `offset`, `time`, `shift` or `offsets`. Write `offsets` as `TOPIC:PARTITION:OFFSET,…`.
         "reset-offsets" => resets::apply(source, &parsed(form)?),
-        // POST /api/create-acl principal host permission operation resource pattern name: adds an ACL, with Kafka's terms such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`
+        // POST /api/create-acl principal host permission operation resource pattern name: Adds an ACL. The values are Kafka's terms, such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`.
         "create-acl" => acls::create(&mut source.client, parsed(form)?),
-        // POST /api/delete-acl principal host permission operation resource pattern name: removes exactly this ACL
+        // POST /api/delete-acl principal host permission operation resource pattern name: Removes the ACL that matches exactly.
         "delete-acl" => acls::delete(&mut source.client, parsed(form)?),
-        // POST /api/set-user name mechanism password: adds a SCRAM user, or replaces the password
+        // POST /api/set-user name mechanism password: Adds a SCRAM user, or replaces the user's password.
         "set-user" => users::set(&mut source.client, &parsed(form)?),
-        // POST /api/delete-user name mechanism: removes a user's password for this mechanism
+        // POST /api/delete-user name mechanism: Removes a user's password for this mechanism.
         "delete-user" => users::delete(&mut source.client, &parsed(form)?),
-        // POST /api/set-quota [user] [client] [ip] key [value]: sets or removes a quota; an empty name stands for the default
+        // POST /api/set-quota [user] [client] [ip] key [value]: Sets or removes a quota. An empty name selects the default quota.
         "set-quota" => quotas::set(&mut source.client, parsed(form)?),
         _ => return apply_to_resource(source, change, form),
     };
@@ -107,12 +107,12 @@ fn apply_to_resource(
         return Err(Refusal::new(StatusCode::CONFLICT, reason));
     }
     match change {
-        // POST /api/delete-group name: deletes a group
+        // POST /api/delete-group name: Deletes a group.
         "delete-group" => {
             source.require(Operation::Delete, Group, &form.name)?;
             groups::delete(&mut source.client, &form.name)?;
         }
-        // POST /api/set-broker-setting name key [value]: sets or removes a setting of the broker with this id
+        // POST /api/set-broker-setting name key [value]: Sets or removes a broker setting. `name` is the broker's id.
         "set-broker-setting" => {
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
             set(&mut source.client, ResourceType::Broker, form)?;
@@ -120,20 +120,20 @@ fn apply_to_resource(
         _ if is_internal(source, &form.name) => {
             forbidden("Internal topics cannot be changed.")?;
         }
-        // POST /api/empty-topic name before [id]: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
+        // POST /api/empty-topic name before [id]: Deletes the records before the offsets in `before`, written as `PARTITION:OFFSET,…`.
         "empty-topic" => empty_topic(source, &form)?,
         // These four go to this broker, which checks them.
-        // POST /api/create-topic name [partitions] [replicas] [settings]: creates a topic; `settings` has lines of `KEY=VALUE`
+        // POST /api/create-topic name [partitions] [replicas] [settings]: Creates a topic. `settings` has one `KEY=VALUE` per line.
         "create-topic" => create_topic(&mut source.client, form)?,
-        // POST /api/add-partitions name partitions: raises the number of a topic's partitions to this one
+        // POST /api/add-partitions name partitions: Increases a topic's partition count to `partitions`.
         "add-partitions" => add_partitions(&mut source.client, form)?,
-        // POST /api/delete-topic name [id]: deletes a topic, with `id` only if it has this one
+        // POST /api/delete-topic name [id]: Deletes a topic. If you pass `id`, the topic is deleted only if its id matches.
         "delete-topic" => delete_topic(source, form)?,
-        // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
+        // POST /api/set-topic-setting name key [value]: Sets or removes a topic setting.
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`, and `records` has several; `check=true` writes nothing
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`, and `records` is several lines. `check=true` only validates the input.
         "produce" => return produce(source, fields),
-        // POST /api/upload name data [format] [file] [more] [state] [repartition] [check]: writes the records of a file in base64, with the schema fields of `/api/produce`; `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`, and without it the response only suggests one; with `more=true`, the next piece of the file follows with the `state` of the response
+        // POST /api/upload name data [format] [file] [more] [state] [repartition] [check]: Writes the records in a base64-encoded file, and accepts the schema parameters of `/api/produce`. `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`. Without `format`, the response only suggests one. To upload in pieces, set `more=true`, and send the response's `state` with the next piece.
         "upload" => return super::upload::upload(source, fields),
         _ => return Err(Refusal::not_found("There is no such change.")),
     }

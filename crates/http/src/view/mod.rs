@@ -247,45 +247,45 @@ impl View {
 
 fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, Refusal> {
     match name {
-        // GET /api/overview: the cluster, its brokers and the load of this one
+        // GET /api/overview: Returns the cluster, its brokers, and this broker's load.
         "overview" => json(&overview::overview(source)),
-        // GET /api/history [topic] [group] [flows]: rates, lag, rebalances and hints of the last minutes, from all brokers; with `flows=true` who writes and reads each topic
+        // GET /api/history [topic] [group] [flows]: Returns recent rates, lag, rebalances and hints from all brokers. `flows=true` adds the producers and consumers of each topic.
         "history" => json(&history::describe(source, &parsed(query)?)?),
-        // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: a page of the list of topics; `hide-schemas=true` leaves out the schema registry's topic; each list can be sorted by a field of its rows
+        // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: Lists one page of topics. `hide-schemas=true` leaves out the schema registry's topic. In this and the other lists, `sort` names the field to sort by.
         "topics" => json(&topics::list(source, &parsed(query)?)?),
-        // GET /api/topic name: the partitions and settings of a topic
+        // GET /api/topic name: Returns a topic's partitions and settings.
         "topic" => json(&topics::describe(source, &parsed(query)?)?),
-        // GET /api/groups [filter] [skip]: a page of the list of groups
+        // GET /api/groups [filter] [skip]: Lists one page of groups.
         "groups" => json(&groups::list(source, &parsed(query)?)?),
-        // GET /api/group name: the members, offsets and lag of a group
+        // GET /api/group name: Returns a group's members, offsets and lag.
         "group" => json(&groups::describe(source, &parsed(query)?)?),
-        // GET /api/reset-offsets name to [at] [topic] [partition]: the old and new offsets of a reset, without making it
+        // GET /api/reset-offsets name to [at] [topic] [partition]: Previews an offset reset, and returns the old and new offsets.
         "reset-offsets" => json(&resets::preview(source, &parsed(query)?)?),
-        // GET /api/consumers name: the groups that read a topic
+        // GET /api/consumers name: Lists the groups that read a topic.
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
-        // GET /api/broker id: the log directories and settings of a broker
+        // GET /api/broker id: Returns a broker's log directories and settings.
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
-        // GET /api/records topic from [at] [partition] [text] [key] [header] [field] [columns] [key-as] [value-as] [next] [schema] [key-schema]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`; a schema is `{"files": [{"name", "text"}], "message"}`, and routes that take one also take a POST
+        // GET /api/records topic from [at] [partition] [text] [key] [header] [field] [columns] [key-as] [value-as] [next] [schema] [key-schema]: Returns one page of records. `from` is `newest`, `oldest`, `end`, `offset` or `time`. Pass a schema as `{"files": [{"name", "text"}], "message"}`. Routes that accept a schema also accept POST.
         "records" => json(&records::search(source, query)?),
-        // GET /api/record topic partition offset [columns] [key-as] [value-as] [schema] [key-schema]: one record
+        // GET /api/record topic partition offset [columns] [key-as] [value-as] [schema] [key-schema]: Returns one record.
         "record" => json(&records::whole(source, query)?),
-        // GET /api/count topic partition start end [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: counts the committed records that match, up to the offset `next` of the response
+        // GET /api/count topic partition start end [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: Counts the committed records that match. The response's `next` is the offset at which counting stopped.
         "count" => json(&resend::count(source, query)?),
-        // GET /api/sample [subject] [version] [message] [schema]: a value with the fields of a subject or schema file
+        // GET /api/sample [subject] [version] [message] [schema]: Returns an example value for a subject or schema file.
         "sample" => json(&produce::sample(source, &parsed(query)?)?),
-        // GET /api/schema-types schema: the types in schema files; a file can have `base64` for `text`, and with `"folder": true` any of them can have the type
+        // GET /api/schema-types schema: Lists the types in schema files. A file can have `base64` instead of `text`. With `"folder": true`, the type may be in any of the files.
         "schema-types" => json(&schemas::types(&parsed(query)?)?),
-        // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
+        // GET /api/subjects [filter] [skip]: Lists one page of the schema registry's subjects.
         "subjects" => json(&schemas::list(source, &parsed(query)?)?),
-        // GET /api/subject name [version]: the versions of a subject, and the schema of one
+        // GET /api/subject name [version]: Returns a subject's versions, and the schema of one version.
         "subject" => json(&schemas::describe(source, &parsed(query)?)?),
-        // GET /api/acls [filter] [skip]: a page of the ACLs
+        // GET /api/acls [filter] [skip]: Lists one page of ACLs.
         "acls" => json(&acls::list(&mut source.client, &parsed(query)?)?),
-        // GET /api/users [filter] [skip]: a page of the SCRAM users
+        // GET /api/users [filter] [skip]: Lists one page of SCRAM users.
         "users" => json(&users::list(&mut source.client, &parsed(query)?)?),
-        // GET /api/quotas [filter] [skip]: a page of the quotas
+        // GET /api/quotas [filter] [skip]: Lists one page of quotas.
         "quotas" => json(&quotas::list(&mut source.client, &parsed(query)?)?),
-        // GET /api/faults [filter]: the rules and recent requests of failures on demand
+        // GET /api/faults [filter]: Lists the fault injection rules and recent requests.
         "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
     }

@@ -122,7 +122,8 @@ impl Comparison<'_, Resolution<'_>> {
                 [] if field.default.is_some() => {}
                 [] => refuse!(
                     self,
-                    "the reader's field {name} has no default, and the writer lacks it"
+                    "the reader's field {name} has no default, and is missing from the writer's \
+                     schema"
                 ),
                 _ => {
                     refuse!(self, "the reader's field {name} matches several fields by its aliases")

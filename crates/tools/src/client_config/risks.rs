@@ -50,7 +50,7 @@ pub const NO_COMMITS: Risk = Risk {
 
 /// These settings give a producer weaker guarantees than the defaults do.
 pub const WEAK_WRITES: Risk = Risk {
-    consequence: "risk lost or duplicated records when a leader moves",
+    consequence: "risk losing or duplicating records if a leader changes",
     settings: &[
         RiskySetting {
             key: "acks",

@@ -54,7 +54,7 @@ enum Command {
     },
     /// Takes a controller out of the voters.
     RemoveController {
-        /// Its node id.
+        /// The node id.
         #[arg(long, short = 'i', allow_hyphen_values = true)]
         controller_id: i32,
         /// The id of its metadata directory.

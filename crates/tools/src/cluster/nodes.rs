@@ -23,33 +23,33 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Prints the cluster's id.
+    /// Print the cluster's id.
     ClusterId(Connect),
-    /// Makes the cluster forget a broker that is gone.
+    /// Unregister a broker that has been removed permanently.
     Unregister {
         #[command(flatten)]
         connect: Connect,
-        /// Its node id.
+        /// The node id.
         #[arg(long, short, allow_hyphen_values = true)]
         id: i32,
     },
-    /// Makes the cluster forget a controller that is gone.
+    /// Unregister a controller that has been removed permanently.
     UnregisterController {
         #[command(flatten)]
         connect: Connect,
-        /// Its node id.
+        /// The node id.
         #[arg(long, short, allow_hyphen_values = true)]
         id: i32,
     },
-    /// Lists the nodes with their hosts, ports and racks.
+    /// List the nodes with their hosts, ports and racks.
     ListEndpoints {
         #[command(flatten)]
         connect: Connect,
-        /// Also lists brokers that are fenced.
+        /// Also list fenced brokers.
         #[arg(long)]
         include_fenced_brokers: bool,
     },
-    /// Lists each node with the APIs and versions that it serves.
+    /// List the APIs and versions that each node supports.
     ApiVersions(Connect),
 }
 

@@ -31,7 +31,7 @@ Examples:
   ottla status
   ottla status -b kafka.example.com:9092 --json")]
 pub struct Options {
-    /// Prints the status as a JSON object.
+    /// Print the status as a JSON object.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -45,7 +45,7 @@ use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
 use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals, variables};
 
-/// Write the topics and schemas of a cluster to a folder, for `ottla --seed`. It only reads.
+/// Export a cluster's topics and schemas to a seed folder, without changing the cluster.
 #[derive(Debug, Parser)]
 #[command(mut_arg("no_schemas", |it| it.conflicts_with("schema_registry")))]
 #[command(after_help = "Examples:
@@ -54,14 +54,16 @@ use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals, variables};
   ottla export kafka/ --command-config team.properties --again
   ottla --dev --seed kafka/")]
 pub struct Options {
-    /// The folder. The files of an earlier export are replaced, and others stay.
+    /// The seed folder to write. Files from an earlier export are replaced, and other files are
+    /// kept.
     folder: PathBuf,
     #[command(flatten)]
     selection: Selection,
-    /// Takes what the folder's last export has selected.
+    /// Repeat the folder's last export, with its selection of topics, records and groups.
     #[arg(long, conflicts_with = "Selection")]
     again: bool,
-    /// Writes the folder even if parts cannot be read. Its incomplete.txt lists them.
+    /// Write the folder even if some data cannot be read. The file incomplete.txt lists what is
+    /// missing.
     #[arg(long)]
     partial: bool,
     #[command(flatten)]
@@ -134,7 +136,10 @@ impl Tool for Options {
         // A wrong login should not show only after gigabytes.
         match &registry {
             Some(client) if !export.reaches(client, is_registry_named)? => registry = None,
-            None if !selection.no_schemas => export.tell("No schemas are read. Name a registry with --schema-registry or the setting schema.registry.url."),
+            None if !selection.no_schemas => export.tell(
+                "Schemas are not exported. To include \
+                them, add --schema-registry URL or set schema.registry.url.",
+            ),
             _ => {}
         }
         // Each part is read before what it refers to: offsets, their records, and their schemas.
@@ -213,8 +218,9 @@ impl Export<'_> {
         if !self.gaps.is_empty() {
             if !self.options.partial {
                 return Err(Failure::message(
-                    "The folder is unchanged, since the export would be incomplete. Leave those parts out, as with \
-                     --exclude or --no-schemas, or accept that with --partial.",
+                    "The folder is unchanged, because the export would be incomplete. Skip what \
+                     cannot be read with --exclude or --no-schemas, or add --partial to export the \
+                     rest.",
                 ));
             }
             self.files.write(INCOMPLETE, self.gaps.concat().as_bytes())?;

@@ -22,40 +22,42 @@ use crate::text_file::read_text;
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Selection {
-    /// Takes only this topic; may be repeated.
+    /// Export only this topic; may be repeated.
     #[arg(short, long, value_name = "NAME")]
     pub topic: Vec<String>,
-    /// Takes only the topics whose whole name matches, besides those of --topic; may be repeated.
+    /// Export only topics whose whole name matches, plus any named with --topic; may be repeated.
     #[arg(long, value_name = "REGEX")]
     pub include: Vec<String>,
-    /// Leaves out the topics whose whole name matches.
+    /// Skip topics whose whole name matches.
     #[arg(long, value_name = "REGEX")]
     pub exclude: Option<String>,
-    /// Takes the last N records of each partition.
+    /// Export the last N records of each partition.
     #[arg(long, group = "records", value_name = "N", value_parser = value_parser!(u32).range(..=MAX_LAST))]
     last: Option<u32>,
-    /// Takes the records since a time: 10m, 2h30m, 7d, 2026-01-31T12:00Z, or milliseconds since 1970.
+    /// Export the records since this time: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or milliseconds
+    /// since 1970.
     #[arg(long, group = "records", value_name = "TIME", value_parser = time_as_written)]
     since: Option<String>,
-    /// Takes all records.
+    /// Export all records.
     #[arg(long, group = "records")]
     all_records: bool,
-    /// Takes records only from the topics whose whole name matches.
+    /// Export records only from topics whose whole name matches.
     #[arg(long, value_name = "REGEX", requires = "records")]
     records_of: Option<String>,
-    /// Takes all records of the topics whose whole name matches, whatever it takes of others; may be repeated.
+    /// Export all records of topics whose whole name matches, regardless of --last and --since; may
+    /// be repeated.
     #[arg(long, value_name = "REGEX")]
     all_records_of: Vec<String>,
-    /// Takes the offsets of all consumer groups.
+    /// Export the committed offsets of all consumer groups.
     #[arg(long)]
     pub groups: bool,
-    /// Takes the offsets of this group; may be repeated.
+    /// Export the committed offsets of this group; may be repeated.
     #[arg(short, long, value_name = "NAME", conflicts_with = "groups")]
     pub group: Vec<String>,
-    /// Writes keys and values that have a schema as JSON, which you can read and edit.
+    /// Decode keys and values that have a schema to JSON, so that you can read and edit them.
     #[arg(long, conflicts_with = "no_schemas")]
     pub decode: bool,
-    /// Takes no schemas, even if a registry is named.
+    /// Do not export schemas, even if a schema registry is configured.
     #[arg(long)]
     pub no_schemas: bool,
 }

@@ -155,7 +155,11 @@ impl Export<'_> {
         }
         // Kafka hides topics from a user without rights, whose export would empty the folder.
         if partitions.is_empty() && self.gaps.is_empty() {
-            self.gap("any topic", &"none exists or matches, or you may not describe them.");
+            self.gap(
+                "any topic",
+                &"no topics were found. Check the filters and your Describe \
+                permission.",
+            );
         }
         Ok(Topics {
             ids: all

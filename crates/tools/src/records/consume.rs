@@ -39,7 +39,7 @@ pub const MAX_LAST: i64 = 1_000_000;
 const STOP_GRACE: Duration = Duration::from_secs(3);
 const SIGNAL_POLL: Duration = Duration::from_millis(100);
 
-/// Print the records of topics from their start, and wait for more.
+/// Print the records of topics from the beginning, and wait for new records.
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
@@ -52,65 +52,72 @@ pub struct Options {
     /// The names of the topics.
     #[arg(value_name = "TOPIC", required_unless_present_any = ["topic", "include"])]
     names: Vec<String>,
-    /// The same as an option; may be repeated.
+    /// Name a topic with an option instead of an argument; may be repeated.
     #[arg(short, long)]
     topic: Vec<String>,
-    /// Reads the topics whose whole name matches, also future ones.
+    /// Read all topics whose whole name matches this regular expression, including topics that are
+    /// created later.
     #[arg(long, value_name = "REGEX", conflicts_with_all = ["names", "topic", "partition"])]
     include: Option<String>,
     #[command(flatten)]
     cluster: ClusterOptions,
-    /// The same as --offset start.
+    /// Start at the first record, like --offset start.
     #[arg(long, group = "from")]
     from_beginning: bool,
-    /// Where to begin: start, end, or an offset. The offsets of a group come first.
+    /// Start at this position: start, end, or an offset. With --group, committed offsets take
+    /// precedence.
     #[arg(short, long, group = "from", value_parser = offset, allow_negative_numbers = true)]
     offset: Option<String>,
-    /// Begins at a time: 10m, 2h30m, 7d, 2026-01-31T12:00Z, or milliseconds since 1970.
+    /// Start at this time: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or milliseconds since 1970.
     #[arg(long, group = "from", value_name = "TIME", value_parser = time)]
     since: Option<i64>,
-    /// Begins with the last N records of each partition.
+    /// Start with the last N records of each partition.
     #[arg(long, group = "from", value_name = "N")]
     #[arg(value_parser = value_parser!(u32).range(..=MAX_LAST))]
     last: Option<u32>,
-    /// Stops at the end of the topic. On a compacted topic, it may read newer records so that no key is missing.
+    /// Stop at the end of the topic instead of waiting. On a compacted topic, newer records may be
+    /// read too, so that no key is missing.
     #[arg(short = 'e', long)]
     stop_at_end: bool,
-    /// Stops before the first record from this time on, or else at the end; written as for --since.
+    /// Stop before the first record at or after this time, or at the end of the topic. Accepts the
+    /// formats of --since.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<i64>,
-    /// Stops before this offset of each partition, or else at the end.
+    /// Stop before this offset in each partition, or at the end of the partition.
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     until_offset: Option<i64>,
-    /// Stops after N records.
+    /// Stop after N records.
     #[arg(short = 'n', long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     max_records: Option<i64>,
-    /// Reads only these partitions.
+    /// Read only these partitions.
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Continues at the offsets of this group, and commits what was printed.
+    /// Continue from this consumer group's committed offsets, and commit the records that are
+    /// printed.
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
-    /// Prints the key and this text before each value; '\t' is a tab.
+    /// Print the key and this separator before each value. Use '\t' for a tab.
     #[arg(short = 'K', long, group = "output", value_name = "TEXT", value_parser = separator)]
     key_separator: Option<String>,
-    /// Also prints partition, offset, time, key and headers.
+    /// Also print each record's partition, offset, timestamp, key and headers.
     #[arg(short, long, group = "output")]
     verbose: bool,
-    /// Prints this for each record, as kcat does: %t topic, %p partition, %o offset, %T timestamp,
-    /// %k key, %s value, %K and %S their lengths, %h headers; %%, \n, \r, \t, \\, \xNN.
+    /// Print each record in this kcat format: %t topic, %p partition, %o offset, %T timestamp,
+    /// %k key, %s value, %K key length, %S value length, %h headers. Escapes: %%, \n, \r, \t, \\, \xNN.
     #[arg(short, long, group = "output", value_parser = template)]
     format: Option<String>,
-    /// Prints each record as a line of JSON, which `ottla produce --json` reads.
+    /// Print each record as one line of JSON, which `ottla produce --json` can read.
     #[arg(long, group = "output")]
     json: bool,
-    /// Writes to this file in place of the standard output, and replaces what it has.
+    /// Write to this file instead of standard output. An existing file is overwritten.
     #[arg(long = "output", value_name = "FILE")]
     output_file: Option<PathBuf>,
-    /// Prints keys and values that have a schema as JSON; --schema-registry implies it.
+    /// Decode keys and values that have a schema, and print them as JSON. Implied by
+    /// --schema-registry.
     #[arg(short, long)]
     decode: bool,
-    /// Decodes Avro to its own JSON: unions name their branch, times are numbers, decimals bytes.
+    /// Print Avro in its JSON encoding: unions name their branch, times are numbers, and decimals
+    /// are bytes.
     #[arg(long, help_heading = "Schemas")]
     avro_json: bool,
     #[command(flatten)]
@@ -293,7 +300,9 @@ impl Options {
             topics.extend(all.map(|name| name.to_string()));
         }
         if topics.is_empty() && self.stop_at_end {
-            return Err(Failure::message("No topic matches. `ottla topics --list` shows all."));
+            return Err(Failure::message(
+                "No topic matches. `ottla topics list` shows all topics.",
+            ));
         }
         let names = self.all_partitions(&mut client, &topics)?;
         let mut bounds =
@@ -360,7 +369,7 @@ impl Options {
     fn partitions(&self, topic: &str, count: Option<i32>) -> Result<Vec<TopicPartition>, Failure> {
         let count = count.ok_or_else(|| {
             Failure::Message(format!(
-                "Topic '{topic}' does not exist. `ottla topics --list` shows all."
+                "Topic '{topic}' does not exist. `ottla topics list` shows all topics."
             ))
         })?;
         for partition in &self.partition {

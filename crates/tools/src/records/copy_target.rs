@@ -60,7 +60,7 @@ impl CopyTarget {
         producer.connect().map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Failure::Message(format!(
                 "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \
-                 topics --create --topic {topic}`."
+                 topics create {topic}`."
             )),
             _ => error.into(),
         })?;
@@ -104,8 +104,9 @@ impl CopyTarget {
     pub fn tell_partitions(&mut self, count: i32) {
         if self.is_new && !std::mem::replace(&mut self.has_told_partitions, true) {
             tell(&format!(
-                "Its partitions go up to the highest in the input: {count} so far. If the source has \
-                 more, run `ottla topics alter {} --partitions N`, or keys will move.",
+                "The new topic has as many partitions as the input needs: {count} so far. If the \
+                 original has more, run `ottla topics alter {} --partitions N`, so that each key \
+                 stays in its partition.",
                 self.topic
             ));
         }

@@ -16,15 +16,15 @@ use crate::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Filters")]
 pub struct FilterOptions {
-    /// Prints only records with exactly this key.
+    /// Print only records with exactly this key.
     #[arg(short, long)]
     key: Option<String>,
-    /// Prints only records with this header: NAME, NAME=VALUE, or a comparison such as 'retry>3';
+    /// Print only records with this header: NAME, NAME=VALUE, or a comparison such as 'retry>3';
     /// may be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE")]
     header: Vec<String>,
-    /// Prints only records whose JSON value meets a condition, such as city=Oslo or
-    /// 'customer.city=Oslo and total>100'; may be repeated. Records with a schema need --decode.
+    /// Print only records whose JSON value meets a condition, such as city=Oslo or
+    /// 'customer.city=Oslo and total>100'; may be repeated. Add --decode for records with a schema.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
 }

@@ -174,7 +174,9 @@ impl LineWriter<'_> {
         let place = Place { unit: Unit::File, number: self.last.number + 1, line: 1 };
         let limit = self.input.max_len as u64;
         let reason = match File::open(path).and_then(|it| it.take(limit).read_to_end(&mut bytes)) {
-            Ok(len) if len == self.input.max_len => "it is too large for max.request.size".into(),
+            Ok(len) if len == self.input.max_len => "the file is too large for max.request.size. \
+                Add -X max.request.size=N, and raise the topic's max.message.bytes"
+                .into(),
             Ok(_) => {
                 return self.write(
                     Item { place, text: Ok(&bytes), schema: None },

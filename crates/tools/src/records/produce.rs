@@ -27,7 +27,7 @@ use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 /// Brokers do not tell whether they are creating a topic, so only time does.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Write each line of the standard input to a topic; or each JSON document, or file.
+/// Write records to a topic: by default, one record for each line of standard input.
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   echo hello | ottla produce orders --key alice --header source=shop
@@ -40,23 +40,23 @@ pub struct Options {
     /// The name of the topic.
     #[arg(value_name = "TOPIC", required_unless_present = "topic")]
     name: Option<String>,
-    /// The same as an option.
+    /// Name the topic with an option instead of an argument.
     #[arg(short, long, conflicts_with = "name")]
     topic: Option<String>,
     #[command(flatten)]
     cluster: ClusterOptions,
-    /// Reads this file in place of the standard input: text, or an Avro container.
+    /// Read this text file or Avro container file instead of standard input.
     #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
     input: Option<PathBuf>,
     #[command(flatten)]
     records: RecordOptions,
-    /// Compresses batches.
+    /// Compress batches with this codec.
     #[arg(short = 'z', long, value_name = "CODEC")]
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
     #[command(flatten)]
     encoding: EncodingOptions,
-    /// The input is Avro's own JSON, in which a decimal is written as its bytes.
+    /// Read the input in Avro's JSON encoding, in which decimals are written as bytes.
     #[arg(long)]
     avro_json: bool,
 }
@@ -64,39 +64,40 @@ pub struct Options {
 // How the input becomes records.
 #[derive(Debug, Args)]
 pub struct RecordOptions {
-    /// Each JSON document of the input is a record, however many lines it has.
+    /// Write each JSON document as one record, even if it spans several lines.
     #[arg(long, group = "framing", conflicts_with = "key_separator")]
     pub documents: bool,
-    /// The input is a JSON array, and each of its items is a record.
+    /// Read a JSON array, and write each item as one record.
     #[arg(long, group = "framing", conflicts_with = "key_separator")]
     array: bool,
-    /// Each of these files is a record, byte for byte; on Unix, /dev/stdin is the input.
+    /// Write each file as one record, byte for byte. On Unix, use /dev/stdin for standard input.
     #[arg(long, group = "framing", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
-    /// Each line is a record, without a warning if the input seems to be something else.
+    /// Write each line as one record, and do not warn if the input looks like another format.
     #[arg(long, group = "framing")]
     pub lines: bool,
-    /// The same, and CR alone ends a line too.
+    /// Write each line as one record, and treat a lone carriage return as a line ending too.
     #[arg(long, group = "framing")]
     pub cr_lines: bool,
-    /// The key of all records.
+    /// Use this key for all records.
     #[arg(short, long)]
     pub key: Option<String>,
-    /// Each line is a key, this text, and a value; '\t' is a tab.
+    /// Split each line into key and value at this separator. Use '\t' for a tab.
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     #[arg(conflicts_with_all = ["key", "json"])]
     pub key_separator: Option<String>,
-    /// A header of all records; may be repeated.
+    /// Add this header to all records; may be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE")]
     pub header: Vec<String>,
-    /// The partition of all records; by default the key decides.
+    /// Write all records to this partition. By default, the key determines the partition.
     #[arg(short, long, value_name = "N", value_parser = value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// The input has whole records, such as {"key": "a", "value": "b"}, or their array. So have the
-    /// exports of `ottla consume --json`, `kcat -J`, rpk, Kafka UI, Redpanda Console, AKHQ and Kafdrop.
+    /// Read whole records as JSON objects with fields such as "key" and "value", or as an array of
+    /// these objects. Also reads the output of `ottla consume --json`, `kcat -J`, rpk, Kafka UI,
+    /// Redpanda Console, AKHQ and Kafdrop.
     #[arg(long)]
     pub json: bool,
-    /// Lets the key decide, and not the field "partition".
+    /// Choose each record's partition by its key, and ignore the "partition" field of the input.
     #[arg(long, requires = "json", conflicts_with_all = ["partition", "key_separator"])]
     repartition: bool,
 }

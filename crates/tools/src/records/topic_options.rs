@@ -26,10 +26,10 @@ const REQUEST_TIMEOUT_MS: u32 = 10_000;
 
 #[derive(Debug, Args)]
 pub struct ClusterOptions {
-    /// The servers; by default $OTTLA_BOOTSTRAP_SERVER, or else localhost:9092.
+    /// The brokers to connect to. Defaults to `$OTTLA_BOOTSTRAP_SERVER`, or localhost:9092.
     #[arg(short, long, value_name = "HOST:PORT,...", help_heading = "Connection")]
     bootstrap_server: Option<String>,
-    /// Connect to the second address in place of the first, as for a tunnel.
+    /// Replace an advertised address (left) with a reachable one (right), such as an SSH tunnel.
     #[arg(long, value_name = "HOST:PORT=HOST:PORT", help_heading = "Connection")]
     map_address: Vec<String>,
     #[command(flatten)]
@@ -38,10 +38,10 @@ pub struct ClusterOptions {
 
 #[derive(Debug, Args)]
 pub struct SettingOptions {
-    /// A file with client settings; by default $OTTLA_COMMAND_CONFIG.
+    /// Read client settings from this properties file. Defaults to `$OTTLA_COMMAND_CONFIG`.
     #[arg(long, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
-    /// A client setting; may be repeated.
+    /// Set a client setting, such as security.protocol=SSL; may be repeated.
     #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = "Connection")]
     command_property: Vec<String>,
 }

@@ -56,9 +56,9 @@ enum Action {
   ottla schemas list
   ottla schemas list orders-value --json")]
     List {
-        /// The subject whose versions are listed.
+        /// List all versions of this subject.
         subject: Option<String>,
-        /// Prints an array, with the schemas and their references.
+        /// Print a JSON array that includes the schemas and their references.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -73,19 +73,19 @@ enum Action {
         /// The subject, such as orders-value.
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
-        /// A version other than the latest.
+        /// Show this version instead of the latest.
         #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
         version: Option<i32>,
-        /// An id or a GUID, in place of the subject.
+        /// Look up the schema by its id or GUID instead of by subject.
         #[arg(long, conflicts_with_all = ["subject", "version"], value_parser = schema_id)]
         id: Option<SchemaId>,
-        /// Prints an object, with the type and the references.
+        /// Print a JSON object that includes the schema's type and references.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         settings: SettingOptions,
     },
-    /// Add a schema to a subject, with the files that it uses as references, and print its id.
+    /// Register a schema and the files that it references, and print its id.
     #[command(after_help = "Examples:
   ottla schemas register orders-value order.avsc
   ottla schemas register orders-value proto/ --message shop.Order")]
@@ -126,21 +126,22 @@ Examples:
 struct NewSchema {
     /// The subject, such as orders-value.
     subject: String,
-    /// The file, folder or descriptor set with the schema; - is the standard input.
+    /// The schema's file, directory or descriptor set. Use - for standard input.
     file: PathBuf,
-    /// The Avro type or Protobuf message, or the path of a file, if there are several.
+    /// Choose the Avro type, Protobuf message or file path to use, if there are several.
     #[arg(long, value_name = "NAME")]
     message: Option<String>,
     #[command(flatten)]
     imports: ImportOption,
-    /// avro, protobuf or json; needed unless the file ends in .avsc, .proto or .schema.json, or has a $schema.
+    /// The schema type: avro, protobuf or json. Required unless the file name ends in .avsc, .proto
+    /// or .schema.json, or the schema has a `$schema` field.
     #[arg(short = 't', long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
-    /// A schema that it uses, by Avro's full name, the import path or the $ref; may be repeated.
-    /// With it, no other files are read or registered.
+    /// Reference a registered schema. NAME is the full Avro name, the import path or the `$ref`;
+    /// may be repeated. With this option, no other files are read or registered.
     #[arg(short, long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
     reference: Vec<SchemaReference>,
-    /// Lets the registry normalise the schema first.
+    /// Ask the registry to normalize the schema first.
     #[arg(long)]
     normalize: bool,
     #[command(flatten)]

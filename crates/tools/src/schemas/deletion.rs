@@ -11,13 +11,14 @@ use crate::{Console, Failure};
 pub struct Deletion {
     /// The subject, such as orders-value.
     subject: String,
-    /// Deletes only this version, instead of all versions.
+    /// Delete only this version instead of all versions.
     #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
     version: Option<i32>,
-    /// Also removes the schemas behind their ids (a hard delete). This cannot be undone.
+    /// Delete permanently (a hard delete), so that the schemas can no longer be found by id. This
+    /// cannot be undone.
     #[arg(long)]
     permanent: bool,
-    /// Succeeds if the subject or version does not exist.
+    /// Succeed even if the subject or version does not exist.
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]

@@ -25,8 +25,8 @@ pub type Registry = RegistryClient<'static>;
 
 #[derive(Debug, Default, Args)]
 pub struct RegistryOption {
-    /// The schema registry; by default the setting schema.registry.url, $OTTLA_SCHEMA_REGISTRY, or
-    /// else port 8081 of localhost.
+    /// The URL of the schema registry. Defaults to the client setting schema.registry.url, then
+    /// `$OTTLA_SCHEMA_REGISTRY`, then port 8081 on localhost.
     #[arg(long, global = true, value_name = "URL,...", help_heading = "Connection")]
     schema_registry: Option<String>,
 }
@@ -81,8 +81,8 @@ impl From<RegistryError> for Failure {
 
 #[derive(Debug, Args)]
 pub struct ImportOption {
-    /// A folder from which imports count, as in protoc, or one with Avro types; may be repeated.
-    /// By default they are found in the schema's project.
+    /// Look for Protobuf imports or Avro types in this directory; may be repeated. By default,
+    /// Ottla searches the project that contains the schema.
     #[arg(short = 'I', long, alias = "proto_path", value_name = "PATH")]
     pub proto_path: Vec<PathBuf>,
 }
@@ -91,18 +91,18 @@ pub struct ImportOption {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct FileOptions {
-    /// The values' .proto or .avsc file, folder or descriptor set, in place of a registry. Repeat it
-    /// for further files.
+    /// Read the value schema from this .proto file, .avsc file, directory or descriptor set instead
+    /// of a registry; may be repeated.
     #[arg(long, group = "value_schema", value_name = "FILE")]
     schema_file: Vec<PathBuf>,
-    /// The values' Protobuf message or Avro type, if there are several; of a subject, by default
-    /// the first message.
+    /// Use this Protobuf message or Avro type for values, if the schema defines several. With a
+    /// subject, the default is the first message.
     #[arg(long, requires = "value_schema", value_name = "NAME")]
     message: Option<String>,
-    /// As --schema-file, for keys.
+    /// Read the key schema from this .proto file, .avsc file, directory or descriptor set.
     #[arg(long, group = "key_schema", value_name = "FILE")]
     key_schema_file: Vec<PathBuf>,
-    /// As --message, for keys.
+    /// Use this Protobuf message or Avro type for keys, if the schema defines several.
     #[arg(long, requires = "key_schema", value_name = "NAME")]
     key_message: Option<String>,
     #[command(flatten)]
@@ -136,27 +136,28 @@ impl FileOptions {
 pub struct EncodingOptions {
     #[command(flatten)]
     registry: RegistryOption,
-    /// Each value is JSON, and is encoded with this subject's schema. --schema-registry without
-    /// any subject stands for TOPIC-value.
+    /// Read values as JSON, and encode them with this subject's schema. If you pass
+    /// --schema-registry without any subject, the subject is TOPIC-value.
     #[arg(short, long, group = "value_schema")]
     subject: Option<String>,
-    /// A version of that subject other than the latest.
+    /// Use this version of the value's subject instead of the latest.
     #[arg(long, requires = "subject", conflicts_with = "schema_file", value_name = "N")]
     #[arg(value_parser = value_parser!(i32).range(1..))]
     schema_version: Option<i32>,
-    /// Each key is JSON, and is encoded with this subject's latest schema.
+    /// Read keys as JSON, and encode them with this subject's latest schema.
     #[arg(long, group = "key_schema", value_name = "SUBJECT")]
     key_subject: Option<String>,
     #[command(flatten)]
     files: FileOptions,
-    /// Copies the records' schemas from this registry, and gives the records the new ids.
+    /// Copy the records' schemas from this source registry, and rewrite the schema ids in the
+    /// records.
     #[arg(long, value_name = "URL", requires = "json")]
     #[arg(conflicts_with_all = ["subject", "key_subject", "schema_file", "key_schema_file"])]
     schemas_from: Option<String>,
-    /// A file with the login and TLS settings for that registry.
+    /// Read the credentials and TLS settings for --schemas-from from this file.
     #[arg(long, value_name = "FILE", requires = "schemas_from")]
     schemas_from_config: Option<PathBuf>,
-    /// Leaves this part as it is, even if it seems to have a schema's id.
+    /// Copy the key or the value unchanged, even if it seems to start with a schema id.
     #[arg(long, value_name = "PART", requires = "schemas_from", value_parser = ["key", "value"])]
     raw: Option<String>,
 }

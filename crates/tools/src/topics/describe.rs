@@ -39,7 +39,7 @@ pub struct Filter {
     /// Show only partitions with an ISR below min.insync.replicas.
     #[arg(long)]
     under_min_isr_partitions: bool,
-    /// Show only partitions with an ISR of exactly that size.
+    /// Show only partitions with an ISR equal to min.insync.replicas.
     #[arg(long)]
     at_min_isr_partitions: bool,
     /// Show only topics that have settings of their own.

@@ -76,7 +76,7 @@ impl fmt::Display for Reason<'_> {
                 }
             }
             Self::Downgraded => f.write_str("the last member of the consumer protocol has gone"),
-            Self::Requested => f.write_str("it was requested as a failure on demand"),
+            Self::Requested => f.write_str("it was triggered by fault injection"),
             Self::NotWritten(error) => write!(f, "the group could not be stored: {error}"),
         }
     }

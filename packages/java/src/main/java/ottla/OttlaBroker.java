@@ -85,7 +85,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     @Override
     public String url() {
         if (!hasFaults()) {
-            throw new IllegalStateException("Failures on demand are off: ottla.faults.enable is false.");
+            throw new IllegalStateException("Fault injection is off: ottla.faults.enable is false.");
         }
         return "http://" + process.addresses().getString("control");
     }
