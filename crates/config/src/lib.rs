@@ -112,7 +112,10 @@ pub enum ConfigError {
         origin: String,
     },
     /// A required value is missing.
-    #[error("Missing required configuration \"{0}\" which has no default value.")]
+    #[error(
+        "Missing required configuration \"{0}\" which has no default value. A properties file \
+             must describe the whole node. To change only a few settings, use --override KEY=VALUE."
+    )]
     Missing(&'static str),
     /// Values contradict each other.
     #[error("{0}")]

@@ -213,7 +213,8 @@ fn plan_resets<'g>(
         Ok(committed[group].clone()?.into_iter().map(|(name, it)| (name, it.offset)).collect())
     };
     // An error is left to the first group that needs these partitions.
-    let named = groups_reset::all_partitions(client, reset.topics).unwrap_or_default();
+    let named =
+        groups_reset::all_partitions(client, reset.topics, console.spelling).unwrap_or_default();
     let expected: SortedSet<_> = match reset.topics.is_empty() {
         true if reset.options.from_file.is_some() && groups.len() == 1 => SortedSet::new(),
         true => committed.values().flatten().flat_map(SortedMap::keys).cloned().collect(),
@@ -235,7 +236,7 @@ fn plan_resets<'g>(
         } else if reset.topics.is_empty() {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         } else if named.is_empty() {
-            let names = groups_reset::all_partitions(client, reset.topics)?;
+            let names = groups_reset::all_partitions(client, reset.topics, console.spelling)?;
             plan.of_partitions(client, &names, console)?
         } else {
             plan.of_partitions(client, &named, console)?

@@ -182,10 +182,21 @@ pub fn committed_offsets(client: &mut Client, group: &str) -> Result<Offsets, Cl
 pub fn all_partitions(
     client: &mut Client,
     topics: &[String],
+    spelling: Spelling,
 ) -> Result<Vec<TopicPartition>, Failure> {
+    let unknown = ErrorCode::UnknownTopicOrPartition;
     let mut names = Vec::new();
     for topic in topics {
-        names.extend(partitions(client, topic)?);
+        match partitions(client, topic) {
+            // Kafka's message does not name the topic.
+            Err(Failure::Client(error))
+                if spelling == Spelling::Ottla && error.code() == Some(unknown) =>
+            {
+                let text = format!("Topic '{topic}' does not exist.");
+                return Err(ClientError::refused(unknown, text).into());
+            }
+            found => names.extend(found?),
+        }
     }
     Ok(names)
 }

@@ -207,7 +207,7 @@ pub fn reset_offsets(
                 let all = start_offsets(client, group)?.into_iter();
                 all.filter(|(_, start)| start.is_ok()).map(|(name, _)| name).collect()
             }
-            false => groups_reset::all_partitions(client, reset.topics)?,
+            false => groups_reset::all_partitions(client, reset.topics, console.spelling)?,
         };
         plan.of_partitions(client, &names, console)?
     };

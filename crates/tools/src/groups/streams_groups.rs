@@ -253,7 +253,7 @@ fn plan(
             "One of the reset scopes should be defined: --all-input-topics, --input-topic.",
         );
     } else {
-        let names = groups_reset::all_partitions(client, reset.topics)?;
+        let names = groups_reset::all_partitions(client, reset.topics, console.spelling)?;
         groups_reset::check_partitions(client, &names)?;
         let committed = current(client, group)?;
         if !names.iter().all(|name| committed.contains_key(name)) {

@@ -77,8 +77,17 @@ impl FilterOptions {
             let query = FilterQuery { field: Some(text.clone()), ..FilterQuery::default() };
             filtering.conditions.push(filter("--where", query)?);
         }
+        for text in self.conditions.iter().filter(|text| lacks_value(text)) {
+            writeln!(err, "Warning: --where '{}' has no value after its operator.", visible(text))?;
+        }
         Ok(Some(filtering))
     }
+}
+
+/// True for a comparison such as `total>`. `note=` is not one, because it looks for an empty text.
+fn lacks_value(condition: &str) -> bool {
+    let start = condition.find(['<', '>', '=', '"', '\'']).unwrap_or(condition.len());
+    matches!(condition[start..].trim_end(), "<" | "<=" | ">" | ">=")
 }
 
 /// The filters that a record must all pass, and what the user should know about the search.
