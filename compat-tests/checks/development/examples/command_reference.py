@@ -72,7 +72,7 @@ def sentence(text: str) -> str:
 
 
 def link(name: str) -> str:
-    return f"[`{name}`](#{name.replace(' ', '-')})"
+    return f"[`{name}`](#{name.replace(' ', '-').lower()})"
 
 
 def table(title: str, entries: Entries, command: str) -> str:
