@@ -14,9 +14,10 @@ CODE = re.compile(r"```.*?```|`[^`]+`", re.DOTALL)
 RELATIVE_PATH = re.compile(r"\.?\w[\w./*-]*")
 # Most paths in the manual are those of the reader's project. Only a path in one of these directories means a file of ours.
 OUR_DIRECTORIES = ("compat-tests/", "config/", "crates/", "docker/", "docs/", "examples/", "packages/")
-# This one only looks like ours. It is in the container image.
-FOREIGN_PATHS = {"config/kraft/server.properties"}
-BUILD_DIRECTORIES = {"target", ".work"}
+# These only look like ours: one is in the container image, and one is a part of a page's path.
+FOREIGN_PATHS = {"config/kraft/server.properties", "reference/commands"}
+# Git ignores these directories, which builds and scripts create.
+BUILD_DIRECTORIES = {"target", ".work", "secrets"}
 
 
 def missing_paths(page: PurePosixPath, text: str, files: list[PurePosixPath]) -> list[str]:
