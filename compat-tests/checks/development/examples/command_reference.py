@@ -24,7 +24,7 @@ to get the command: `kafka-acls.sh --list` is `ottla acls --list`. The everyday 
 # An entry of a list in a help text: its name, and its description on the same line or on the following ones.
 ENTRY = re.compile(r"^ {2,6}(\S.*?)(?: {2,}(.*))?$((?:\n {8,}.*)*)", re.MULTILINE)
 # Words that are typed, or that Markdown would take for markup.
-CODE_WORD = re.compile(r"`[^`]*`|\{\"[^}]*\}|(?<![\w-])--[a-z][\w=.-]*\w|\$\w+|[^\s(]*(?:[<*\\{]|://|__)[^\s,;)]*(?<!\.)")
+CODE_WORD = re.compile(r"`[^`]*`|\{\"(?:[^{}]|\{[^{}]*\})*\}|(?<![\w-])--[a-z][\w=.-]*\w|\$\w+|[^\s(]*(?:[<*\\{]|://|__)[^\s,;)]*(?<!\.)")
 Entries = tuple[tuple[str, str], ...]
 
 
