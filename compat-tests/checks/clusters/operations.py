@@ -1,6 +1,6 @@
 """Follows the manual under load: an upgrade, new disks, more and fewer brokers, new addresses. Nothing is lost, and consumers keep reading.
 
-The commands are taken from the blocks of `PAGES` that are marked for this check.
+The commands are taken from the blocks of the manual that are marked for this check.
 The load: Kafka's VerifiableProducer, whose records one group of Java and one of librdkafka read, and
 idempotent producers of librdkafka (clients/load.py). The cluster begins with an earlier Ottla, which is built from the history of git.
 A second cluster begins with the last release, is upgraded, and then goes on to Apache Kafka."""
@@ -25,7 +25,6 @@ from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
-PAGES = ("operate/clusters.md", "operate/change-a-cluster.md", "reference/clusters.md")
 EARLIER_COMMIT = "9a830fd"
 LAST_RELEASE = "22a106d"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
@@ -51,7 +50,7 @@ class Manual:
     """Runs the commands of the manual in a shell."""
 
     def __init__(self, cluster, directory, binary):
-        blocks = [block for page in PAGES for block in blocks_checked_by("operations", software.REPOSITORY / "docs" / page)]
+        blocks = [block for of_page in blocks_checked_by("operations").values() for block in of_page]
         self.commands = "".join(block.body for block in blocks).splitlines()
         self.unused = set(self.commands)
         self.cluster, self.directory, self.binary, self.variables = cluster, directory, binary, {}

@@ -186,15 +186,14 @@ def the_guides(source: Path) -> None:
     def remove_containers() -> None:
         docker("compose", "--project-name", PROJECT, "down", "--volumes", "--timeout", "0", cwd=source.parent)
 
-    for page in ("develop/docker", "migrate/from-an-image"):
-        blocks = blocks_checked_by("compose", software.REPOSITORY / f"docs/{page}.md")
+    for page, blocks in blocks_checked_by("compose").items():
         require(bool(blocks), f"{page} has no examples")
         directory = source
         try:
             for block in blocks:
                 if block.marks.get("file") == "compose.yaml":
                     remove_containers()
-                    directory = source.parent / page
+                    directory = source.parent / page.removesuffix(".md")
                 follow_block(block, directory)
         finally:
             remove_containers()

@@ -386,7 +386,7 @@ def two_lost_volumes_wait_for_a_copy_of_the_metadata(release: Release) -> None:
     release.api.kubectl("delete", "pvc", "data-ottla-1", "data-ottla-2")
     release.upgrade()
     empty_pods_wait(release)
-    (block,) = blocks_checked_by("kubernetes", software.REPOSITORY / "docs/reference/helm-chart.md")
+    ((block,),) = blocks_checked_by("kubernetes").values()
     # Only a real kubelet serves `kubectl exec`.
     commands = re.sub(r"kubectl exec (-i )?(\S+) --", r"docker exec \1$(kubectl get pod \2 -o jsonpath={.metadata.uid})", block.body)
     sh(["bash", "-eo", "pipefail", "-c", commands], env=os.environ | release.api.environment, timeout=180)

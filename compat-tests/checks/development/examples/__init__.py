@@ -10,6 +10,7 @@ The check also compares the command reference with the commands' own help.
 import argparse
 import functools
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -24,6 +25,7 @@ NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
 JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
 # The pages mostly wait for brokers, so more of them can run than there are cores.
 PAGES_AT_ONCE = 3
+SIGN_OF_EXAMPLES = re.compile(r"```console|<!-- example|^ *\$ ", re.MULTILINE)
 COMMANDS_PAGE = str(command_reference.COMMANDS_PAGE.relative_to(software.REPOSITORY))
 
 
@@ -36,7 +38,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 def pages_with_examples() -> dict[str, Path]:
     files = [software.REPOSITORY / "README.md", *sorted((software.REPOSITORY / "docs").rglob("*.md"))]
-    return {str(file.relative_to(software.REPOSITORY)): file for file in files if "```console" in file.read_text()}
+    return {str(file.relative_to(software.REPOSITORY)): file for file in files if SIGN_OF_EXAMPLES.search(file.read_text())}
 
 
 def setup_for(language: str) -> str:
@@ -56,14 +58,21 @@ def setup_for(language: str) -> str:
 
 
 def run(arguments: argparse.Namespace) -> Counts:
-    software.need("ip", "kcat", "curl", "jq", "openssl")
-    if reason := network.missing():
-        raise software.Missing(reason)
-    binary = (arguments.binary or software.ottla()).resolve()
     pages = pages_with_examples()
+    names = select_names([*pages, COMMANDS_PAGE], arguments.page)
+    # The command reference needs only the binary, so anybody can regenerate it.
+    if names != [COMMANDS_PAGE]:
+        software.need_linux("network namespaces")
+        software.need("ip", "kcat", "curl", "jq", "openssl")
+        if reason := network.missing():
+            raise software.Missing(reason)
+    binary = (arguments.binary or software.ottla()).resolve()
 
-    def follow(path: Path) -> None:
-        languages = set() if arguments.quick else page.languages(page.parse(path.read_text()))
+    def follow(name: str) -> None:
+        path = pages[name]
+        steps = page.parse(path.read_text())
+        page.check_that_blocks_are_read(name, steps)
+        languages = set() if arguments.quick else page.languages(steps)
         setups = {language: setup_for(language) for language in sorted(languages)}
         run_on_new_computer(functools.partial(follow_page, path, setups, arguments.rewrite), binary)
 
@@ -73,10 +82,10 @@ def run(arguments: argparse.Namespace) -> Counts:
             if name == COMMANDS_PAGE:
                 command_reference.check_pages(binary, arguments.rewrite)
             else:
-                follow(pages[name])
+                follow(name)
             counts.append(PASSED)
             print(f"ok    {name}", flush=True)
         return total(counts)
 
     with ThreadPoolExecutor(min(PAGES_AT_ONCE, (os.cpu_count() or 1) + 1)) as pool:
-        return total(list(pool.map(check, select_names([*pages, COMMANDS_PAGE], arguments.page))))
+        return total(list(pool.map(check, names)))

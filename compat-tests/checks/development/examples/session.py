@@ -21,6 +21,8 @@ TIMEOUT = 60
 # With --rewrite, the output of a command that does not end is taken once it has not changed for this long.
 QUIET_SECONDS = 4
 CTRL_C = "^C"
+# The shell's exit codes for a command that it cannot run. That is never the failure which a page wants to show.
+NOT_STARTED = (126, 127)
 READY = r"Ottla \S+ is ready|Kafka Server started"
 # The paths of the test's computer, and how the manual shows them.
 SHOWN_PATHS = {f"{FILES}/home": "/home/you", f"{FILES}/tmp": "/tmp", f"{FILES}/bin": "/usr/local/bin"}
@@ -124,7 +126,7 @@ class Session:
         self.shell.start(command.text)
         before = self.wait_for_output(self.shell, block, command.output[:command.output.index(CTRL_C)])
         if self.shell.exit_code() is not None:
-            return before, self.shell.exit_code() or 0
+            raise RuntimeError("\n".join(["it has ended before Ctrl-C", *before]))
         self.shell.press_ctrl_c()
         if not wait(lambda: self.shell.exit_code() is not None):
             raise RuntimeError("it does not end after Ctrl-C")
@@ -155,7 +157,7 @@ class Session:
             output, code = self.run_until_ctrl_c(block, command)
         else:
             output, code = self.run_to_its_end(block, command)
-        if code and "fails" not in block.marks:
+        if code in NOT_STARTED or (code and "fails" not in block.marks):
             raise RuntimeError("\n".join([f"its exit code is {code}", *output]))
         if not self.is_shown(block, shown, output):
             self.differences.append((block, command, output))
@@ -199,6 +201,8 @@ def follow_page(path: Path, setups: dict[str, str], is_rewriting: bool, computer
     except RuntimeError as error:
         errors.append(str(error))
     if is_rewriting and session.differences:
+        if path.read_text() != text:
+            raise RuntimeError("the page was edited while its examples ran, so it is not rewritten")
         path.write_text(page.with_outputs(text, session.differences))
         print(f"{path.name}: {len(session.differences)} outputs are rewritten", flush=True)
     else:
