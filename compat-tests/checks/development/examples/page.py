@@ -85,6 +85,8 @@ def commands_of(body: str, first_line: int = 0) -> list[Command]:
 def check_comment(word: str, argument: str, line: int) -> None:
     if word not in ACTIONS + MARKS:
         raise RuntimeError(f"line {line + 1}: `{word}` is not one of {', '.join(ACTIONS + MARKS)}")
+    if "<!--" in argument or "\n```" in argument:
+        raise RuntimeError(f"line {line + 1}: the comment does not end with `-->`")
     if word != "broker" and bool(argument) == (word in WITHOUT_ARGUMENT):
         raise RuntimeError(f"line {line + 1}: `{word}` {'takes no' if argument else 'needs an'} argument")
     if word == "needs" and argument not in LANGUAGES:

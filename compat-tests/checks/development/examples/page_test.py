@@ -31,7 +31,7 @@ class Pages(unittest.TestCase):
     def test_mistakes_are_refused(self) -> None:
         comments = ("<!-- example: fail -->", "<!-- exmaple: stop -->", "<!--example: stop -->", "<!-- example stop -->", "Text. <!-- example: stop -->",
                     "<!-- example: fails retry -->", "<!-- example: file -->", "<!-- example: vary -->", "<!-- example: needs go -->",
-                    "<!-- example: checked-by lint -->", "<!-- example: fails -->\n\nText.\n")
+                    "<!-- example: checked-by lint -->", "<!-- example: fails -->\n\nText.\n", f"<!-- example: vary x ->\n{BLOCK}<!-- example: stop -->")
         blocks = ("```consol\n$ true\n```\n", "```console\n$ true\n", "```console\ntrue\n```\n", "```console\n$ cat <<END\nbook\n```\n",
                   "> ```console\n> $ true\n> ```\n", "<!-- example: retry -->\n```sh\ntrue\n```\n", f"{BLOCK}<!-- example: retry -->\n")
         for text in (*(f"{comment}\n{BLOCK}" for comment in comments), *blocks):

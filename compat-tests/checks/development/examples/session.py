@@ -20,7 +20,11 @@ from rig import software
 TIMEOUT = 60
 # With --rewrite, the output of a command that does not end is taken once it has not changed for this long.
 QUIET_SECONDS = 4
+# A command that keeps running without output gets this long to fail.
+SILENT_SECONDS = 0.5
 CTRL_C = "^C"
+# The exit code of a command that Ctrl-C has ended.
+INTERRUPTED = 130
 # The shell's exit codes for a command that it cannot run. That is never the failure which a page wants to show.
 NOT_STARTED = (126, 127)
 READY = r"Ottla \S+ is ready|Kafka Server started"
@@ -119,7 +123,10 @@ class Session:
             is_quiet = self.is_rewriting and time.monotonic() - last_change > QUIET_SECONDS
             return has_ended or is_quiet or (bool(shown) and self.is_shown(block, [*shown, ELLIPSIS], output))
 
-        wait(is_done if shown or self.is_rewriting else lambda: True)
+        if shown or self.is_rewriting:
+            wait(is_done)
+        else:
+            time.sleep(SILENT_SECONDS)
         return last_output
 
     def run_until_ctrl_c(self, block: Block, command: Command) -> tuple[list[str], int]:
@@ -130,7 +137,8 @@ class Session:
         self.shell.press_ctrl_c()
         if not wait(lambda: self.shell.exit_code() is not None):
             raise RuntimeError("it does not end after Ctrl-C")
-        return [*before, CTRL_C, *self.shown_output(self.shell)[len(before):]], 0
+        code = self.shell.exit_code() or 0
+        return [*before, CTRL_C, *self.shown_output(self.shell)[len(before):]], 0 if code == INTERRUPTED else code
 
     def run_to_its_end(self, block: Block, command: Command) -> tuple[list[str], int]:
         deadline = time.monotonic() + (3 * QUIET_SECONDS if self.is_rewriting else TIMEOUT)
