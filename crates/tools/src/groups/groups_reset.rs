@@ -160,16 +160,31 @@ pub fn is_inactive(
     console: &mut Console<'_>,
 ) -> Result<bool, Failure> {
     let state = match described {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(true),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            // As in Kafka, the reset creates the group. Scripts do that on purpose, but a person has
+            // more often mistyped the name.
+            if console.is_interactive() {
+                writeln!(
+                    console.err,
+                    "Warning: The group '{name}' does not exist yet, and a reset creates it. \
+                     `ottla groups list` shows the existing groups."
+                )?;
+            }
+            return Ok(true);
+        }
         described => described?.state,
     };
     if matches!(state.as_str(), "Empty" | "Dead") {
         return Ok(true);
     }
-    let text = format!(
+    let mut text = format!(
         "Assignments can only be reset if the group '{name}' is inactive, but the current state is \
          {state}."
     );
+    if console.spelling == Spelling::Ottla {
+        text += "\nStop its consumers first. A consumer that was killed stays in the group until its \
+                 session times out.";
+    }
     print_error(console, &text).map(|()| false)
 }
 
@@ -326,8 +341,14 @@ fn new_offsets(
         }
         () if relative.by_duration.is_some() => {
             let text = relative.by_duration.as_deref().unwrap_or_default();
+            let advice = match console.spelling {
+                Spelling::Ottla => {
+                    ". Write PT10M for ten minutes, PT1H for an hour or P2D for two days."
+                }
+                _ => "",
+            };
             let length = duration_millis(text).ok_or_else(|| {
-                Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
+                Failure::Client(unparseable(format!("Text cannot be parsed to a Duration{advice}")))
             })?;
             let time = lookups.reset_time(client).0.saturating_sub(length);
             from_time(lookups, client, &all(time.max(0)), console)

@@ -135,8 +135,8 @@ impl CopyTarget {
             }
             warn(&format!(
                 "{place} is older than the topic's retention.ms={millis}, so the broker may \
-                 delete such records at any moment. To keep them: ottla configs --alter --topic {} \
-                 --add-config retention.ms=-1",
+                 delete such records at any moment. To keep them: ottla topics alter {} \
+                 --config retention.ms=-1",
                 self.topic
             ));
         }
