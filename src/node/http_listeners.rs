@@ -28,7 +28,7 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
 fn listen_for_http(host: &str, port: u16, is_optional: bool) -> Result<Listener, BindError> {
     let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
     let settings = SocketSettings { backlog: 128, is_optional, ..SocketSettings::default() };
-    let mut listener = Listener::bind(info, host, port, settings)?;
+    let listener = Listener::bind(info, host, port, settings)?;
     listener.listen().map(|()| listener)
 }
 

@@ -34,7 +34,7 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
     }
     let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
     let (host, port) = parse_address(&address).ok_or_else(malformed)?;
-    let mut listener = bind_port(host, port)?;
+    let listener = bind_port(host, port)?;
     listener.listen()?;
     Ok(Some(listener))
 }

@@ -82,7 +82,7 @@ pub fn call_of_controller(config: &Config) -> Pending<'static, ()> {
         let settings =
             SocketSettings { backlog: 50, is_optional: true, ..SocketSettings::default() };
         let bound = Listener::bind(info, &own.host.unwrap_or_default(), own.port, settings);
-        let bound = bound.and_then(|mut it| it.listen().map(|()| it)).map_err(io::Error::other)?;
+        let bound = bound.and_then(|it| it.listen().map(|()| it)).map_err(io::Error::other)?;
         let mut listener = bound.into_acceptor()?;
         loop {
             let (socket, _) = listener.accept().await?;

@@ -10,6 +10,7 @@ use ottla_security::Principal;
 use ottla_system::sys::clock::within;
 use ottla_system::sys::predecessor::once_free;
 use ottla_system::sys::{os, watch};
+use parking_lot::Mutex;
 use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -83,7 +84,7 @@ pub struct Shared {
 #[derive(Debug)]
 pub struct Listener {
     /// The list is empty while the port is [released](Self::release_until_listen).
-    sockets: Vec<std::net::TcpListener>,
+    sockets: Mutex<Vec<std::net::TcpListener>>,
     /// The host as it was given, for binding a released port again.
     host: String,
     address: SocketAddr,
@@ -123,7 +124,7 @@ impl Listener {
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
         let info = Arc::new(info);
-        let (host, authenticator) = (host.to_owned(), None);
+        let (sockets, host, authenticator) = (Mutex::new(sockets), host.to_owned(), None);
         Ok(Self { sockets, host, address, info, authenticator, settings, aliases: None, tls: None })
     }
 
@@ -131,7 +132,7 @@ impl Listener {
     /// again. This makes every system refuse connections in the meantime. As on Linux, another
     /// program can then take the port, and `listen` fails.
     pub fn release_until_listen(&mut self) {
-        self.sockets.clear();
+        self.sockets.get_mut().clear();
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
@@ -171,32 +172,33 @@ impl Listener {
     }
 
     /// Lets clients connect. Until then their connections are refused, and they try other brokers.
-    pub fn listen(&mut self) -> Result<(), BindError> {
+    pub fn listen(&self) -> Result<(), BindError> {
         let (name, address) = (&self.info.name, self.address);
         let failed = |reason| {
             let (name, host) = (name.clone(), address.ip().to_string());
             BindError { name, host, port: address.port(), reason }
         };
-        if self.sockets.is_empty() {
+        let mut sockets = self.sockets.lock();
+        if sockets.is_empty() {
             let bind = || binding::bind(&self.host, address.port(), &self.settings);
-            self.sockets = once_free(bind).map_err(failed)?.sockets;
+            *sockets = once_free(bind).map_err(failed)?.sockets;
         }
         let backlog = self.settings.backlog.max(1);
-        self.sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog)).map_err(failed)
+        sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog)).map_err(failed)
     }
 
     /// For a protocol other than Kafka's. Call it within the runtime that will accept.
     pub fn into_acceptor(self) -> io::Result<Acceptor> {
-        Acceptor::new(self.sockets)
+        Acceptor::new(self.sockets.into_inner())
     }
 
     /// Accepts connections until stopped.
-    pub fn serve(mut self, shared: Arc<Shared>) -> io::Result<Serving> {
+    pub fn serve(self, shared: Arc<Shared>) -> io::Result<Serving> {
         self.listen().map_err(|error| error.reason)?;
         let (stop, stopping) = watch::channel(false);
         let runtime = shared.runtimes.first().cloned().unwrap_or_else(Handle::current);
         let _inside = runtime.enter();
-        let socket = Acceptor::new(self.sockets)?;
+        let socket = Acceptor::new(self.sockets.into_inner())?;
         let accepting = Accepting {
             socket,
             info: self.info,

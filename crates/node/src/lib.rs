@@ -78,7 +78,7 @@ pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore
 }
 
 pub fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>, StartError> {
-    let serve = |mut listener: Listener| {
+    let serve = |listener: Listener| {
         let name = listener.info().name.clone();
         info!("Awaiting socket connections on {name} at {}", listener.local_address());
         // Two processes can bind one port. The second to listen fails.

@@ -98,7 +98,7 @@ impl Server {
         let thread = Runtimes::start("registry", 1)?;
         let runtime = thread.first();
         let _inside = runtime.enter();
-        for (mut listener, tls) in ports {
+        for (listener, tls) in ports {
             listener.listen().map_err(io::Error::other)?;
             let listener = listener.into_acceptor()?;
             runtime.spawn(Arc::clone(&service).accept(listener, tls));
