@@ -296,10 +296,10 @@ mod tests {
         assert_eq!(warning(local, "[::1]:9404"), None);
         let line = warning(local, "[::]:9404").unwrap();
         assert!(line.contains("to HTTP ([::]:9404)."), "{line}");
-        assert!(line.contains("set ottla.http.listener=127.0.0.1:9404;"), "{line}");
+        assert!(line.contains("set ottla.http.listener=127.0.0.1:9404. "), "{line}");
         let line = warning("PLAINTEXT://:0,CONTROLLER://127.0.0.1:0", "").unwrap();
         assert!(line.contains("PLAINTEXT (") && !line.contains("CONTROLLER ("), "{line}");
-        let advice = line.split(['=', ';']).nth(1).unwrap();
+        let advice = line.split_once('=').unwrap().1.split_once(". ").unwrap().0;
         assert_eq!(warning(advice, ""), None, "{advice}");
     }
 
