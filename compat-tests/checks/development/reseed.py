@@ -206,7 +206,7 @@ def a_reset_keeps_the_memory_true(directory: Path, binary: Path) -> None:
         expect("new topics refunds", last_start(cluster.nodes[0]))
         cluster.nodes[0].configure(f"ottla.seed.dir={write_folder(directory / 'before', FILES)}")
         cluster.restart()
-        expect("a reset has loaded another version", last_start(cluster.nodes[0]))
+        expect("a reset loaded another version", last_start(cluster.nodes[0]))
 
 
 def a_reset_is_no_load(directory: Path, binary: Path) -> None:

@@ -241,7 +241,7 @@ def a_reset_outlasts_its_caller_and_a_killed_one_is_reported(directory: Path, bi
             until("the topic is empty", lambda: not any(it.stat().st_size for it in cluster.nodes[0].data.glob("zone-0/*.log")))
             cluster.nodes[0].kill()
         cluster.restart()
-        expect("a reset has not finished", cluster.nodes[0].log.read_text())
+        expect("a reset did not finish", cluster.nodes[0].log.read_text())
 
 
 def a_secured_cluster_loads_it(directory: Path, binary: Path) -> None:
