@@ -56,7 +56,8 @@ fn the_page_of_settings_is_current() {
         );
         page += "|---|---|---|---|---|\n";
         for key in effective {
-            let cells = [&*key.description, &key.values, &key.default, key.change];
+            let change = key.change.replace("dynamic", "at runtime");
+            let cells = [&*key.description, &key.values, &key.default, &change];
             let cells = cells.map(markdown);
             page += &format!("| `{}` | {} |\n", key.name, cells.join(" | "));
         }

@@ -200,10 +200,8 @@ fn check(
             Ok(report) => {
                 writeln!(
                     out,
-                    "Checked {} segment{} ({} bytes) in {name}",
-                    report.segments,
-                    if report.segments == 1 { "" } else { "s" },
-                    report.bytes
+                    "Checked {} segments with {} bytes in {name}",
+                    report.segments, report.bytes
                 )?;
                 (if discards { &mut discarded } else { &mut problems }).extend(report.findings);
             }
