@@ -335,7 +335,13 @@ fn new_offsets(
                 // Kafka's message has the zone that was assumed.
                 let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
                 let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
-                Failure::Client(unparseable(format!("Unparseable date: \"{text}{zone}\"")))
+                Failure::Client(unparseable(match console.spelling {
+                    Spelling::Kafka => format!("Unparseable date: \"{text}{zone}\""),
+                    Spelling::Ottla => format!(
+                        "Unparseable date: \"{text}\". Write it with milliseconds, as in \
+                         2026-01-31T12:00:00.000."
+                    ),
+                }))
             })?;
             from_time(lookups, client, &all(time.max(0)), console)
         }
