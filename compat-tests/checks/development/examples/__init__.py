@@ -63,7 +63,7 @@ def run(arguments: argparse.Namespace) -> Counts:
     # The command reference needs only the binary, so anybody can regenerate it.
     if names != [COMMANDS_PAGE]:
         software.need_linux("network namespaces")
-        software.need("ip", "kcat", "curl", "jq", "openssl")
+        software.need("ip", "kcat", "curl", "jq", "make", "openssl", "ps")
         if reason := network.missing():
             raise software.Missing(reason)
     binary = (arguments.binary or software.ottla()).resolve()
