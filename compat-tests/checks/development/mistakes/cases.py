@@ -55,6 +55,17 @@ def nothing_listens(trial: Trial) -> None:
     trial.works("produce")
 
 
+@under("The client tries IPv6 for localhost", LIBRDKAFKA, KCAT)
+def only_ipv4_listens(trial: Trial) -> None:
+    trial.replace_in_etc("hosts", "::1 localhost\n127.0.0.1 localhost\n")
+    trial.start("listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093", "advertised.listeners=PLAINTEXT://localhost:9092")
+    # The client picks one of the two addresses at random.
+    trial.fails("produce " * 16)
+    # glibc refuses to look up an IPv4 address on a computer that has none besides 127.0.0.1.
+    trial.spawn("ip", "address", "add", "192.0.2.10/32", "dev", "lo").process.wait()
+    trial.works("produce", {"broker.address.family": "v4"})
+
+
 @under("The bootstrap server's name does not resolve")
 def unknown_name(trial: Trial) -> None:
     trial.start()
