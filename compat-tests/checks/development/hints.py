@@ -62,7 +62,7 @@ SCENARIOS = [
     Scenario("with-sasl", "sasl", "consumer a T security.protocol=SASL_PLAINTEXT LOGIN", "PLAINTEXT", text="tries to log in"),
     Scenario("without-sasl", "sasl", "consumer a T", "SASL_PLAINTEXT", text="does not log in.*to SASL_PLAINTEXT"),
     Scenario("secure", None, "consumer a T security.protocol=SASL_SSL TRUST LOGIN; assigned a", "SASL_SSL"),
-    Scenario("misspelt", "similar-topic", "producer p; send p mispelt 1", text='"mispelt".*also "misspelt"'),
+    Scenario("misspelt", "similar-topic", "producer p; send p mispelt 1", text='"mispelt". Did you mean "misspelt"'),
     Scenario("series", None, "producer p; send p part-1 1; send p part-2 1"),
     Scenario("idle", "idle-member", f"consumer a T {QUICK}; consumer b T {QUICK}", text='"idle" has 1'),
     Scenario("idle-modern", "idle-member", f"consumer a T {MODERN}; consumer b T {MODERN}"),

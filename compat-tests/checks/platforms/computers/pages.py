@@ -55,6 +55,8 @@ def expect_orders(computer: Computer, orders: list[str], options: str = "") -> N
 def follow_first_steps(computer: Computer) -> None:
     """Each command must print what the page shows. The computers have no Python client, so the blocks that need one are left out."""
     reader = session.Session(computer, is_rewriting=False)
+    # The banner names the program as it was called, and on some computers a wrapper calls it by its full path.
+    reader.varying.append(r"\S*ottla(?= produce greetings)")
     for step in page.parse(FIRST_STEPS.read_text()):
         if isinstance(step, page.Action):
             reader.act(step)
