@@ -377,14 +377,15 @@ def the_image_runs(it):
         settings = docker("run", "--rm", "--network=none", f"{name}:{tag}", "ottla", "config", "--print", env=environment)
         docker("rmi", f"{name}:{tag}")
         same("ottla.dev.enable=true" in settings, tag.endswith("dev"), f"dev mode in {tag}")
-    container = docker("run", "--detach", "--network=none", it.instruction("docker run").split()[-1], env=environment).split()[-1]
+    image_of_the_manual = it.instruction("docker run").split()[-1]
+    container = docker("run", "--detach", "--network=none", image_of_the_manual, env=environment).split()[-1]
     try:
         wait_until_healthy(container)
         docker("exec", container, "grep", "-q", "Tokio Contributors", "/usr/share/doc/ottla/THIRD-PARTY-LICENSES")
         expect("source package bash", docker("exec", container, "cat", "/usr/share/doc/bash/source"))
     finally:
         docker("rm", "--force", "--volumes", container)
-        docker("rmi", name)
+        docker("rmi", image_of_the_manual)
 
 
 def other_platforms_come_later(it):
