@@ -210,20 +210,24 @@ mod tests {
     }
 
     #[test]
-    fn a_released_port_is_free_until_the_listener_listens() {
-        let kind = ottla_protocol::apis::ListenerKind::Broker;
-        let info = crate::ListenerInfo { name: "PLAINTEXT".to_owned(), kind };
-        let settings = SocketSettings::default();
-        let mut listener = crate::Listener::bind(info, "127.0.0.1", 0, settings).unwrap();
-        let address = listener.local_address();
-        listener.release_until_listen();
-
+    fn a_fixed_port_is_held_before_listen_only_where_that_refuses_connections() {
+        let listener_on = |port| {
+            let kind = ottla_protocol::apis::ListenerKind::Broker;
+            let info = crate::ListenerInfo { name: "PLAINTEXT".to_owned(), kind };
+            crate::Listener::bind(info, "127.0.0.1", port, SocketSettings::default()).unwrap()
+        };
         // Without SO_REUSEADDR, this fails on every system if any socket has the port.
-        let other = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        other.bind(&address.into()).unwrap();
-        drop(other);
+        let is_held = |address: SocketAddr| {
+            Socket::new(Domain::IPV4, Type::STREAM, None).unwrap().bind(&address.into()).is_err()
+        };
+        let chosen = listener_on(0);
+        let address = chosen.local_address();
+        assert!(is_held(address));
+        drop(chosen);
 
-        listener.listen().unwrap();
+        let fixed = listener_on(address.port());
+        assert_eq!(is_held(address), os::refuses_connections_before_listen());
+        fixed.listen().unwrap();
         std::net::TcpStream::connect(address).unwrap();
     }
 

@@ -83,7 +83,7 @@ pub struct Shared {
 /// [`Listener::serve`].
 #[derive(Debug)]
 pub struct Listener {
-    /// The list is empty while the port is [released](Self::release_until_listen).
+    /// The list is empty while the port is released: see [`Listener::bind`].
     sockets: Mutex<Vec<std::net::TcpListener>>,
     /// The host as it was given, for binding a released port again.
     host: String,
@@ -98,6 +98,11 @@ pub struct Listener {
 impl Listener {
     /// Binds to `host:port`. Without a host, or with `0.0.0.0` as in Java, it listens on all
     /// addresses, also those of IPv6 if it can. With port 0 the system chooses one.
+    ///
+    /// Some systems drop a connection to a port that is bound but does not listen, so that a script
+    /// which polls the port waits for its own timeout. There, a fixed port is released once it has
+    /// been found free, and [`Self::listen`] binds it again. As on Linux, `listen` fails if another
+    /// program has taken the port in the meantime.
     pub fn bind(
         info: ListenerInfo,
         host: &str,
@@ -109,7 +114,7 @@ impl Listener {
             BindError { name, host, port, reason }
         };
         let bind = || binding::bind(host, port, &settings);
-        let Bound { mut address, sockets, is_ipv6_taken } =
+        let Bound { mut address, mut sockets, is_ipv6_taken } =
             if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
         if is_ipv6_taken {
             let name = &info.name;
@@ -123,16 +128,13 @@ impl Listener {
             // Callers connect to this address, also where loopback has no IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
+        // A port that the system has chosen stays reserved, since nobody knows it yet.
+        if port != 0 && !os::refuses_connections_before_listen() {
+            sockets.clear();
+        }
         let info = Arc::new(info);
         let (sockets, host, authenticator) = (Mutex::new(sockets), host.to_owned(), None);
         Ok(Self { sockets, host, address, info, authenticator, settings, aliases: None, tls: None })
-    }
-
-    /// Closes the sockets, which have shown that the port is free, until [`Self::listen`] binds them
-    /// again. This makes every system refuse connections in the meantime. As on Linux, another
-    /// program can then take the port, and `listen` fails.
-    pub fn release_until_listen(&mut self) {
-        self.sockets.get_mut().clear();
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
@@ -187,9 +189,12 @@ impl Listener {
         sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog)).map_err(failed)
     }
 
-    /// For a protocol other than Kafka's. Call it within the runtime that will accept.
+    /// For a protocol other than Kafka's. Call it after [`Self::listen`], within the runtime that
+    /// will accept.
     pub fn into_acceptor(self) -> io::Result<Acceptor> {
-        Acceptor::new(self.sockets.into_inner())
+        let sockets = self.sockets.into_inner();
+        debug_assert!(!sockets.is_empty(), "the port is still released");
+        Acceptor::new(sockets)
     }
 
     /// Accepts connections until stopped.

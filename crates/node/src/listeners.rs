@@ -15,7 +15,7 @@ use ottla_network::{
 };
 use ottla_protocol::apis::ListenerKind;
 use ottla_system::sys::hash::HashMap;
-use ottla_system::sys::{memory, os, resolver};
+use ottla_system::sys::{memory, resolver};
 use tokio::runtime::Handle;
 use tracing::warn;
 
@@ -61,11 +61,6 @@ fn bind_one(
     };
     let host = endpoint.host.as_deref().unwrap_or_default();
     let mut listener = Listener::bind(info, host, endpoint.port, settings)?;
-    // A script that polls the port during startup must be refused, or it waits for its own timeout.
-    // A port that the system has chosen stays reserved, since nobody knows it yet.
-    if endpoint.port != 0 && !os::refuses_connections_before_listen() {
-        listener.release_until_listen();
-    }
     if let Some(authenticator) = super::sasl::authenticator(config, endpoint)? {
         listener.set_authenticator(authenticator);
     }
