@@ -1,6 +1,7 @@
 """Runs programs for Windows under Wine, in a network namespace with only loopback. Needs root, on x86-64."""
 
 import contextlib
+import ctypes
 import functools
 import os
 import platform
@@ -27,6 +28,8 @@ VARIABLES = {
     "LC_ALL": "C.UTF-8",
     "DISPLAY": "",
 }
+# The flag of personality(2) that turns off the randomization of addresses.
+ADDR_NO_RANDOMIZE = 0x0040000
 
 
 def install() -> None:
@@ -116,12 +119,24 @@ def _shared_prefix() -> tempfile.TemporaryDirectory:
 
 
 @contextlib.contextmanager
+def _fixed_addresses() -> Iterator[None]:
+    """Wine needs one fixed address, where Linux now and then puts the heap. The program then ends with 1 before it has started."""
+    personality = ctypes.CDLL(None).personality
+    before = personality(0xFFFFFFFF)
+    personality(before | ADDR_NO_RANDOMIZE)
+    try:
+        yield
+    finally:
+        personality(before)
+
+
+@contextlib.contextmanager
 def running(prefix: Path | None = None) -> Iterator[None]:
     """Within the block, the command `wine` runs programs as on Windows 10. Its end ends them all.
 
     This thread and its processes reach only each other, so download everything before. Wine's files are in `prefix`, or else temporary."""
     install()
-    with own_environment(), network.loopback_only():
+    with own_environment(), network.loopback_only(), _fixed_addresses():
         # With only 127.0.0.1, glibc resolves nothing for a client that asks for IPv4 with AI_ADDRCONFIG, as librdkafka can.
         sh(["ip", "address", "add", "127.0.0.2/8", "dev", "lo"])
         prefix = prefix or Path(_shared_prefix().name)
