@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -162,12 +163,18 @@ def the_build_gets_each_documented_argument(source: Path) -> None:
     same(config["services"]["ottla"]["build"]["args"], arguments, "arguments")
 
 
+def with_local_image(text: str) -> str:
+    """After a release the manual names the published image, but the check is about the image of this commit."""
+    published = tomllib.loads((software.REPOSITORY / "packages/names.toml").read_text(encoding="utf-8-sig")).get("image")
+    return text.replace(f"image: {published}", "image: ottla") if published else text
+
+
 def follow_block(block: Block, directory: Path) -> None:
     """Writes the block's file, or runs its commands. Docker chooses the host's ports, since the commands run inside the container."""
     if "file" in block.marks:
         file = directory / block.marks["file"]
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(re.sub(r"127\.0\.0\.1:\d+:", "127.0.0.1::", block.body))
+        file.write_text(re.sub(r"127\.0\.0\.1:\d+:", "127.0.0.1::", with_local_image(block.body)))
         return
 
     def output_of(command: str) -> str:
