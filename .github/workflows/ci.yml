@@ -246,8 +246,8 @@ jobs:
         with:
           node-version: 24
       - run: sudo apt-get update -q && sudo apt-get install -y -q buildah skopeo
-      # It runs the plugins of Maven and npm, so it gets no secret.
-      - run: packages/release assemble
+      # It runs the plugins of Maven and npm, so it gets no secret, and not the variables with which npm's trusted publishing logs in.
+      - run: env -u ACTIONS_ID_TOKEN_REQUEST_URL -u ACTIONS_ID_TOKEN_REQUEST_TOKEN packages/release assemble
       - run: xargs packages/release publish ${{ inputs.allow-missing-platforms && '--allow-missing-platforms' || '' }} <<< "$CHANNELS"
         env:
           GITHUB_TOKEN: ${{ github.token }}
