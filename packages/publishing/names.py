@@ -94,12 +94,14 @@ def start_passage(names: Names) -> str:
     if not names.repository:
         return paragraphs(f"{UNPUBLISHED} You need Rust 1.95 and a C compiler, and the first build takes several minutes.",
                           code("cargo run --release -- --dev"),
-                          "To put `ottla` on your `PATH`, run `cargo install --locked --path .`. With only Docker, run `docker compose up` instead.")
+                          "To put `ottla` on your `PATH`, run `cargo install --locked --path .`. Until then, type `target/release/ottla` for `ottla`.\n"
+                          "With only Docker, run `docker compose up` instead.")
     return paragraphs("Install Ottla on Linux or macOS, and start a broker:",
                       code(install_script(names), "ottla --dev"),
                       "The script installs `ottla` in `~/.local/bin`, which must be on your `PATH`."
                       + (f" With Homebrew, run `{brew_install(names)}` instead." if names.homebrew_tap else ""),
-                      names.image and paragraphs("With Docker, run the image:", docker_run_in_dev_mode(names)))
+                      paragraphs("With Docker, run the image:", docker_run_in_dev_mode(names)) if names.image
+                      else "With only Docker, run `docker compose up` in a clone of this repository.")
 
 
 def install_passage(names: Names) -> str:
@@ -124,6 +126,23 @@ def image_passage(image: str) -> str:
                                 "You can also build the image yourself.")
 
 
+def ci_passage(names: Names, version: str) -> str:
+    """It precedes the workflow that compiles Ottla."""
+    script = f"https://github.com/{names.repository}/releases/download/v{version}/install.sh"
+    return names.repository and paragraphs("Install a release in one step, and run your tests in a later one:",
+                                           code(f"      - run: curl -fsSL {script} | sudo OTTLA_INSTALL_DIR=/usr/local/bin sh",
+                                                "      - run: ottla run -- npm test", language="yaml"),
+                                           "The rest of this section is needed only if you want to use a commit that has not been released.")
+
+
+def ci_image_passage(image: str, version: str) -> str:
+    """It tells the reader which image the jobs that follow use."""
+    if image:
+        return f"The jobs below take the image's name from the variable `BROKER_IMAGE`. Set it to the published image, `{image}:{version}`."
+    return ("[Build the image](../develop/docker.md#build-the-image), and push it to a registry that your jobs can read. The jobs below take its name from\n"
+            "the variable `BROKER_IMAGE`.")
+
+
 def passages(names: Names, version: str) -> dict[str, str]:
     """The text between each pair of marks in the manual. A library's passage is empty while its channel has no name."""
     def library(name: str, command: str, remark: str, language: str = "sh") -> str:
@@ -135,6 +154,12 @@ def passages(names: Names, version: str) -> dict[str, str]:
         "start": start_passage(names),
         "install": install_passage(names),
         "image": image_passage(names.image),
+        "docker": names.image and ("To use the published image, go straight to [`docker run`](#start-ottla-with-docker-run) or to\n"
+                                   "[your own Compose file](#add-ottla-to-your-own-compose-file). The next section builds the image from source."),
+        "ci": ci_passage(names, version),
+        "ci-image": ci_image_passage(names.image, version),
+        "windows": names.repository and (f"Download the `.zip` file for Windows from the [latest release](https://github.com/{names.repository}/releases/latest), unpack it, and\n"
+                                         "add the directory with `ottla.exe` to your `PATH`. If the release has no such file, build it yourself."),
         "chart": chart_passage(names.image, version),
         "python": library(names.pypi, f"pip install {names.pypi}", "The examples on this page also use `pytest` and `confluent-kafka[avro,schemaregistry]`."),
         "java": library(names.maven_group, f'testImplementation "{names.maven_group}:ottla-test:{version}"',
@@ -154,9 +179,16 @@ def image_command(image: str) -> str:
     return f"docker build --tag {image} ." if image == LOCAL_IMAGE else f"docker pull {image}"
 
 
+def dev_image_command(image: str) -> str:
+    """The command that gives a user the image with dev mode, and the beginning of the command that renames it."""
+    get = f"docker build --target dev --tag {image}:dev ." if image == LOCAL_IMAGE else f"docker pull {image}:dev"
+    return f"{get}\ndocker tag {image}:dev "
+
+
 def with_image(page: str, old: str, new: str) -> str:
     """Replaces the image's name by its context, since a block of code cannot hold marks."""
     page = page.replace(f"{image_command(old)}\ndocker run ", f"{image_command(new)}\ndocker run ")
+    page = page.replace(dev_image_command(old), dev_image_command(new))
     return re.sub(rf"(?m)({'|'.join(BEFORE_IMAGE)}){re.escape(old)}(?![\w./-])", rf"\g<1>{new}", page)
 
 

@@ -189,8 +189,9 @@ def check_tag(copy: Path, version: str, changelog_heading: str) -> str:
 def a_tag_needs_a_dated_section_in_the_changelog(it: Rehearsal) -> None:
     copy = scratch_copy(it)
     sh([copy / "packages/release", "names"])
-    for heading in f"{VERSION} (unreleased)", VERSION, "0.0.1 (2027-01-04)", f"1{VERSION} (2027-01-04)":
+    for heading in f"{VERSION} (unreleased)", VERSION, "0.0.1 (2027-01-04)", f"1{VERSION} (2027-01-04)", f"{VERSION} (2027-99-99)":
         expect(f"^1 error: CHANGELOG.md has no dated section for {VERSION}", check_tag(copy, VERSION, heading))
+    expect('^1 error: CHANGELOG.md still has the section "0.0.1', check_tag(copy, VERSION, f"{VERSION} (2027-01-04)\n\n## 0.0.1 (unreleased)"))
     same(check_tag(copy, VERSION, f"{VERSION} (2027-01-04)"), "0", "the result with a date")
 
 
@@ -218,6 +219,11 @@ def the_readme_leads_with_the_published_ways_to_install(it: Rehearsal) -> None:
         refute("not published", text)
         expect(r"(?s)install.sh \| sh.*brew install rehearsal/tap/ottla.*docker run [^\n]*-p 127.0.0.1:9092:9092 [^\n]*ghcr.io/rehearsal/broker:dev\n",
                text.partition("cargo run")[0])
+    refute("target/release", (copy / "README.md").read_text())
+    for page, published, from_source in [("test/ci.md", f"download/v{VERSION}/install.sh", "cargo +1.95 install"),
+                                         ("test/ci.md", f"{names['image']}:{VERSION}", "push it to a registry"),
+                                         ("start/windows.md", "/releases", "Cross-compile"), ("develop/docker.md", "published image", "in a clone")]:
+        expect(re.escape(published), (copy / "docs" / page).read_text().partition(from_source)[0])
 
 
 def the_manual_and_the_chart_get_the_image(it):
@@ -233,7 +239,8 @@ def the_manual_and_the_chart_get_the_image(it):
         files = named(image)
         for name, start in [("docker/chart/values.yaml", "repository: "), ("docs/operate/kubernetes.md", "repository: "), ("docs/develop/docker.md", "image: "),
                             ("docs/develop/docker.md", "docker run .* "), ("docs/test/testcontainers.md", "docker pull "),
-                            ("docs/test/testcontainers.md", r'parse\("'), ("docs/develop/other-tools.md", "image-name=")]:
+                            ("docs/test/testcontainers.md", r'parse\("'), ("docs/test/testcontainers.md", "docker tag "),
+                            ("docs/develop/other-tools.md", "image-name=")]:
             expect(start + re.escape(image), files[name])
         manual = "".join(text for name, text in files.items() if name == "README.md" or name.startswith("docs/"))
         same(re.findall(r"(?m)image: ottla\b|^docker run .* ottla$|No image is published|example.com/ottla", manual), [], "left in the manual")
