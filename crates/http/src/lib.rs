@@ -343,7 +343,7 @@ async fn serve(
     close: &Arc<Notify>,
 ) {
     let is_end_hidden = &AtomicBool::new(false);
-    let service = service_fn(move |mut request: Request<Incoming>| async move {
+    let respond = move |mut request: Request<Incoming>| async move {
         if routes == Routes::Exporter {
             let path = if request.uri().path() == "/-/healthy" { "/health" } else { "/metrics" };
             *request.uri_mut() = hyper::Uri::from_static(path);
@@ -363,11 +363,15 @@ async fn serve(
         let answer = if is_health {
             Some(answering.await)
         } else {
-            is_end_hidden.store(true, Ordering::Relaxed);
             ports.worker.run(answering, || is_end_hidden.store(false, Ordering::Relaxed)).await
         };
         let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "the request was not completed\n");
         Ok::<_, Infallible>(answer.unwrap_or_else(failed))
+    };
+    let service = service_fn(move |request| {
+        // hyper may read again, and find the end, before it first polls the response.
+        is_end_hidden.store(true, Ordering::Relaxed);
+        respond(request)
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
