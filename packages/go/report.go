@@ -20,8 +20,15 @@ const (
 	lastLines     = 15
 	hintsTimeout  = 2 * time.Second
 	reportTimeout = 5 * time.Second
-	windowsTick   = 16 * time.Millisecond
 )
+
+// The broker notes times in milliseconds. On Windows, our clock can also be a tick behind its clock.
+func clockTick() time.Duration {
+	if isWindows {
+		return 16 * time.Millisecond
+	}
+	return time.Millisecond
+}
 
 // Hint is a likely mistake that the broker has noticed. Tests can rely on Kind; Text is for people.
 type Hint struct {
@@ -61,10 +68,8 @@ func (b *Broker) Attach(t testing.TB) {
 		if hasFailed && !test.isReported.Load() {
 			t.Log("Ottla at " + b.BootstrapServers() + ":\n" + b.Report(t))
 		}
-		if isWindows {
-			// Our clock can be a tick behind the broker's, and the next window would then include the end of this test.
-			time.Sleep(windowsTick)
-		}
+		// Otherwise the next window could include the end of this test.
+		time.Sleep(clockTick())
 		next := &window{time.Now().UnixMilli(), map[*os.File]int64{}}
 		for _, log := range b.logs {
 			if info, err := log.Stat(); err == nil {

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -126,6 +127,14 @@ def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
         brokers = 2 if name.endswith("_block") else 1
         assert re.search(pattern, shown[name]) and shown[name].count("Ottla at") == brokers, shown[name]
     assert "Refused" not in shown["test_hint"] and "(refusals)" not in shown["test_refusal"] and "Connection" not in shown["test_death"]
+
+
+def test_a_report_begins_after_the_last_millisecond_of_the_previous_test() -> None:
+    with ottla.broker_with_faults() as broker:
+        for _ in range(20):
+            end_ms = time.time_ns() // 1_000_000
+            broker._journal.advance()
+            assert broker._journal._since_ms > end_ms
 
 
 def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:

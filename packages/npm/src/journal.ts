@@ -13,7 +13,8 @@ const DEFAULT_WAIT_MS = 30_000;
 // After a wait has timed out, the broker still has to write its report.
 const WAIT_MARGIN_MS = 10_000;
 const GATEWAY_TIMEOUT = 504;
-const WINDOWS_TICK_MS = 16;
+// The broker notes times in milliseconds. On Windows, our clock can also be a tick behind its clock.
+const CLOCK_TICK_MS = IS_WINDOWS ? 16 : 1;
 
 /** A likely mistake that the broker has noticed. Tests can rely on `kind`; `text` is for people. */
 export interface Hint {
@@ -50,11 +51,8 @@ export class Journal {
   }
 
   advance(): void {
-    if (IS_WINDOWS) {
-      // Our clock can be a tick behind the broker's, and the window would then include the end of the previous test.
-      // Fake timers do not replace this sleep.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, WINDOWS_TICK_MS);
-    }
+    // Otherwise the window could include the end of the previous test. Fake timers do not replace this sleep.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
     const logs = [this.#process.stderr, ...this.#process.nodes.map((node) => node.log)];
     // Not Date.now, which fake timers replace.
     const sinceMs = Math.floor(performance.timeOrigin + performance.now());

@@ -21,7 +21,8 @@ MARKS_PATH = "/wait/mark?timeout_ms=2000"
 MARKS_TIMEOUT_SECONDS = 5
 # The sockets of a process close a moment before it has an exit status.
 EXIT_SECONDS = 1
-WINDOWS_TICK_SECONDS = 0.016
+# The broker notes times in milliseconds. On Windows, our clock can also be a tick behind its clock.
+CLOCK_TICK_SECONDS = 0.016 if sys.platform == "win32" else 0.001
 NO_LISTENER = "The broker has no HTTP listener"
 
 # The journals of running brokers, and of those that the current test has stopped. None unless pytest shows the reports.
@@ -85,9 +86,8 @@ class Journal:
 
     def advance(self) -> None:
         self.marks, self._is_marked = None, False
-        if sys.platform == "win32":
-            # Our clock can be a tick behind the broker's, and the window would then include the end of the previous test.
-            sleep(WINDOWS_TICK_SECONDS)
+        # Otherwise the window could include the end of the previous test.
+        sleep(CLOCK_TICK_SECONDS)
         self._since_ms = time.time_ns() // 1_000_000
         self._offsets = {log: os.fstat(log.fileno()).st_size for log in self._offsets}
 

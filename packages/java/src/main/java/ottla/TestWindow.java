@@ -49,9 +49,7 @@ final class TestWindow {
 
     void begin() throws IOException {
         running.remove(Thread.currentThread());
-        if (Windows.IS_CURRENT) {
-            Windows.awaitClockTick();
-        }
+        Windows.awaitClockTick();
         long timeMs = System.currentTimeMillis();
         Map<Log, Long> positions = new HashMap<>(Map.of(process.errors(), process.errors().length()));
         for (Log log : process.nodeLogs().values()) {

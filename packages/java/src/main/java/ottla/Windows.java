@@ -45,9 +45,9 @@ final class Windows {
         }
     }
 
-    /** The JVM's clock can be a tick behind the broker's. After this, it is past all that the broker has seen so far. */
+    /** Waits until the JVM's clock is past all that the broker has seen: one millisecond, or on Windows the tick by which it can be behind. */
     static void awaitClockTick() {
-        sleep(TICK_MS);
+        sleep(IS_CURRENT ? TICK_MS : 1);
     }
 
     private static void sleep(long ms) {
