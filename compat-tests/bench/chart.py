@@ -9,7 +9,7 @@ from bench.figures import BUILDS, Figure, rounded
 WIDTH = 760
 LEFT = 300
 RIGHT = WIDTH - 60
-TOP = 110
+TOP = 126
 BAR = 18
 GAP = 8
 TITLE = "How many times as much CPU time Kafka needs as Ottla"
@@ -58,11 +58,13 @@ def draw(builds: Sequence[str], figures: dict[str, dict[str, Figure]]) -> str:
         f"<style>{STYLE}</style>",
         f'<rect class="background" width="{WIDTH}" height="{height}" rx="6"/>',
         text(20, 30, TITLE, size=18),
-        text(20, 52, "The same workload on Apache Kafka 4.4.0 and Ottla, on one core. Bars are medians, lines are quartiles. Longer is better for Ottla.", size=12),
+        # One line would not fit where the reader's system substitutes a wider font.
+        text(20, 52, "Apache Kafka 4.4.0 and Ottla run the same workload on one core. A longer bar is better for Ottla.", size=12),
+        text(20, 68, "A bar shows the median, and its line covers the middle half of the rounds.", size=12),
     ]
     for place, build in enumerate(builds):
         x = LEFT + 180 * place
-        parts += [box(x, 76, BAR, build), text(x + BAR + 6, 81, f"Ottla, {BUILDS[build]}")]
+        parts += [box(x, 92, BAR, build), text(x + BAR + 6, 97, f"Ottla, {BUILDS[build]}")]
     for number, (title, row) in enumerate(figures.items()):
         y = TOP + row_height * number
         parts.append(text(LEFT - 10, y + BAR * (len(builds) - 1) // 2 + 5, title, "end"))
