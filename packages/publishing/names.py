@@ -131,6 +131,7 @@ def ci_passage(names: Names, version: str) -> str:
     script = f"https://github.com/{names.repository}/releases/download/v{version}/install.sh"
     return names.repository and paragraphs("Install a release in one step, and run your tests in a later one:",
                                            code(f"      - run: curl -fsSL {script} | sudo OTTLA_INSTALL_DIR=/usr/local/bin sh",
+                                                "        shell: bash  # With this, the step fails if the download does.",
                                                 "      - run: ottla run -- npm test", language="yaml"),
                                            "The rest of this section is needed only if you want to use a commit that has not been released.")
 
