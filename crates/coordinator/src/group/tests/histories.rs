@@ -267,8 +267,12 @@ impl World {
         }
     }
 
-    /// Every client takes its next step; true when all own a partition in the same generation.
+    /// Lets every client take its next step, and returns whether the group has recovered.
     fn repair(&mut self) -> bool {
+        // As in Kafka, a SyncGroup in a stable group does not renew the session. A client that has
+        // just got its partition may therefore be removed a moment later, so the group has only
+        // recovered once every client has also sent a heartbeat.
+        let all_send_heartbeats = self.all_own_a_partition();
         for who in 0..CLIENTS {
             let client = &self.clients[who];
             match client {
@@ -279,6 +283,11 @@ impl World {
             }
         }
         self.tick(1);
+        all_send_heartbeats && self.all_own_a_partition()
+    }
+
+    /// Returns whether all clients believe that they own a partition in the same generation.
+    fn all_own_a_partition(&self) -> bool {
         let generation = self.clients[0].generation;
         let is_well = |client: &Client| client.owned.is_some() && client.generation == generation;
         self.clients.iter().all(is_well)
@@ -299,6 +308,32 @@ impl Client {
     }
 }
 
+/// Plays the moves, lets the group recover, and checks that every member can then commit.
+fn play(statics: usize, moves: &[(usize, u8)]) {
+    let mut world = World::new(statics);
+    for &(who, action) in moves {
+        world.act(who, action);
+    }
+    assert!((0..300).any(|_| world.repair()), "the group does not recover");
+    (0..CLIENTS).for_each(|who| world.commit(who));
+    for client in &world.clients {
+        let (partition, position) = client.owned.expect("a member's commit is refused");
+        assert_eq!(world.committed.get(&partition), Some(&position));
+    }
+    world.check_commits();
+}
+
+/// Member 3 misses the response to its JoinGroup. It gets its assignment nine seconds later, and
+/// its session expires one second after that.
+#[test]
+fn a_group_recovers_when_a_session_expires_just_after_a_late_sync() {
+    let (join, sync, wait) = (0, 4, 16);
+    let first_member = [(1, join), (0, wait)];
+    let missed_response = [(3, join), (3, join), (3, sync)];
+    let rebalance = [(2, join), (0, join), (1, join), (0, wait), (0, wait)];
+    play(3, &[&first_member[..], &missed_response, &rebalance].concat());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
@@ -309,16 +344,6 @@ proptest! {
         statics in 0..=CLIENTS,
         moves in prop::collection::vec((0..CLIENTS, 0..19_u8), 1..120),
     ) {
-        let mut world = World::new(statics);
-        for (who, action) in moves {
-            world.act(who, action);
-        }
-        prop_assert!((0..300).any(|_| world.repair()), "the group does not recover");
-        (0..CLIENTS).for_each(|who| world.commit(who));
-        for client in &world.clients {
-            let (partition, position) = client.owned.unwrap();
-            prop_assert_eq!(world.committed.get(&partition), Some(&position));
-        }
-        world.check_commits();
+        play(statics, &moves);
     }
 }
