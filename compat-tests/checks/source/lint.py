@@ -1,7 +1,7 @@
 """Runs rustfmt, clippy and rustdoc, on scripts ruff, mypy and shellcheck, and on the test libraries and the web UI gofmt, go vet, eslint, tsc and javac.
 
 The checks' own programs get gofmt and eslint here, and go vet and javac's warnings whenever `rig/software.py` builds them.
-The files in `unlinted.txt` are left out, and mypy leaves out tests."""
+The files in `unlinted.txt` are left out, and mypy leaves out tests. Every property test must have a fixed seed."""
 
 import os
 import re
@@ -23,12 +23,16 @@ def sh(*command, **options):
     return software.sh(command, cwd=software.REPOSITORY, **options)
 
 
-def files_to_check() -> list[str]:
+def all_files() -> list[str]:
     software.need("git")
     if not (software.REPOSITORY / ".git").exists():
         raise software.Missing("needs a clone of the repository, to list its files")
     listed = sh("git", "ls-files", "--cached", "--others", "--exclude-standard").splitlines()
-    return [name for name in listed if (path := software.REPOSITORY / name).is_file() and software.is_linted(path)]
+    return [name for name in listed if (software.REPOSITORY / name).is_file()]
+
+
+def files_to_check() -> list[str]:
+    return [name for name in all_files() if software.is_linted(software.REPOSITORY / name)]
 
 
 def scripts(suffix, interpreter):
@@ -59,6 +63,14 @@ def clippy_of_the_load_generator():
 
 def rustdoc():
     sh("cargo", "doc", "--quiet", "--workspace", "--no-deps", "--keep-going", env={**os.environ, "RUSTDOCFLAGS": "-D warnings"})
+
+
+def property_tests_have_seeds():
+    """Without a fixed seed, a rare case fails an unrelated change, and the next run cannot repeat it."""
+    unseeded = re.compile(r"\bproptest!(?!\s*[{(]\s*#!\[proptest_config\([^\]]*(RngSeed::Fixed|seeded\(\)))")
+    names = [name for name in all_files() if name.endswith(".rs") and unseeded.search((software.REPOSITORY / name).read_text())]
+    if names:
+        raise RuntimeError("Begin each proptest! block with a proptest_config that sets `rng_seed: RngSeed::Fixed(1)`: " + ", ".join(names))
 
 
 def python_scripts():
@@ -126,4 +138,4 @@ def run(arguments):
         return run_steps(of_scripts * arguments.scripts + of_libraries * arguments.libraries)
     # Cargo locks a target directory, and a large crate keeps only one core busy: the generator has its own of both.
     with ThreadPoolExecutor() as pool:
-        return total(pool.map(run_steps, [[rustfmt, clippy, rustdoc], [clippy_of_the_load_generator, *of_scripts, *of_libraries]]))
+        return total(pool.map(run_steps, [[rustfmt, property_tests_have_seeds, clippy, rustdoc], [clippy_of_the_load_generator, *of_scripts, *of_libraries]]))

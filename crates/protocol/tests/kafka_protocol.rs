@@ -7,6 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use ottla_protocol::messages::CATALOGUE;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 mod wire;
 
@@ -128,7 +129,12 @@ fn spare_their_faults(name: &str, version: i16, bytes: &mut [u8]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        cases: 100,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn both_read_and_write_the_same_bytes(choices in prop::collection::vec(any::<u8>(), 0..600)) {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ottla_protocol::EncodeError;
 use ottla_protocol::messages::CATALOGUE;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 #[test]
 fn defaults_round_trip() {
@@ -22,7 +23,11 @@ fn defaults_round_trip() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        cases: 64,
+        ..ProptestConfig::default()
+    })]
 
     /// A decoded message can be encoded, and decoded to the same message.
     #[test]

@@ -506,6 +506,7 @@ fn put(into: &mut [u8], at: usize, bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::super::batch_builder::{BatchBuilder, BatchOptions};
     use super::*;
@@ -649,6 +650,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn random_bytes_never_panic(mut bytes: Vec<u8>, magic in 0u8..4, length in 0u8..120) {
             if bytes.len() >= MAGIC_END {

@@ -183,6 +183,7 @@ fn gzip(level: Option<i32>, data: &[u8]) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -254,6 +255,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn random_bytes_never_decompress_past_the_limit(data: Vec<u8>, codec in 0i16..5) {
             let codec = Codec::from_id(codec).unwrap();

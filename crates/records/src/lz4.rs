@@ -166,6 +166,7 @@ pub(super) fn from_little_endian(bytes: [u8; 4]) -> u32 {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -251,6 +252,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn random_bytes_never_panic(bytes: Vec<u8>) {
             let _ = unpack(&frame(&[0x60, 0x70], &bytes));

@@ -503,6 +503,7 @@ mod tests {
     use kafka_protocol::records as theirs;
     use ottla_types::{ProducerEpoch, ProducerId};
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::super::batch::BatchView;
     use super::super::batch_builder::{BatchBuilder, BatchOptions};
@@ -678,6 +679,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn records_round_trip(records in prop::collection::vec(plain(), 1..20), codec in 0i16..5) {
             let codec = Codec::from_id(codec).unwrap();

@@ -225,6 +225,7 @@ fn escape(plain: &str, is_key: bool, into: &mut String) {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
         parse(text).into_iter().map(|property| (property.key, property.value)).collect()
@@ -312,6 +313,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn written_properties_round_trip(key in ".{1,12}", value in ".{0,20}") {
             let text = write([(key.as_str(), value.as_str())]);

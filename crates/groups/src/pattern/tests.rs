@@ -1,6 +1,7 @@
 //! Patterns with the results that RE2/J 1.8 gives, and the limits.
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -69,6 +70,8 @@ fn patterns_have_limits_and_compile_within_them() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
     #[test]
     fn a_pattern_that_is_valid_compiles(text in r"[-ab\\()\[\]{}|*+?^$.:,012xpLQEdiP<>é]{0,16}") {
         let compiled = Pattern::new(&text);

@@ -429,6 +429,7 @@ fn merge<'a, K: Ord, V: PartialEq>(
 mod tests {
     use ottla_types::SortedMap;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -461,7 +462,12 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(16))]
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            cases: 16,
+            ..ProptestConfig::default()
+        })]
+
         #[test]
         fn behaves_like_a_btree_map_and_keeps_old_copies(
             steps in prop::collection::vec(step(), 0..1500),

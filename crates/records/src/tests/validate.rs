@@ -2,6 +2,7 @@
 
 use ottla_types::{Offset, ProducerEpoch};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::super::append_plan::ErrorKind;
 use super::super::compression::compress;
@@ -472,6 +473,8 @@ fn the_metadata_leader_writes_only_its_current_epoch() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
     /// Any contents with a valid checksum.
     #[test]
     fn damaged_records_never_panic(

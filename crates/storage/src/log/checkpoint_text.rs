@@ -145,6 +145,7 @@ fn malformed(line: usize, text: &str) -> CheckpointError {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
     use uuid::Uuid;
 
     use super::*;
@@ -210,6 +211,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn offsets_round_trip(entries in prop::collection::vec(("[a-zA-Z0-9._-]{1,20}", 0i32.., any::<i64>()), 0..20)) {
             let entries = entries

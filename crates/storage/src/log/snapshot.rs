@@ -154,6 +154,7 @@ pub fn stray_snapshots(snapshots: &[Offset], segment_bases: &[Offset]) -> Vec<Of
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -253,6 +254,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn random_bytes_are_refused(bytes: Vec<u8>) {
             prop_assert!(decode(&bytes).is_err());

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::ErrorCode;
 use ottla_types::{LeaderEpoch, Offset, SortedMap};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use uuid::Uuid;
 
 use super::{Rig, config};
@@ -335,7 +336,11 @@ fn a_group_recovers_when_a_session_expires_just_after_a_late_sync() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        cases: 300,
+        ..ProptestConfig::default()
+    })]
 
     /// In any sequence of events, no partition has two owners in a generation, and commits neither
     /// decrease nor get lost in restarts. When the events end, every member gets its share.

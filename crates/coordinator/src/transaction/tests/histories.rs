@@ -14,6 +14,7 @@ use ottla_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition,
 };
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::super::command::{
     AddPartitions, Answer, Command, End, InitProducerId, Markers, MarkersWritten,
@@ -397,7 +398,11 @@ fn header(producer: ProducerIdAndEpoch, sequence: i32, control: bool) -> BatchHe
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        cases: 500,
+        ..ProptestConfig::default()
+    })]
 
     /// In every history, a transaction has the same outcome in all partitions and for its client,
     /// nothing is written after its end, no transaction stays open, and replaying the log leads to
