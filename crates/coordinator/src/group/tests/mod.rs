@@ -427,6 +427,7 @@ scripts! {
     static_member_is_replaced
     static_member_without_rebalance_timeout
     session_timeout
+    waiting_member_does_not_expire
     joined_but_never_synced
     refusals
     offsets_of_subscribed_topics_stay
