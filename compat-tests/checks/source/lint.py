@@ -68,7 +68,7 @@ def rustdoc():
 def property_tests_have_seeds():
     """Without a fixed seed, a rare case fails an unrelated change, and the next run cannot repeat it."""
     unseeded = re.compile(r"\bproptest!(?!\s*[{(]\s*#!\[proptest_config\([^\]]*(RngSeed::Fixed|\bseeded\(\)))")
-    sources = {name: (software.REPOSITORY / name).read_text() for name in all_files() if name.endswith(".rs")}
+    sources = {name: (software.REPOSITORY / name).read_text(encoding="utf-8") for name in all_files() if name.endswith(".rs")}
     if names := [name for name, source in sources.items() if unseeded.search(re.sub(r"//.*", "", source))]:
         raise RuntimeError("Begin each proptest! block with a proptest_config that sets `rng_seed: RngSeed::Fixed(1)`: " + ", ".join(names))
 
