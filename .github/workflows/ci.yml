@@ -88,7 +88,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The check `operations` upgrades from earlier commits.
+          # The check `operations` upgrades from the last release.
           fetch-depth: 0
       - *rust
       - *room
@@ -112,7 +112,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - run: compat-tests/run unit baseline
+      - run: compat-tests/run unit stored-data
       - run: compat-tests/run packages --profile dev --step wheel
 
   build-windows:

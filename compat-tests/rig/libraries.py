@@ -16,7 +16,6 @@ GO = REPOSITORY / "packages/go"
 PARENT_POM = REPOSITORY / "packages/pom.xml"
 JAVA = REPOSITORY / "packages/java"
 SPRING_KAFKA = REPOSITORY / "packages/spring-kafka"
-COPIED_EXTENSION = software.HERE / "baseline/junit"
 NPM = REPOSITORY / "packages/npm"
 JUNIT = "org.junit.platform:junit-platform-console-standalone:1.12.2"
 
@@ -26,7 +25,7 @@ _node_lock = threading.Lock()
 
 
 def java_class_path():
-    """Compiles the library, its tests, its adapter for Spring, examples/junit and baseline/junit, with warnings as errors.
+    """Compiles the library, its tests, its adapter for Spring and examples/junit, with warnings as errors.
 
     The class path lacks spring-kafka-test and the adapter's hooks, as that of most projects does."""
     software.need("javac")
@@ -34,8 +33,7 @@ def java_class_path():
     optional = [each for each in dependencies if ":spring-kafka-test:" in each]
     jars = software.jars(JUNIT, *(each for each in dependencies if each not in optional))
     optional_jars = software.jars(*optional, transitive=False)
-    sources = sorted([*JAVA.glob("src/**/*.java"), *SPRING_KAFKA.glob("src/main/**/*.java"), *REPOSITORY.glob("examples/junit/**/*.java"),
-                      *COPIED_EXTENSION.glob("*.java")])
+    sources = sorted([*JAVA.glob("src/**/*.java"), *SPRING_KAFKA.glob("src/main/**/*.java"), *REPOSITORY.glob("examples/junit/**/*.java")])
     recipe = jars.name + optional_jars.name + "".join(each.read_text() for each in sources)
     classes = named("classes", recipe)
     # The warnings of `classfile` are about annotations in Spring's jars.

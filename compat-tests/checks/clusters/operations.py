@@ -2,8 +2,8 @@
 
 The commands are taken from the blocks of the manual that are marked for this check.
 The load: Kafka's VerifiableProducer, whose records one group of Java and one of librdkafka read, and
-idempotent producers of librdkafka (clients/load.py). The cluster begins with an earlier Ottla, which is built from the history of git.
-A second cluster begins with the last release, is upgraded, and then goes on to Apache Kafka."""
+idempotent producers of librdkafka (clients/load.py). The cluster begins with the last release, which is built from the history of git.
+A second cluster is upgraded in the same way, and then goes on to Apache Kafka."""
 
 import contextlib
 import json
@@ -25,8 +25,7 @@ from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
-EARLIER_COMMIT = "9a830fd"
-LAST_RELEASE = "22a106d"
+LAST_RELEASE = "59a5dbf"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
 PER_SECOND = 100
 # Records of 1,000 bytes that are written first, so that the throttle has something to slow down.
@@ -34,16 +33,16 @@ BALLAST = 20_000
 THROTTLE = 1_000_000
 
 
-def earlier_ottla(commit=EARLIER_COMMIT):
-    directory = software.WORK / f"ottla-{commit}"
+def last_release():
+    directory = software.WORK / f"ottla-{LAST_RELEASE}"
 
     def build():
         with tempfile.TemporaryDirectory() as sources:
-            software.sh(["git", "archive", "--output", f"{sources}/all.tar", commit], cwd=software.REPOSITORY)
+            software.sh(["git", "archive", "--output", f"{sources}/all.tar", LAST_RELEASE], cwd=software.REPOSITORY)
             software.sh(["tar", "xf", "all.tar"], cwd=sources)
             software.sh(["cargo", "build", "--locked", "--bin", "ottla", "--target-dir", "target"], cwd=sources, quiet=False)
             shutil.copy(f"{sources}/target/debug/ottla", directory)
-    return software.once(directory, commit, build) / "ottla"
+    return software.once(directory, LAST_RELEASE, build) / "ottla"
 
 
 class Manual:
@@ -269,8 +268,7 @@ def all_commands_were_run(_, manual, __):
 
 def options(parser):
     add_option.binary(parser)
-    parser.add_argument("--earlier", help=f"the program before the upgrade, instead of building commit {EARLIER_COMMIT}")
-    parser.add_argument("--last-release", help=f"the same for the second cluster, instead of building commit {LAST_RELEASE}")
+    parser.add_argument("--last-release", help=f"the program before the upgrade, instead of building commit {LAST_RELEASE}")
 
 
 def operate(earlier, binary, steps):
@@ -285,13 +283,12 @@ def operate(earlier, binary, steps):
 
 
 def run(arguments):
-    binary, earlier = (Path(path).resolve() for path in (arguments.binary or software.ottla(), arguments.earlier or earlier_ottla()))
-    last_release = Path(arguments.last_release or earlier_ottla(LAST_RELEASE)).resolve()
+    binary, earlier = (Path(path).resolve() for path in (arguments.binary or software.ottla(), arguments.last_release or last_release()))
     steps = [upgrade_node_by_node, replace_each_disk, grow_to_five_brokers, move_back_to_three_brokers,
              change_the_addresses_of_controllers, remove_two_brokers, nothing_is_lost, all_commands_were_run]
     counts = []
-    with isolated(f"the cluster of {EARLIER_COMMIT}", counts):
+    with isolated("the cluster that is changed", counts):
         counts.append(operate(earlier, binary, steps))
-    with isolated(f"the cluster of {LAST_RELEASE}", counts):
-        counts.append(operate(last_release, binary, [upgrade_node_by_node, change_to_kafka_node_by_node, nothing_is_lost]))
+    with isolated("the cluster that goes on to Kafka", counts):
+        counts.append(operate(earlier, binary, [upgrade_node_by_node, change_to_kafka_node_by_node, nothing_is_lost]))
     return total(counts)

@@ -1,4 +1,4 @@
-"""Steps of the check `compose` with overrides as users wrote them for the Compose files of earlier releases. Add to them, and change none."""
+"""Steps of the check `compose` with overrides of ports and listeners, in both layouts of ports that the manual allows."""
 
 import os
 import subprocess

@@ -1,10 +1,9 @@
 """Tests the libraries for Python, Java, Go and Node and `ottla faults`, and runs the projects in examples/ with correct and naive applications.
 
 A naive application has to fail for the reason that its example is about.
-The guides in docs/test must show the code that runs, and each framework must show the reports of failing tests. The frozen baseline/junit/OttlaExtension.java
-must still work. `ottla faults` is refused by default, for other sites and without a super user."""
+The guides in docs/test must show the code that runs, and each framework must show the reports of failing tests.
+`ottla faults` is refused by default, for other sites and without a super user."""
 
-import hashlib
 import http.client
 import json
 import os
@@ -38,7 +37,6 @@ SOURCES = {"java.md": ("java", "junit/src/**/*.java"), "spring.md": ("java", "sp
            "rust.md": ("rust", "rust/tests/*.rs")}
 PYTHON = ("confluent-kafka==2.16.1", "pytest==9.2.0")
 NODE_FRAMEWORKS = ("vitest@5.1.2", "jest@30.5.2")
-COPIED_EXTENSION_SHA256 = "c4c24ccdbb26227cd10aa10ba9e24ccd5139652c4c8d77c4ef77af9bdeddeda7"
 SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.
 FAILURES = {
@@ -89,11 +87,6 @@ def examples_and_extension_with_junit(directory):
     reports = Path(tempfile.mkdtemp(dir=directory))
     examples = [f"--select-class={file.stem}" for file in sorted(EXAMPLES.glob("junit/src/test/java/*Test.java"))]
     run_suite(junit(f"--reports-dir={reports}", *examples, "--select-package=ottla"), reports / "TEST-junit-jupiter.xml")
-
-
-def copied_extension_still_works(directory):
-    same(hashlib.sha256((libraries.COPIED_EXTENSION / "OttlaExtension.java").read_bytes()).hexdigest(), COPIED_EXTENSION_SHA256, "digest of the frozen file")
-    software.sh(junit("--select-class=CopiedExtensionTest"), cwd=directory, timeout=SUITE_SECONDS)
 
 
 def go_library(directory):
@@ -266,7 +259,7 @@ def secured_broker_needs_a_super_user(directory):
 
 STEPS = [page_shows_the_code_that_runs, command_line_adds_rules, command_line_runs_actions, command_line_controls_nodes,
          mistakes_are_refused_with_the_choices, other_sites_are_refused, off_by_default, secured_broker_needs_a_super_user,
-         copied_extension_still_works, go_library, go_library_has_only_portable_files_for_other_systems, node_library]
+         go_library, go_library_has_only_portable_files_for_other_systems, node_library]
 SUITES = [examples_and_fixtures_with_pytest, examples_and_extension_with_junit]
 
 

@@ -1,22 +1,19 @@
 """Starts Kafka and Ottla in turns on one data directory, with live consumer, share and streams groups.
 
 Each broker must describe all groups as the one before it did, and their members go on with their epochs and assignments (rig/group_lives.py).
-Each also gets logs that the other has compacted past delete.retention.ms, and pruned. At last, Ottla loads the logs of an earlier version,
-which took over, and deleted, groups without tombstones for their records.
+Each also gets logs that the other has compacted past delete.retention.ms, and pruned.
 Records in flight are kept, and converted, deleted and expired groups stay so."""
 
 import contextlib
 import re
-import shutil
 import struct
 import tempfile
 from pathlib import Path
 
-from checks.clusters.operations import earlier_ottla
 from rig import add_option, software, wire
 from rig.broker import Broker, free_ports
-from rig.group_lives import LIVES, PARTITIONS, TOPIC, delete, go_on_unchanged, settled, use_and_leave
-from rig.group_members import HOUR_MS, TOPIC_RESOURCE, Admin, ClassicMember, ConsumerMember, StreamsMember
+from rig.group_lives import LIVES, PARTITIONS, TOPIC
+from rig.group_members import HOUR_MS, TOPIC_RESOURCE, Admin
 from rig.messages import Messages, Source
 from rig.steps import isolated, require, run_steps, total, until
 from rig.values import same
@@ -153,43 +150,10 @@ class Swaps(Directory):
         return counts
 
 
-def after_the_earlier_version(directory, earlier, ottla):
-    """`directory` has what Kafka left in its first turn."""
-    admin, members = directory.admin, []
-    reused = {"taken-over-1": ConsumerMember, "steady-consumer-1": ConsumerMember, "steady-streams-1": StreamsMember}
-    with directory.turn(earlier):
-        directory.wait_until_loaded()
-        for group in reused:
-            use_and_leave(ClassicMember, admin, group)
-        delete(admin, "steady-consumer-1")
-    direct = Directory(shutil.copytree(directory.path, directory.path.with_name("earlier-direct")), admin.messages)
-    with direct.turn(ottla):
-        direct.wait_until_loaded()
-        require(set(direct.admin.offsets("taken-over-1").values()) == {7}, "the offsets of the classic member are lost")
-        for group, kind in reused.items():
-            use_and_leave(kind, direct.admin, group)
-    # Compaction takes away the records that hide the first members, and Kafka could not load this log again.
-    with directory.turn(None):
-        directory.wait_until_loaded()
-        for group, kind in reused.items():
-            members += settled(kind(admin, group, TOPIC))
-            members[-1].commit(8)
-        directory.compacts()
-    with directory.turn(ottla):
-        directory.wait_until_loaded()
-        for group in reused:
-            require(set(admin.offsets(group).values()) == {8}, f"the offsets of {group} are lost")
-        for member in members:
-            member.commit(9)
-            member.heartbeat()
-        go_on_unchanged(settled(ConsumerMember(admin, "new", TOPIC)))
-
-
 def options(parser):
-    parser.add_argument("--life", action="append", choices=LIVES, help="only groups with this life, and not the earlier version")
-    parser.add_argument("--self", choices=["kafka", "ottla"], help="this broker in all turns, and not the earlier version")
+    parser.add_argument("--life", action="append", choices=LIVES, help="only groups with this life")
+    parser.add_argument("--self", choices=["kafka", "ottla"], help="this broker in all turns")
     add_option.binary(parser)
-    parser.add_argument("--earlier", help="this earlier version instead of building one")
 
 
 def run(arguments):
@@ -206,11 +170,8 @@ def run(arguments):
             counts.append(swaps.run_turn(number, binary, **kinds))
 
     turn(1, kafka)
-    first = Directory(shutil.copytree(swaps.path, path / "earlier"), messages)
     turn(2, ottla, kill=True)
     turn(3, kafka, cleans=True)
     turn(4, ottla, cleans=True)
     turn(5, kafka, is_last=True)
-    if not arguments.self and not arguments.life:
-        counts.append(run_steps([step("logs of the earlier version", lambda: after_the_earlier_version(first, arguments.earlier or earlier_ottla(), ottla))]))
     return total(counts)

@@ -7,9 +7,8 @@ import json
 import subprocess
 from pathlib import Path
 
-from baseline import transcripts
 from checks.schemas import registry_clients
-from rig import software
+from rig import software, transcripts
 from rig.steps import require, run_steps
 
 EXPECTED = software.HERE / "expected/confluent-console.txt"

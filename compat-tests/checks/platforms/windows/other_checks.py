@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from checks.development import faults
-from checks.migration import baseline
+from checks.migration import stored_data
 from checks.platforms.windows.program import CONFLUENT, Program, installed
 from checks.protocol import clients
 from checks.security import security
@@ -53,13 +53,12 @@ def failures_on_demand(binary: Path) -> None:
         run_check(ottla, "faults", *(f"--step={step.__name__}" for step in FAULT_STEPS))
 
 
-def web_ui_and_metrics_on_data_of_earlier_releases(binary: Path) -> None:
+def data_of_earlier_releases_opens(binary: Path) -> None:
     software.venv(CONFLUENT)
     security.prepare(None)
     with installed(binary) as ottla:
-        arguments = argparse.Namespace(binary=ottla.launcher, record=False)
-        baseline.data_and_http_routes_are_kept(arguments)
-        baseline.groups_users_schemas_and_remote_segments_are_kept(arguments)
+        stored_data.records_transactions_and_offsets_are_kept(ottla.launcher)
+        stored_data.groups_users_schemas_and_remote_segments_are_kept(ottla.launcher)
 
 
 def tools_print_what_kafkas_do(binary: Path) -> None:
@@ -78,6 +77,6 @@ STEPS = [
     tls_and_sasl,
     schema_registry,
     failures_on_demand,
-    web_ui_and_metrics_on_data_of_earlier_releases,
+    data_of_earlier_releases_opens,
     tools_print_what_kafkas_do,
 ]

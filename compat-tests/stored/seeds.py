@@ -1,9 +1,10 @@
 """Writes the contents of `seeds-*.tar.xz`, or tells what a broker serves from them.
 
 An archive has a folder that is `written` by hand, one that the release has `exported`, and the `data` that it has seeded from the export.
-Since 22a106d, it also has an export with `decoded` records."""
+Since 22a106d, it also has an export with `decoded` records. Since 59a5dbf, one of its offsets has the metadata of Kafka Streams."""
 
 import json
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -80,6 +81,7 @@ WRITTEN = {
 {"key": {}, "value": {"count": -1, "price": -0.5, "time": 0, "state": "NEW", "code": "", "weights": {}, "note": null}}
 """.replace("\n ", " "),
     "offsets.csv": "billing,orders,1,15\nbilling,events,0,2\naudit,orders,1,0\n",
+    "offset-metadata.jsonl": '{"group": "billing", "topic": "orders", "partition": 1, "metadata": "AgAAAYvP5WgAAAAAAA=="}\n',
 }
 
 
@@ -126,6 +128,10 @@ def served_facts(binary: Path, node: dict[str, Any]) -> Iterator[str]:
     for group in json.loads(ask("consumer-groups", "--describe", "--all-groups")):
         yield f"group {group['name']} {sorted((each['topic'], each['partition'], each['offset']) for each in group['offsets'])}"
     yield from schema_facts(node["schema_registry"])
+    with tempfile.TemporaryDirectory() as copy:
+        tool(binary, "export", copy, "--all-records", "--groups", "--bootstrap-server", node["bootstrap_servers"], "--schema-registry", node["schema_registry"])
+        for file in Path(copy).glob("offset-metadata.jsonl"):
+            yield from (f"offset metadata {json.loads(line)}" for line in file.read_text().splitlines())
 
 
 def facts(binary: Path, directory: Path) -> Iterator[str]:

@@ -1,10 +1,9 @@
-"""Runs the command lines in `commands/*.txt`, and compares their exit codes, standard output and stored records with those of a release.
+"""Runs the command lines in a file, and compares their exit codes, standard output and stored records with the recorded ones.
 
 A line with `$ ` is a command for bash, and the indented lines below it are its results. The commands of a file run in order, on a new broker,
-in a copy of `commands/files`. `$BROKER` and `$REGISTRY` are its addresses; `$OTHER_BROKER` and `$OTHER_REGISTRY` are those of a second cluster.
-To add a command, write it without results, and record them with the release. Results that are there are never replaced."""
+in a copy of the directory `NAME-files` beside the file. `$BROKER` and `$REGISTRY` are the broker's addresses.
+To add a command, write it without results, and record them. Results that are there are never replaced."""
 
-import contextlib
 import difflib
 import io
 import os
@@ -20,7 +19,6 @@ from pathlib import Path
 from rig import registry, software, wire
 from rig.broker import Broker, free_ports
 
-DIRECTORY = software.HERE / "baseline/commands"
 # Retention never runs, however slow the machine is.
 SETTINGS = ["offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "log.index.size.max.bytes=4096", "log.initial.task.delay.ms=3600000"]
 COMMAND = re.compile(r"(?m)^\$ (.*)\n((?:    .*\n)*)")
@@ -89,15 +87,14 @@ class WatchedBroker(Broker):
 
 
 class Shell:
-    def __init__(self, directory: Path, binary: Path, brokers: dict[str, WatchedBroker]) -> None:
-        self.brokers = brokers
-        self.directory = shutil.copytree(DIRECTORY / "files", directory / "files")
-        for name in ["ottla", *(f"kafka-{tool}{end}" for tool in software.sh([binary, "tools"]).split() for end in ("", ".sh"))]:
-            (directory / name).symlink_to(binary)
-        self.variables = {"PATH": f"{directory}:{os.environ['PATH']}", "TZ": "UTC", "LC_ALL": "C"}
-        for prefix, broker in brokers.items():
-            registry.Registry(broker.registry_port).wait_until_ready()
-            self.variables |= {f"{prefix}BROKER": broker.address, f"{prefix}REGISTRY": f"http://127.0.0.1:{broker.registry_port}"}
+    def __init__(self, directory: Path, files: Path, broker: WatchedBroker) -> None:
+        self.broker = broker
+        self.directory = shutil.copytree(files, directory / "files")
+        for name in ["ottla", *(f"kafka-{tool}{end}" for tool in software.sh([broker.binary, "tools"]).split() for end in ("", ".sh"))]:
+            (directory / name).symlink_to(broker.binary)
+        registry.Registry(broker.registry_port).wait_until_ready()
+        self.variables = {"PATH": f"{directory}:{os.environ['PATH']}", "TZ": "UTC", "LC_ALL": "C", "BROKER": broker.address,
+                          "REGISTRY": f"http://127.0.0.1:{broker.registry_port}"}
         self.variables |= {"OTTLA_BOOTSTRAP_SERVER": self.variables["BROKER"], "OTTLA_SCHEMA_REGISTRY": self.variables["REGISTRY"]}
 
     def run(self, command: str) -> tuple[str, str]:
@@ -106,7 +103,7 @@ class Shell:
         output = re.sub(rb"127\.0\.0\.1:\d+", b"ADDRESS", done.stdout)
         output = re.sub(rb'(TopicId: |"id": ?")[\w-]{22}', rb"\1ID", output)
         lines = [f"exit {done.returncode}", *(f"out {quoted(line)}" for line in io.BytesIO(output))]
-        lines += [f"{prefix and 'other cluster: '}{change}" for prefix, broker in self.brokers.items() for change in broker.changes()]
+        lines += self.broker.changes()
         return "".join(f"    {line}\n" for line in lines), done.stderr.decode(errors="replace")
 
 
@@ -125,11 +122,9 @@ def differences(file: Path, binary: Path, records: bool, programs: Path | None =
             found.extend([f"{file.name}: $ {command}", *changed, *(f"      error {line}" for line in errors.splitlines()[:3])])
         return match[0]
 
-    with contextlib.ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        brokers = {prefix: stack.enter_context(WatchedBroker(directory / f"{prefix}broker", binary, free_ports(3))).format().start()
-                   for prefix in (["", "OTHER_"] if "$OTHER_" in text else [""])}
-        shell = Shell(directory, binary, brokers)
+    with tempfile.TemporaryDirectory() as directory, WatchedBroker(Path(directory, "broker"), binary, free_ports(3)) as broker:
+        broker.format().start()
+        shell = Shell(Path(directory), file.with_name(f"{file.stem}-files"), broker)
         if programs:
             shell.variables["PATH"] = f"{programs.resolve()}:{shell.variables['PATH']}"
         completed = COMMAND.sub(compare, text)

@@ -1,4 +1,4 @@
-"""Writes the contents of `data-*.tar.xz` to a broker, or verifies them: python -m baseline.data write|write-more|verify ADDRESS.
+"""Writes the contents of `data-*.tar.xz` to a broker, or verifies them: python -m stored.data write|write-more|verify ADDRESS.
 
 Nothing that is verified depends on the age of the data."""
 
