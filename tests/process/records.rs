@@ -296,7 +296,7 @@ fn words_manage_topics_and_groups() {
     assert_eq!(tools.json("topics describe a-b")[0]["partition_count"], 3);
     tools.out("topics delete a.b");
     assert_eq!(tools.out("topics list"), "a-b\n");
-    tools.run("topics delete", "").fails(1, "topic");
+    tools.run("topics delete", "").fails(2, "<TOPIC>");
     tools.run("produce a-b", "x").ok();
     tools.out("consume a-b -e -g g");
     assert_eq!(tools.json("groups list")[0]["name"], "g");

@@ -293,7 +293,7 @@ fn topics_alter_changes_and_removes_settings() {
     tools
         .run("topics alter t -c retention.ms=7 -p 2", "")
         .fails(1, "Only the settings were changed");
-    tools.run("topics alter t", "").fails(1, "say what to change");
+    tools.run("topics alter t", "").fails(2, "say what to change");
     tools.run("topics alter other -c retention.ms=5", "").fails(1, "'other' does not exist");
     tools.out("topics alter other -c retention.ms=5 --if-exists");
 }
@@ -309,20 +309,33 @@ fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
         "\nThis is a preview, and no offset was changed. To apply it, add --execute.\n"
     );
     assert_eq!(preview.ok(), tools.out("groups reset-offsets g --topic t:0 --to-latest --dry-run"));
-    tools.run("groups delete g --dry-run", "").fails(1, "--dry-run");
-    tools.run("groups delete-offsets g --topic t --dry-run", "").fails(1, "--dry-run");
+    tools.run("groups delete g --dry-run", "").fails(2, "--dry-run");
+    tools.run("groups delete-offsets g --topic t --dry-run", "").fails(2, "--dry-run");
     assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
 }
 
 #[test]
-fn an_option_that_is_set_to_false_is_not_turned_on() {
+fn a_verb_refuses_kafkas_spellings_and_changes_nothing() {
     let tools = Tools::with_topic();
     tools.run("produce t -p 0", "a\nb\n").ok();
-    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute=true");
-    tools.run("groups delete --all-groups=false", "").fails(1, "<GROUP>");
-    tools.run("groups delete --all-groups=no", "").fails(1, "unexpected value 'no'");
-    let preview = tools.run("groups reset-offsets g --topic t:0 --to-latest --execute=false", "");
-    assert!(preview.err.contains("This is a preview"), "{preview:?}");
+    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute");
+    for line in [
+        "groups delete --all-groups=false",
+        "groups delete --all-groups --state Stable",
+        "groups delete --group g",
+        "groups delete-offsets g other --topic t",
+        "groups reset-offsets g --topic t:0 --to-latest --execute=false",
+        "groups reset-offsets g --topic t:0 --to-latest --exec",
+        "groups reset-offsets g --topic t:0 --to-latest -execute",
+        "topics create --topic u",
+        "topics create u -partitions 2",
+        "topics delete t --list",
+        "topics delet t",
+    ] {
+        tools.run(line, "").fails(2, "error: ");
+    }
+    tools.run("topics --if-exists delete t", "").fails(1, "ottla topics delete [OPTIONS]");
+    assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
     assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
 }
 

@@ -42,17 +42,16 @@ use clap::{Args, Command, Parser};
 use ottla_client::{Client, ClientError};
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::client::Security;
-use ottla_types::{JavaTrim as _, KAFKA_VERSION};
+use ottla_types::JavaTrim as _;
 
 use self::client_config::ClientConfig;
 use self::client_config::property::{Property, Source};
 use self::console::{Console, Spelling};
-use self::everyday::Reading;
 use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
 pub use self::schemas::connection::registry_from_file;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
-use self::syntax::{Entry, Given, Syntax, entry, run, warn_of_ignored};
+use self::syntax::{Entry, Given, Syntax, entry, run};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
@@ -112,28 +111,29 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
         let arguments = with_defaults(tool, arguments.get(1..)?, false);
         return Some(run(tool, program, arguments, out, err));
     }
-    let mut name = arguments.get(1)?.to_str()?;
+    let name = arguments.get(1)?.to_str()?;
     let called = format!("{program} {name}");
     let arguments = arguments.get(2..)?;
     if let Some(tool) = NATIVE_TOOLS.iter().find(|tool| tool.name == name) {
         return Some(run(tool, &called, arguments.to_vec(), out, err));
     }
-    if let Some(command) = everyday::find(name) {
-        match command.read(arguments) {
-            Reading::Kafka(tool) => name = tool,
-            Reading::Version => return Some(u8::from(writeln!(out, "{KAFKA_VERSION}").is_err())),
-            Reading::Everyday { arguments, ignored } => {
-                warn_of_ignored(&ignored, err);
-                return Some(run(&command.entry, &called, arguments, out, err));
-            }
-        }
+    let with_verbs = everyday::find(name);
+    if let Some(command) = with_verbs
+        && !everyday::is_for_kafka(command, arguments)
+    {
+        return Some(run(command, &called, arguments.to_vec(), out, err));
     }
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command =
         arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
     let tool = kafka_tool(name).filter(|_| name != "cluster" || has_command)?;
-    let arguments = with_defaults(tool, arguments, !arguments.is_empty());
-    Some(run(tool, &format!("{program} {name}"), arguments, out, err))
+    let code = run(tool, &called, with_defaults(tool, arguments, !arguments.is_empty()), out, err);
+    if let Some(command) = with_verbs.filter(|_| code != 0)
+        && let Some(advice) = everyday::misplaced_verb(command, arguments)
+    {
+        let _ = writeln!(err, "{advice}");
+    }
+    Some(code)
 }
 
 /// Returns Kafka's tool with this name, which is written without `kafka-`.
@@ -166,7 +166,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// has the name of one of Kafka's tools, it returns the command with verbs.
 pub fn commands() -> impl Iterator<Item = Command> {
     let all = NATIVE_TOOLS.iter().chain(TOOLS);
-    all.map(|tool| everyday::find(tool.name).map_or(tool, |command| &command.entry).options())
+    all.map(|tool| everyday::find(tool.name).unwrap_or(tool).options())
 }
 
 /// A tool: its options, and its function.

@@ -20,8 +20,8 @@ const OLD_NAMES: [(&str, &str); 4] = [
     ("i", "input-topic"),
 ];
 
-/// Ids of options that Kafka lacks, and that would make one of Kafka's abbreviations ambiguous.
-const NEVER_ABBREVIATED: [&str; 2] = ["map_address", "empty"];
+/// The id of an option that Kafka lacks, and that would make Kafka's abbreviations ambiguous.
+const NEVER_ABBREVIATED: &str = "map_address";
 
 /// Arguments for clap.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub struct Rewritten {
     /// The arguments that belong to no option.
     pub words: Vec<OsString>,
     /// The values that were attached to options that take none, such as `=true`.
-    pub unused_values: Vec<String>,
+    unused_values: Vec<String>,
 }
 
 impl Rewritten {
@@ -42,7 +42,7 @@ impl Rewritten {
 }
 
 /// Returns the option with this long name, or with this old name.
-pub fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
     let named = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
     named(name).or_else(|| named(OLD_NAMES.iter().find(|(old, _)| *old == name)?.1))
 }
@@ -50,7 +50,7 @@ pub fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 /// The only option whose name begins so.
 fn abbreviated<'c>(command: &'c Command, start: &str) -> Option<&'c Arg> {
     let begins = |arg: &&Arg| arg.get_long().is_some_and(|name| name.starts_with(start));
-    let may_be_abbreviated = |arg: &&Arg| !NEVER_ABBREVIATED.contains(&arg.get_id().as_str());
+    let may_be_abbreviated = |arg: &&Arg| arg.get_id() != NEVER_ABBREVIATED;
     let mut all = command.get_arguments().filter(begins).filter(may_be_abbreviated);
     all.next().filter(|_| all.next().is_none())
 }
@@ -64,15 +64,9 @@ fn name_and_value(text: &str) -> Option<(&str, Option<&str>)> {
     Some(rest.split_once('=').map_or((rest, None), |(name, value)| (name, Some(value))))
 }
 
-/// Finds the option whose full long name the argument has, after one dash or two.
-pub fn long_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
-    let (name, value) = name_and_value(text)?;
-    Some((option(command, name)?, value))
-}
-
 /// Finds the option of `-p`, `-p3`, `-p=3`, `-bhost:9092` or `-Xkey=value`. An argument that has
 /// only letters, such as `-part`, is more likely a mistyped long option, and is not found.
-pub fn short_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
+fn short_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
     let mut rest = text.strip_prefix('-')?.chars();
     let letter = rest.next()?;
     let arg = command.get_arguments().find(|arg| arg.get_short() == Some(letter))?;
@@ -86,7 +80,7 @@ pub fn short_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't
 }
 
 /// Finds the option that an argument names in any of the ways that Kafka's tools accept.
-pub fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
+fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
     let (name, value) = name_and_value(text)?;
     if let Some(arg) = option(command, name) {
         Some((arg, value))
@@ -97,19 +91,10 @@ pub fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
     }
 }
 
-/// Rewrites the arguments of a tool without commands.
+/// Writes each option of a tool without commands as `--name` or `--name=value`. The other words stay
+/// among the arguments only if the tool takes some.
 pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
     let has_positionals = command.get_positionals().next().is_some();
-    rewrite(arguments, &|text| named_in(command, text), has_positionals)
-}
-
-/// Writes each option that `find` knows as `--name` or `--name=value`. With `has_positionals`, the
-/// other words stay among the arguments.
-pub fn rewrite<'c>(
-    arguments: Vec<OsString>,
-    find: &dyn for<'t> Fn(&'t str) -> Found<'c, 't>,
-    has_positionals: bool,
-) -> Rewritten {
     let mut rewritten = Rewritten::default();
     let mut rest = arguments.into_iter().peekable();
     let mut has_ended = false;
@@ -126,7 +111,7 @@ pub fn rewrite<'c>(
             }
             continue;
         }
-        let Some((arg, value)) = argument.to_str().and_then(find) else {
+        let Some((arg, value)) = argument.to_str().and_then(|text| named_in(command, text)) else {
             // Clap reports it.
             rewritten.arguments.push(argument);
             continue;
@@ -227,7 +212,7 @@ mod tests {
             ("topics", "-list -topic a -partitions=2", "--list --topic=a --partitions=2", ""),
             ("topics", "--topic --list --desc", "--topic=--list --describe", ""),
             ("topics", "--list true --create=no -- --alter", "--list --create", "true --alter =no"),
-            ("topics", "--e --em --empty", "--exclude-internal --em --empty", ""),
+            ("topics", "--e --em", "--exclude-internal --em", ""),
             ("topics", "--nothing -x --topic", "--nothing -x --topic", ""),
             ("console-producer", "--broker-list a:1", "--bootstrap-server=a:1", ""),
             ("console-producer", "--compression-codec -sync", "--compression-codec --sync", ""),

@@ -31,8 +31,7 @@ pub enum Syntax {
     TerseCommands(&'static str),
     /// Not one of Kafka's tools: the usual rules, and exit code 2 for invalid arguments.
     Native,
-    /// A command with verbs, such as `ottla topics`. It has the usual rules too, but invalid
-    /// arguments give the exit code 1, as in Kafka's tool with the same name.
+    /// A command with verbs, such as `ottla topics`. It has the same rules as `Native`.
     Verbs,
 }
 
@@ -81,7 +80,7 @@ fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write)
 }
 
 /// Prints a warning for each argument that was left out of the command line.
-pub fn warn_of_ignored(arguments: &[String], err: &mut dyn Write) {
+fn warn_of_ignored(arguments: &[String], err: &mut dyn Write) {
     for argument in arguments {
         let _ = writeln!(err, "Warning: the argument '{}' has no effect.", visible(argument));
     }
@@ -105,7 +104,9 @@ impl Entry {
         let command = with_short_bootstrap_server((self.command)().name(self.name));
         match self.syntax {
             // The options beside the verbs describe the connection, which every verb needs.
-            Syntax::Verbs => command.mut_args(|arg| arg.global(true)),
+            Syntax::Verbs => command
+                .mut_args(|arg| arg.global(true))
+                .override_usage(format!("ottla {} <COMMAND> [OPTIONS]", self.name)),
             _ => command,
         }
     }
@@ -120,7 +121,7 @@ fn with_short_bootstrap_server(command: Command) -> Command {
 }
 
 /// Returns `--help` and `--version` as Kafka's tools without commands have them.
-pub fn help_and_version() -> [Arg; 2] {
+fn help_and_version() -> [Arg; 2] {
     ["help", "version"].map(|name| Arg::new(name).long(name).action(ArgAction::SetTrue))
 }
 
@@ -175,11 +176,10 @@ pub fn run(
         // The output was closed by its reader.
         Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
         Err(Failure::Usage(reason)) => match tool.syntax {
-            Syntax::Native => {
+            Syntax::Native | Syntax::Verbs => {
                 let _ = writeln!(console.err, "error: {reason}");
                 return 2;
             }
-            Syntax::Verbs => writeln!(console.err, "error: {reason}"),
             Syntax::Options(_) => writeln!(console.err, "{reason}\n{help}"),
             Syntax::Commands(name) => writeln!(console.err, "{help}{name}: error: {reason}"),
             Syntax::TerseCommands(_) => {

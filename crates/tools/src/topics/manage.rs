@@ -21,9 +21,6 @@ pub struct Options {
     /// Deletes topics.
     #[arg(long)]
     delete: bool,
-    /// This is refused with advice, because Kafka's tool has no such action.
-    #[arg(long, hide = true)]
-    empty: bool,
     /// Changes the number of partitions.
     #[arg(long)]
     alter: bool,
@@ -79,13 +76,6 @@ const REPORTS: [&str; 4] = [
 ];
 
 fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-    // Kafka's spelling ignores words, so `list --empty` would delete records.
-    if given.has("empty") {
-        return Err(Failure::message(
-            "empty is not a recognized option. To delete a topic's records, run `ottla topics \
-             empty TOPIC`.",
-        ));
-    }
     if ACTIONS.iter().filter(|action| given.has(action)).count() != 1 {
         return Err(Failure::Usage(
             "Command must include exactly one action: --list, --describe, --create, --alter or \

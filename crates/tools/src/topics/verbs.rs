@@ -162,23 +162,18 @@ struct Describe {
     filter: Filter,
     #[command(flatten)]
     display: DisplayOptions,
-    #[arg(long, hide = true, default_value_t = PARTITIONS_PER_RESPONSE)]
-    partition_size_limit_per_response: i32,
 }
 
 #[derive(Debug, Args)]
 struct Create {
     /// The name of the new topic.
-    #[arg(value_name = "TOPIC", required = true)]
-    name: Option<String>,
-    /// This is Kafka's way to give the name.
-    #[arg(long, hide = true, conflicts_with = "name")]
-    topic: Option<String>,
+    #[arg(value_name = "TOPIC")]
+    name: String,
     /// The number of partitions; by default the broker's num.partitions.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
     partitions: Option<i32>,
     /// The number of copies of each partition; by default the broker's.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
     replication_factor: Option<i32>,
     /// A setting of the topic; may be repeated.
     #[arg(short, long, value_name = "NAME=VALUE")]
@@ -234,7 +229,7 @@ impl Tool for Topics {
             Verb::Describe(describe) => describe.run(client, console),
             Verb::Create(create) => {
                 let topic = NewTopic {
-                    name: create.name.as_deref().or(create.topic.as_deref()).unwrap_or_default(),
+                    name: &create.name,
                     partitions: create.partitions,
                     replication_factor: create.replication_factor,
                     replica_assignment: create.replica_assignment.as_deref(),
@@ -275,7 +270,7 @@ impl Describe {
         if !self.filter.selects_partitions() {
             self.display.hide_internal(&mut topics, &selection, console);
         }
-        let limit = selection.response_limit(self.partition_size_limit_per_response);
+        let limit = selection.response_limit(PARTITIONS_PER_RESPONSE);
         describe::print(client, &topics, self.filter, limit, self.display.json, console)
     }
 }

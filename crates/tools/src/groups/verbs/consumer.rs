@@ -10,7 +10,6 @@ use crate::groups::group_options::{ListOptions, View};
 use crate::groups::groups_reset::{RelativeOptions, Reset, ResetOptions};
 use crate::groups::list::{self, TypeFilter};
 use crate::groups::{consumer_groups, groups_delete_offsets};
-use crate::syntax::warn_of_ignored;
 use crate::{Console, Failure, Given, Syntax, Tool};
 
 /// List groups, show their lag, reset their offsets, or delete them.
@@ -169,10 +168,7 @@ impl Verb {
                 note_preview(&reset, console)
             }
             Self::DeleteOffsets { group, topic } => {
-                let names = group.all();
-                let Some((group, others)) = names.split_first() else { return Ok(()) };
-                warn_of_ignored(others, console.err);
-                groups_delete_offsets::of_topics(client, group, topic, console)
+                groups_delete_offsets::of_topics(client, &group.name, topic, console)
             }
             Self::Delete(DeleteOptions { groups, if_exists }) => {
                 consumer_groups::delete(client, &groups.selection(), *if_exists, console)

@@ -34,13 +34,10 @@ impl Connection {
 #[derive(Debug, Args)]
 struct GroupNames {
     /// The names of the groups.
-    #[arg(value_name = "GROUP", required_unless_present_any = ["group", "all_groups"])]
+    #[arg(value_name = "GROUP", required_unless_present = "all_groups")]
     names: Vec<String>,
-    /// This is Kafka's way to give a name.
-    #[arg(long, hide = true)]
-    group: Vec<String>,
     /// Use all groups instead of naming them.
-    #[arg(long, conflicts_with_all = ["names", "group"])]
+    #[arg(long, conflicts_with = "names")]
     all_groups: bool,
 }
 
@@ -48,7 +45,7 @@ impl GroupNames {
     fn selection(&self) -> Selection {
         match self.all_groups {
             true => Selection::All,
-            false => Selection::Named([&self.names[..], &self.group].concat()),
+            false => Selection::Named(self.names.clone()),
         }
     }
 }
@@ -57,27 +54,8 @@ impl GroupNames {
 #[derive(Debug, Args)]
 struct GroupName {
     /// The name of the group.
-    #[arg(value_name = "GROUP", required_unless_present = "group")]
-    name: Option<String>,
-    /// `kafka-consumer-groups --delete-offsets` ignores further groups, so scripts may pass some.
-    #[arg(hide = true)]
-    more: Vec<String>,
-    /// This is Kafka's way to give the name.
-    #[arg(long, hide = true)]
-    group: Vec<String>,
-}
-
-impl GroupName {
-    fn all(&self) -> Vec<String> {
-        self.name.iter().chain(&self.more).chain(&self.group).cloned().collect()
-    }
-
-    fn only(&self) -> Result<String, Failure> {
-        match <[String; 1]>::try_from(self.all()) {
-            Ok([name]) => Ok(name),
-            Err(_) => usage("this command takes the name of one group"),
-        }
-    }
+    #[arg(value_name = "GROUP")]
+    name: String,
 }
 
 #[derive(Debug, Args)]
@@ -117,7 +95,7 @@ fn check_reset(reset: &Reset<'_>, topic_options: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Kafka's tools for share and streams groups fail without one of the two, and scripts may rely on it.
+/// Returns an error without `--dry-run` or `--execute`, as Kafka's tools for share and streams groups do.
 fn require_mode(reset: &Reset<'_>) -> Result<(), Failure> {
     match reset.options.dry_run || reset.options.execute {
         true => Ok(()),

@@ -84,7 +84,7 @@ impl Tool for ShareGroups {
             }
             Verb::ResetOffsets { group, topics, options } => {
                 let reset = Reset {
-                    groups: &Selection::Named(vec![group.only()?]),
+                    groups: &Selection::Named(vec![group.name.clone()]),
                     topics: &topics.topic,
                     all_topics: topics.all_topics,
                     options,
@@ -96,7 +96,7 @@ impl Tool for ShareGroups {
                 note_preview(&reset, console)
             }
             Verb::DeleteOffsets { group, topic } => {
-                share_groups::delete_offsets(client, &group.only()?, topic, console)
+                share_groups::delete_offsets(client, &group.name, topic, console)
             }
             Verb::Delete(DeleteOptions { groups, if_exists }) => {
                 share_groups::delete(client, &groups.selection(), *if_exists, console)

@@ -131,7 +131,7 @@ impl Tool for StreamsGroups {
                 let InputTopics { input_topic, all_input_topics } = topics;
                 streams_groups::delete_offsets(
                     client,
-                    &group.only()?,
+                    &group.name,
                     input_topic,
                     *all_input_topics,
                     console,
