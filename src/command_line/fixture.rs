@@ -36,7 +36,7 @@ impl Fixture {
     pub fn fixed_address(&self, port: Option<u16>) -> Result<Option<String>, CommandError> {
         match self.localhost_port {
             Some(_) if port != Some(0) => {
-                Err(CommandError::Refused("--localhost-port needs --port=0".to_owned()))
+                Err(CommandError::Usage("--localhost-port needs --port=0".to_owned()))
             }
             None => Ok(None),
             Some(fixed) => Ok(fixed_address(fixed)?),

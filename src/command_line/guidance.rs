@@ -5,22 +5,18 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory as _, Parser as _};
+use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use ottla_config::nearest::nearest;
 
 use super::{Arguments, overview};
 
-/// The words with which other servers are started.
-const START_WORDS: &[&str] = &["start", "serve", "server", "up", "broker", "server-start"];
-
-/// The commands that were added after the release 22a106da. A word that resembles only these keeps
-/// the exit code of a missing file.
-const NEWER_COMMANDS: [&str; 2] = ["status", "streams-application-reset"];
-
 /// Words that people try because other programs have such commands, and what to do instead.
 const ADVICE: &[(&[&str], &str)] = &[
-    (START_WORDS, "To start a broker, run `ottla` alone, or `ottla server.properties`."),
+    (
+        &["start", "serve", "server", "up", "broker", "server-start"],
+        "To start a broker, run `ottla` alone, or `ottla server.properties`.",
+    ),
     (
         &["stop", "down", "shutdown", "kill", "restart", "server-stop"],
         "To stop a broker, press Ctrl-C in its terminal, or run `kill` with its process id.",
@@ -89,11 +85,8 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
     })
 }
 
-/// Returns advice and the exit code, if the first argument is neither a command nor a file.
-///
-/// The advice does not change the exit code that the command line has always had. That is 2 for a
-/// mistyped command or invalid options, and 1 for a properties file that is missing.
-pub fn hint(arguments: &[OsString]) -> Option<(String, u8)> {
+/// Returns advice if the first argument is neither a command nor a file.
+pub fn hint(arguments: &[OsString]) -> Option<String> {
     let given = arguments.get(1)?.to_str()?;
     if given.starts_with('-') || given == "help" || Path::new(given).exists() {
         return None;
@@ -103,7 +96,7 @@ pub fn hint(arguments: &[OsString]) -> Option<(String, u8)> {
     if all.find_subcommand(given).is_some() || word.contains(['/', '.']) {
         return None;
     }
-    let mut names = Vec::from_iter(all.get_subcommands().map(Command::get_name));
+    let names = Vec::from_iter(all.get_subcommands().map(Command::get_name));
     let advice = match ADVICE.iter().find(|(words, _)| words.contains(&word)) {
         Some((_, advice)) => (*advice).to_owned(),
         None => match similar_command(word, &names) {
@@ -115,18 +108,7 @@ pub fn hint(arguments: &[OsString]) -> Option<(String, u8)> {
             _ => "`ottla help` lists all commands.".to_owned(),
         },
     };
-    names.retain(|name| !NEWER_COMMANDS.contains(name));
-    let code = if START_WORDS.contains(&word) || similar_command(word, &names).is_some() {
-        2
-    } else {
-        match Arguments::try_parse_from(arguments) {
-            Ok(_) => 1,
-            Err(refusal) if refusal.use_stderr() => 2,
-            // The line asks for the help or the version.
-            Err(_) => return None,
-        }
-    };
-    Some((format!("error: '{given}' is neither a command nor a file.\n{advice}"), code))
+    Some(format!("error: '{given}' is neither a command nor a file.\n{advice}"))
 }
 
 /// Returns the name that is nearest to the word, or else the first that contains it.

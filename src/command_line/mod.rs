@@ -161,9 +161,6 @@ pub enum Action {
     Serve(Box<Config>),
 }
 
-/// The error has been printed.
-const FAILED: Action = Action::Exit(1);
-
 /// Executes the arguments, of which the first is the program's name, except for starting a broker.
 /// Output goes to `out`, errors to `err`.
 pub fn run(
@@ -171,7 +168,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Action {
-    let arguments = with_file_named_as_command(by_name(arguments.into_iter().collect()));
+    let arguments = by_name(arguments.into_iter().collect());
     if let Some(code) = ottla_tools::run_named(&arguments, out, err) {
         return Action::Exit(code);
     }
@@ -182,9 +179,9 @@ pub fn run(
     if let Some(help) = guidance::help(&arguments) {
         return Action::Exit(u8::from(write!(out, "{help}").is_err()));
     }
-    if let Some((hint, code)) = guidance::hint(&arguments) {
+    if let Some(hint) = guidance::hint(&arguments) {
         let _ = writeln!(err, "{hint}");
-        return Action::Exit(code);
+        return Action::Exit(2);
     }
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
@@ -236,7 +233,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Err(error) => {
             // A value that is quoted may contain line breaks.
             let _ = writeln!(err, "{}", error.to_string().replace('\n', "\\n"));
-            FAILED
+            Action::Exit(if matches!(error, CommandError::Usage(_)) { 2 } else { 1 })
         }
     }
 }
@@ -249,20 +246,6 @@ fn by_name(mut arguments: Vec<OsString>) -> Vec<OsString> {
         *name = "ottla".into();
     }
     arguments
-}
-
-/// A properties file could be named `run` or `export` before these were commands. They need a further
-/// word, so no arguments are valid for both.
-fn with_file_named_as_command(arguments: Vec<OsString>) -> Vec<OsString> {
-    if !arguments
-        .get(1)
-        .is_some_and(|it| (it == "run" || it == "export") && Path::new(it).is_file())
-    {
-        return arguments;
-    }
-    let mut with_file = arguments.clone();
-    with_file[1] = Path::new(".").join(&arguments[1]).into();
-    if Arguments::try_parse_from(with_file.clone()).is_ok() { with_file } else { arguments }
 }
 
 /// An output whose reader may close it early, as `head` does. That is not an error; the rest is
@@ -291,6 +274,9 @@ enum CommandError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Refused(String),
+    /// The arguments do not fit together, in a way that clap cannot check.
+    #[error("error: {0}")]
+    Usage(String),
 }
 
 #[cfg(test)]
@@ -326,8 +312,15 @@ mod tests {
 
     #[test]
     fn exit_codes_are_2_for_wrong_usage_and_1_for_a_failed_start() {
-        for wrong in [&["--no-such-flag"][..], &["--override", "novalue"], &["config"]] {
-            let (action, _, err) = ottla(wrong);
+        for wrong in [
+            "--no-such-flag",
+            "--override novalue",
+            "--localhost-port 9092",
+            "config",
+            "cluster --sasl-ssl a:b",
+            "run --port 0 --override listeners=PLAINTEXT://:0 -- true",
+        ] {
+            let (action, _, err) = ottla(&Vec::from_iter(wrong.split(' ')));
             assert_eq!(code(&action), Some(2), "{wrong:?}");
             assert!(!err.is_empty());
         }

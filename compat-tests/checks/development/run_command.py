@@ -179,7 +179,7 @@ def only_options_configure_the_broker(binary: Path) -> None:
         same(output, "many\n")
         expect(rf"^ottla: .*num.partitons.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n{NO_CLIENT}$", errors)
         expect("Invalid value none", user.run("touch ran", "--override=num.partitions=none", code=NO_BROKER)[1])
-        expect("--port cannot", user.run("touch ran", "--override=listeners=PLAINTEXT://127.0.0.1:0", code=NO_BROKER)[1])
+        expect("--port cannot", user.run("touch ran", "--override=listeners=PLAINTEXT://127.0.0.1:0", code=2)[1])
         expect("not from a file", user.run("touch ran", "server.properties", code=2)[1])
 
 

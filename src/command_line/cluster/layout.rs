@@ -248,7 +248,7 @@ fn nth_address(first: String, index: u16) -> String {
 }
 
 fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandError> {
-    let refused = |text: &str| Err(CommandError::Refused(text.to_owned()));
+    let refused = |text: &str| Err(CommandError::Usage(text.to_owned()));
     if !is_true(arguments, keys::OTTLA_FAULTS_ENABLE) {
         return match arguments.control_port {
             Some(_) => refused("--control-port needs --override ottla.faults.enable=true"),

@@ -116,12 +116,12 @@ fn setting(text: &str) -> Result<(String, String), String> {
 
 /// Starts the nodes and waits until a signal ends them.
 pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    if IS_WINDOWS {
-        return Err(CommandError::Refused(NOT_ON_WINDOWS.to_owned()));
-    }
     let has_login = arguments.overrides.iter().any(|it| it.0 == keys::OTTLA_SASL_SSL_LOGIN.name);
     if has_login || arguments.sasl_ssl.is_some() {
-        return Err(CommandError::Refused(NOT_FOR_CLUSTERS.to_owned()));
+        return Err(CommandError::Usage(NOT_FOR_CLUSTERS.to_owned()));
+    }
+    if IS_WINDOWS {
+        return Err(CommandError::Refused(NOT_ON_WINDOWS.to_owned()));
     }
     if arguments.watchdog {
         watchdog::run();

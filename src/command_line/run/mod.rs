@@ -68,6 +68,10 @@ pub fn run(arguments: &Arguments, err: &mut dyn Write) -> u8 {
             }
             if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
         }
+        Err(error @ CommandError::Usage(_)) => {
+            let _ = writeln!(err, "{error}");
+            2
+        }
         Err(error) => {
             say(&format!("The command did not run. {error}"), err);
             NO_BROKER

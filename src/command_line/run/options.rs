@@ -103,7 +103,7 @@ impl Options {
     /// there would get the records of a test.
     pub fn check_ports(&self) -> Result<(), CommandError> {
         if self.port.is_some() && self.given(LISTENERS).is_some() {
-            return Err(CommandError::Refused(format!(
+            return Err(CommandError::Usage(format!(
                 "--port cannot be used with {LISTENERS} (--override); remove one of them"
             )));
         }
