@@ -79,22 +79,8 @@ fn no_topic_is_created_for_input_that_fails() {
 }
 
 #[test]
-fn an_empty_copy_creates_its_target_which_stays_new_until_it_is_used() {
+fn an_empty_input_creates_its_topic_which_a_later_copy_does_not_change() {
     let tools = Tools::start(&[]);
-    let notes = tempfile::tempdir().unwrap();
-    let produce = |words: &str, input: &str| {
-        let mut command = tools.command(&format!("produce {words}"));
-        finish(command.env("TMPDIR", notes.path()).env("TMP", notes.path()), input)
-    };
-    let record = r#"{"value":"a","partition":2,"timestamp":1700000000000}"#;
-    for input in ["", "", record] {
-        produce("retried --json", input).ok();
-    }
-    let topic = &tools.json("topics describe retried")[0];
-    assert_eq!(topic["partition_count"], 3);
-    assert_eq!(topic["configs"]["retention.ms"], "-1");
-    assert_eq!(notes.path().read_dir().unwrap().count(), 0);
-
     for (words, input) in [
         ("a --json", ""),
         ("b --json", "\n"),
@@ -102,15 +88,11 @@ fn an_empty_copy_creates_its_target_which_stays_new_until_it_is_used() {
         ("d --documents", ""),
         ("e --array", "[]"),
     ] {
-        produce(words, input).ok();
+        tools.run(&format!("produce {words}"), input).ok();
     }
-    assert_eq!(tools.out("topics list"), "a\nb\nc\nd\ne\nretried\n");
-    produce("a", "used").ok();
-    tools.out("configs --alter --topic b --add-config retention.ms=1000");
-    tools.out("topics alter c --partitions 2");
-    for topic in ["a", "b", "c"] {
-        produce(&format!("{topic} --json"), record).fails(1, "adds partitions");
-    }
+    assert_eq!(tools.out("topics list"), "a\nb\nc\nd\ne\n");
+    tools.run("produce a --json", r#"{"value":"a","partition":2}"#).fails(1, "adds partitions");
+    assert_eq!(tools.json("topics describe a")[0]["partition_count"], 1);
 }
 
 #[test]

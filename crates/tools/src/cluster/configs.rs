@@ -129,7 +129,7 @@ impl Resource {
     }
 
     /// The type in requests, the name, and the source of the resource's own settings in responses.
-    pub fn parts(&self) -> (i8, &str, i8) {
+    fn parts(&self) -> (i8, &str, i8) {
         match self {
             Self::Topic(name) => (2, name, 1),
             Self::Broker(name) => (4, name, if name.is_empty() { 3 } else { 2 }),

@@ -13,7 +13,6 @@ use ottla_protocol::messages::create_partitions_request::{
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_types::Timestamp;
 
-use super::empty_copy::EmptyCopyMarker;
 use super::produce::{tell, warn};
 use crate::Failure;
 use crate::cluster::configs::{Resource, alter, describe};
@@ -27,9 +26,8 @@ pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub struct CopyTarget {
     topic: String,
-    /// This command or an `empty_copy` creates it, so nobody relies on its number of partitions yet.
+    /// This command creates it, so nobody relies on its number of partitions yet.
     is_new: bool,
-    pub empty_copy: Option<EmptyCopyMarker>,
     /// If records are deleted by their own timestamps; until the warning.
     retention_ms: Option<i64>,
     has_told_partitions: bool,
@@ -65,7 +63,7 @@ impl CopyTarget {
             _ => error.into(),
         })?;
         self.is_open = true;
-        if self.is_new && self.empty_copy.is_none() {
+        if self.is_new {
             tell(&format!("Created topic {topic}."));
         }
         if self.is_copy {
@@ -80,9 +78,6 @@ impl CopyTarget {
     pub fn create_empty(&mut self, producer: &mut Producer<usize>) {
         debug_assert!(self.is_new && !self.is_open);
         let _ = self.open(producer);
-        if self.is_open && self.is_copy {
-            EmptyCopyMarker::remember(&mut producer.client().fork(), &self.topic);
-        }
     }
 
     fn read_settings(&mut self, client: &mut Client) {

@@ -10,7 +10,6 @@ mod copy_source;
 mod copy_target;
 mod decoding;
 pub mod deserializer;
-mod empty_copy;
 mod filtering;
 pub mod formatter;
 mod kafka3_formatters;

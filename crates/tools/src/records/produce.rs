@@ -14,7 +14,6 @@ use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
-use super::empty_copy::EmptyCopyMarker;
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::record_sender::RecordSender;
@@ -139,11 +138,6 @@ impl Tool for Options {
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console.err)?;
-        if count > 0
-            && let Some(empty_copy) = sender.target.empty_copy.take()
-        {
-            empty_copy.forget();
-        }
         if !sender.target.is_open() {
             warn(&format!("the input has no records, and the broker has not created {topic}."));
         } else if io::stderr().is_terminal() {
@@ -200,27 +194,20 @@ impl Options {
         let registry = self.encoding.target_registry(&config);
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
-        let empty_copy = if options.json && !is_missing {
-            EmptyCopyMarker::find(&mut client, topic)
-        } else {
-            None
-        };
-        let is_new = is_missing || empty_copy.is_some();
         if !cluster.is_default() {
             tell(&format!("Writing to {topic} at {cluster}."));
         }
         if is_missing && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
-        if is_new && options.keeps_partitions() {
+        if is_missing && options.keeps_partitions() {
             settings.metadata_max_age = settings.metadata_max_age.min(METADATA_MAX_AGE);
         }
         let mut producer = Producer::new(client, topic, settings)?;
         if lookup(&properties, "batch.size").is_none() {
             producer.allow_larger_batches();
         }
-        let mut target = CopyTarget::new(topic, is_new, options.json, options.partition);
-        target.empty_copy = empty_copy;
+        let mut target = CopyTarget::new(topic, is_missing, options.json, options.partition);
         if !is_missing {
             producer.use_known_leaders();
             target.open(&mut producer)?;
