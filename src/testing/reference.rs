@@ -102,7 +102,8 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Data of the web UI",
         "These routes need the header `Ottla-View: 1`, and [credentials](security.md#authentication-for-the-web-ui-and-metrics) on a \
-         secured broker. Parameters go into the query string, and the responses are JSON.",
+         secured broker. Parameters go into the query string, and the responses are JSON. All routes below `/api/` \
+         belong to the web UI, and can change in any release. In scripts, use the [commands](commands.md).",
         &["crates/http/src/view/mod.rs"],
     ),
     (

@@ -131,7 +131,7 @@ fn apply_to_resource(
         "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: Sets or removes a topic setting.
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [records] [first-line] [repartition] [check]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`, and `records` is several lines. `check=true` only validates the input.
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`.
         "produce" => return produce(source, fields),
         // POST /api/upload name data [format] [file] [more] [state] [repartition] [check]: Writes the records in a base64-encoded file, and accepts the schema parameters of `/api/produce`. `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`. Without `format`, the response only suggests one. To upload in pieces, set `more=true`, and send the response's `state` with the next piece.
         "upload" => return super::upload::upload(source, fields),

@@ -40,15 +40,6 @@ struct Form {
     headers: String,
     /// In place of key, value and headers, which it can have as any bytes.
     record: Option<String>,
-    /// The same on each line, with their partitions unless `repartition` is set.
-    records: Option<String>,
-    #[serde(default)]
-    repartition: bool,
-    /// The number that the first of these lines has in its file.
-    first_line: Option<u32>,
-    /// Nothing is written.
-    #[serde(default)]
-    check: bool,
 }
 
 #[derive(Deserialize)]
@@ -108,42 +99,8 @@ impl Form {
         Ok(records.collect())
     }
 
-    /// Those of `record` or `records`, with the numbers of their lines.
-    fn json_records(&self) -> Result<Option<Vec<(usize, JsonRecord)>>, Refusal> {
-        let texts: Vec<_> = match (&self.record, &self.records) {
-            (None, None) => return Ok(None),
-            (Some(text), None) => vec![(1, text.as_str())],
-            (None, Some(text)) => lines(text).take(MAX_RECORDS + 1).collect(),
-            (Some(_), Some(_)) => return Err(invalid("a form takes record or records, not both")),
-        };
-        if texts.len() > MAX_RECORDS {
-            return Err(invalid(format!("a form takes up to {MAX_RECORDS} records")));
-        }
-        let mut records = Vec::new();
-        // An object of headers can be far shorter than what it stands for.
-        let mut bytes = 0;
-        for (number, text) in texts {
-            let mut record = JsonRecord::parse(text.as_bytes(), self.line_in_file(number))
-                .map_err(|it| self.invalid_line(number, &it))?;
-            if self.repartition || self.record.is_some() {
-                record.partition = None;
-            }
-            bytes += size(&NewRecord { key: None, value: None, ..record.record() });
-            if bytes > MAX_BYTES {
-                return Err(too_large());
-            }
-            records.push((number, record));
-        }
-        Ok(Some(records))
-    }
-
-    fn line_in_file(&self, number: usize) -> usize {
-        number - 1 + self.first_line.unwrap_or(1) as usize
-    }
-
     fn invalid_line(&self, number: usize, reason: &str) -> Refusal {
-        let number = self.line_in_file(number);
-        match self.lines || self.records.is_some() {
+        match self.lines {
             true => invalid(format!("in line {number}, {reason}")),
             false => invalid(reason),
         }
@@ -207,17 +164,17 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     let topic = source.topic(Operation::Write, &form.name)?;
     let mut encoding = parsed::<Schemas>(fields)?.encoding(source, &topic.name)?;
-    let json = form.json_records()?;
+    let json = form.record.as_ref().map(|text| JsonRecord::parse(text.as_bytes(), 1));
+    let json = json.transpose().map_err(invalid)?;
     let mut records = match &json {
-        Some(all) => all.iter().map(|(number, json)| (*number, json.record())).collect(),
+        Some(json) => vec![(1, json.record())],
         None => form.records()?,
     };
-    let partition = |index: usize| form.partition.or_else(|| json.as_ref()?[index].1.partition);
-    (0..records.len()).try_for_each(|it| check_partition(source, &topic.name, partition(it)))?;
+    check_partition(source, &topic.name, form.partition)?;
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
     let mut warnings = Vec::new();
-    json.iter().flatten().for_each(|(_, record)| record.add_doubts_to(&mut warnings));
+    json.iter().for_each(|record| record.add_doubts_to(&mut warnings));
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {
@@ -235,23 +192,11 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         }
     }
     let done = if warnings.is_empty() { json!({}) } else { json!({ "warnings": warnings }) };
-    if form.check {
-        return Ok(done);
-    }
     let mut producer = producer(source, &topic.name)?;
-    for (index, (number, record)) in records.iter().enumerate() {
-        producer.send_to(
-            partition(index),
-            record,
-            clock.wall(),
-            form.line_in_file(*number) as i64,
-        )?;
+    for (number, record) in &records {
+        producer.send_to(form.partition, record, clock.wall(), *number as i64)?;
     }
-    let delivery = Delivery { warnings, ..flush(producer)? };
-    // The caller adds up the parts of a file.
-    if form.records.is_some() {
-        return Ok(json!(delivery));
-    }
+    let delivery = flush(producer)?;
     let Some(error) = delivery.error else { return Ok(done) };
     let mut refusal = Refusal::from(error);
     if delivery.count > 0 {
@@ -290,8 +235,6 @@ pub struct Delivery {
     failed: Vec<i64>,
     /// The text of `error`, which is the first.
     reason: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
     #[serde(skip)]
     error: Option<ClientError>,
 }
