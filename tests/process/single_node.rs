@@ -72,7 +72,7 @@ fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
 }
 
 #[test]
-fn resets_keep_their_targets_in_the_json_log() {
+fn the_json_log_names_each_module_without_its_crate() {
     let mut broker = ottla(&["--port=0", "--temporary", "--stop-with-stdin"]);
     broker.args(["--override=ottla.faults.enable=true", "--json"]);
     let mut process =
@@ -84,9 +84,9 @@ fn resets_keep_their_targets_in_the_json_log() {
 
     let log = String::from_utf8(process.wait_with_output().unwrap().stderr).unwrap();
     for (message, target) in [
-        ("Resetting the cluster on demand", "ottla::faults::actions"),
-        ("Reset to the topics at start", "ottla::broker::actions::topics"),
-        ("Emptied all topics", "ottla::broker::actions::keep_topics"),
+        ("Resetting the cluster on demand", "ottla::broker::faults::handle::actions"),
+        ("Reset to the topics at start", "ottla::broker::reset::topics"),
+        ("Emptied all topics", "ottla::broker::reset::keep_topics"),
     ] {
         let line = log.lines().find(|line| line.contains(message)).expect(&log);
         assert_eq!(serde_json::from_str::<Value>(line).unwrap()["target"], target);

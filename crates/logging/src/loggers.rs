@@ -26,7 +26,6 @@ const LAYERS: &[&str] = &[
     "config",
     "controller",
     "coordinator",
-    "faults",
     "handlers",
     "hints",
     "http",
@@ -51,19 +50,6 @@ const LAYERS: &[&str] = &[
     "tiering",
     "types",
     "zookeeper",
-];
-
-/// Modules whose loggers are named after another path, with that name. Users may have set its level.
-const ALIASES: &[(&str, &str)] = &[
-    ("broker.failure_detection", "node.broker_watch"),
-    ("broker.faults.actions", "broker.actions"),
-    ("broker.faults.handle", "faults"),
-    ("broker.reset", "broker.actions"),
-    ("broker.share.persister", "broker.share_state"),
-    ("log_manager.deleting", "log_manager"),
-    ("node.http_listeners", "node.listeners"),
-    ("node.metadata_changes", "node"),
-    ("node.repair.attempt", "node.repair"),
 ];
 
 /// How much a logger logs, with Kafka's names.
@@ -130,18 +116,13 @@ impl From<filter::LevelFilter> for LogLevel {
 
 /// The logger of a module: `ottla::node::repair` is `node.repair`.
 pub fn logger_of(target: &str) -> String {
-    let name = path_in_broker(target).unwrap_or(target).replace("::", ".");
-    let alias = ALIASES.iter().find_map(|(module, logger)| {
-        let rest = name.strip_prefix(module)?;
-        (rest.is_empty() || rest.starts_with('.')).then(|| format!("{logger}{rest}"))
-    });
-    alias.unwrap_or(name)
+    path_in_broker(target).unwrap_or(target).replace("::", ".")
 }
 
 /// The target in JSON lines: the logger as a path, whichever crate or folder has the module.
 pub(crate) fn target_of(target: &str) -> String {
     match path_in_broker(target) {
-        Some(_) => format!("ottla::{}", logger_of(target).replace('.', "::")),
+        Some(path) => format!("ottla::{path}"),
         None => target.to_owned(),
     }
 }
@@ -281,29 +262,6 @@ impl<S: Subscriber> Layer<S> for LevelFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn modules_with_an_alias_log_under_it() {
-        assert_eq!(logger_of("ottla::broker::failure_detection"), "node.broker_watch");
-        assert_eq!(logger_of("ottla::broker::share::persister"), "broker.share_state");
-        assert_eq!(logger_of("ottla::broker::faults"), "broker.faults");
-        assert_eq!(logger_of("ottla::broker::faults::handle"), "faults");
-        assert_eq!(logger_of("ottla::broker::faults::handle::actions"), "faults.actions");
-        assert_eq!(logger_of("ottla::broker::faults::actions::topics"), "broker.actions.topics");
-        assert_eq!(logger_of("ottla::broker::faults::handler"), "broker.faults.handler");
-        assert_eq!(target_of("ottla::broker::failure_detection"), "ottla::node::broker_watch");
-    }
-
-    #[test]
-    fn resets_log_under_the_names_that_they_had_as_actions() {
-        for (module, logger) in [
-            ("ottla_broker::reset::topics", "broker.actions.topics"),
-            ("ottla_broker::reset::keep_topics", "broker.actions.keep_topics"),
-        ] {
-            assert_eq!(logger_of(module), logger);
-            assert_eq!(target_of(module), format!("ottla::{}", logger.replace('.', "::")));
-        }
-    }
 
     #[test]
     fn loggers_are_named_after_modules_without_the_crate() {

@@ -225,8 +225,7 @@ class Faults:
         """Deletes all records, groups, rules and recent requests. Only the topics at start remain.
 
         Clients that stay alive need `keep_topics`: all topics then keep their ids and offsets, and lose only their records."""
-        # Older brokers refuse the field.
-        self._act("reset", **({"keep_topics": True} if keep_topics else {}))
+        self._act("reset", keep_topics=keep_topics)
 
     def wait_for_assignment(self, group: str, members: int = 1, topic: str | None = None, timeout: float = 30) -> None:
         """Waits until the group has so many members and its partitions, or all of `topic`. Its consumers must be polling, as in another thread.

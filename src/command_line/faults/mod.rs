@@ -280,9 +280,7 @@ impl Call {
             }
             Command::RunRetention(it) => action("run-retention", json!({"topic": it.topic})),
             Command::RunCompaction(it) => action("run-compaction", json!({"topic": it.topic})),
-            // Older brokers refuse the field.
-            Command::Reset { keep_topics: false } => action("reset", json!({})),
-            Command::Reset { keep_topics: true } => action("reset", json!({ "keep_topics": true })),
+            Command::Reset { keep_topics } => action("reset", json!({"keep_topics": keep_topics})),
             Command::MoveLeader { topic, partition, node } => {
                 let body = json!({"topic": topic, "partition": partition, "node": node});
                 Self { shown: Shown::Field("leader"), ..action("move-leader", body) }
@@ -307,10 +305,6 @@ impl Call {
         rule["times"] = json!(scope.times);
         rule["probability"] = json!(scope.probability);
         rule["seed"] = json!(scope.seed);
-        // An older broker refuses fields that it does not know.
-        if let Some(fields) = rule.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-        }
         Self {
             method: Method::POST,
             path: "rules".into(),

@@ -59,7 +59,6 @@ struct Order {
     /// partition that it leads.
     metadata_offset: i64,
     /// The topics that keep their records.
-    #[serde(default)]
     spared: Vec<String>,
 }
 

@@ -34,15 +34,10 @@ const SYNC_THREADS: usize = 16;
 /// The version of the OffsetCommit request whose rules apply to the seed's offsets.
 const COMMIT_VERSION: i16 = 9;
 
-/// A committed offset: the topic, the partition, the offset and its metadata. It is a tuple because
-/// earlier releases read a JSON list of the first three.
+/// A committed offset: the topic, the partition, the offset and its metadata. Nodes exchange it as
+/// a JSON list, from which they may leave out empty metadata.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct GroupOffset(
-    pub String,
-    pub i32,
-    pub i64,
-    #[serde(default, skip_serializing_if = "String::is_empty")] pub String,
-);
+pub struct GroupOffset(pub String, pub i32, pub i64, #[serde(default)] pub String);
 
 /// The work that an order asks for. Nodes exchange the names as JSON, so they must not change.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -91,8 +86,7 @@ pub async fn respond(parts: &BrokerParts, field: &RawTaggedField) -> Option<RawT
     Some(RawTaggedField { tag: SEED_TAG, data: serde_json::to_vec(&result).ok()?.into() })
 }
 
-/// Carries out an order on this broker. Only `Append` and `Report` have a result. The other steps
-/// return 0, because earlier releases expect a number.
+/// Carries out an order on this broker. Only `Append` and `Report` have a result.
 pub(super) async fn carry_out(
     parts: &BrokerParts,
     order: Order,
@@ -113,7 +107,7 @@ pub(super) async fn carry_out(
                 return serde_json::to_value(report).map_err(failed);
             }
         }
-        Ok(0.into())
+        Ok(Value::Null)
     };
     within(TIMEOUT, Box::pin(work)).await.unwrap_or(Err(StepError::Retry))
 }

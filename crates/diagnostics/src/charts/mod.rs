@@ -52,7 +52,6 @@ pub struct Flow {
     pub name: String,
     pub value: Option<f64>,
     /// The true value can be lower.
-    #[serde(default)]
     pub is_bound: bool,
 }
 

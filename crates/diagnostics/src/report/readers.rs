@@ -58,7 +58,7 @@ impl<'a> Readers<'a> {
         let Some(asked) = self.told(group, contact.first_request).map(|it| it.0).min() else {
             // A connection that it has used before shows the seek only by a lookup.
             let mut begins =
-                self.fetching().flat_map(|it| first_fetch(it).into_iter().chain([it.positioned]));
+                self.fetching().flat_map(|it| it.first_fetch.into_iter().chain([it.positioned]));
             return self.has_fetches_of(group)
                 && begins.any(|time| time >= first_assigned && has_passed(time, LOOKUP_MS))
                 || fetches_since(first_assigned) && has_passed(0, AMBIGUOUS_MS);
@@ -84,7 +84,7 @@ impl<'a> Readers<'a> {
 
     /// Without the connections that have fetched before this time.
     fn not_before(&self, time: Option<i64>) -> impl Iterator<Item = &'a Read> + Clone {
-        self.reads.iter().copied().filter(move |it| it.fetched.is_none() || first_fetch(it) >= time)
+        self.reads.iter().copied().filter(move |it| it.fetched.is_none() || it.first_fetch >= time)
     }
 
     /// Without the connections that have closed.
@@ -150,14 +150,9 @@ impl<'a> Readers<'a> {
     }
 }
 
-/// An older node tells only `positioned`.
-fn first_fetch(read: &Read) -> Option<i64> {
-    read.fetched.map(|_| read.first_fetch.unwrap_or(read.positioned))
-}
-
 /// Java numbers its requests over all connections, so a lower number is that of another client.
 fn has_lookup_after(read: &Read, request: &OffsetFetch) -> bool {
-    (read.began_with_lookup || first_fetch(read) < Some(read.positioned))
+    (read.began_with_lookup || read.first_fetch < Some(read.positioned))
         && read.lookup_number.zip(request.number).is_none_or(|(lookup, asked)| lookup > asked)
 }
 

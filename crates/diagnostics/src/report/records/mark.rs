@@ -97,7 +97,7 @@ impl Inspector<'_> {
                 only.is_none_or(|name| name == &*it.name)
                     && (self.may_describe)(ResourceType::Topic, &it.name)
             }));
-            // A count from beyond the end reads nothing, and nodes of older releases know it.
+            // A count from beyond the end reads nothing, and still returns the end.
             let ranges = |name| partitions(&image, name).into_iter().map(|it| (it, i64::MAX));
             let all = topics.iter().flat_map(|it| ranges(&it.name)).collect();
             let counts = Counter::default().count(self, &image, all, &self.absent).await;
