@@ -50,8 +50,8 @@ fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
         writeln!(out, "{gap}{} ({} setting)\n  {}", key.name, key.scope, key.description)?;
         writeln!(out, "  Type:    {}\n  Default: {}", key.values, key.default)?;
         match key.has_effect {
-            true => writeln!(out, "  Change:  {}\n  Effect:  yes", key.change)?,
-            false => writeln!(out, "  Effect:  none in Ottla; it is accepted for compatibility")?,
+            true => writeln!(out, "  Change:  {}", key.change)?,
+            false => writeln!(out, "  Effect:  none. Ottla accepts this setting, but ignores it.")?,
         }
     }
     Ok(0)

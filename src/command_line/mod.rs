@@ -386,7 +386,7 @@ mod tests {
     #[test]
     fn a_setting_is_explained_by_any_of_its_names() {
         for (name, facts) in [
-            ("num.partitions", &["int, at least 1", "Default: 1\n", "Effect:  yes", "restart"][..]),
+            ("num.partitions", &["int, at least 1", "Default: 1\n", "restart"][..]),
             ("KAFKA_NUM_IO_THREADS", &["num.io.threads (broker", "Effect:  none"]),
             ("min.insync.replicas", &["(broker setting)", "(topic setting)"]),
             ("listener.name.a.ssl.client.auth", &["required, requested, none"]),

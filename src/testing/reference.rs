@@ -56,8 +56,7 @@ fn the_page_of_settings_is_current() {
         );
         page += "|---|---|---|---|---|\n";
         for key in effective {
-            let change = key.change.replace("dynamic", "at runtime");
-            let cells = [&*key.description, &key.values, &key.default, &change];
+            let cells = [&*key.description, &key.values, &key.default, key.change];
             let cells = cells.map(markdown);
             page += &format!("| `{}` | {} |\n", key.name, cells.join(" | "));
         }

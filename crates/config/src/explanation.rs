@@ -91,12 +91,12 @@ pub fn find(text: &str) -> Result<Vec<Explanation>, Vec<&'static str>> {
 
 fn explain(scope: &'static str, key: &Definition) -> Explanation {
     let change = match key.update {
-        _ if key.scope != Scope::Broker => "dynamic",
+        _ if key.scope != Scope::Broker => "at runtime",
         _ if !is_effective_when_dynamic(key.name) => RESTART,
         _ if crate::advertised::is_read_only(key) => RESTART,
-        UpdateMode::ReadOnly | UpdateMode::PerBroker => "dynamic, for one broker",
-        UpdateMode::ClusterWide => "dynamic",
-        UpdateMode::DynamicOnly => "only dynamic",
+        UpdateMode::ReadOnly | UpdateMode::PerBroker => "at runtime, for one broker",
+        UpdateMode::ClusterWide => "at runtime",
+        UpdateMode::DynamicOnly => "only at runtime",
     };
     Explanation {
         scope,

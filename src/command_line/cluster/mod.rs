@@ -190,8 +190,7 @@ async fn supervise(
     } else {
         processes.print(out)?;
         if let Some(address) = address {
-            // Scripts read the address from this line, so it keeps its released wording.
-            writeln!(out, "Failures on demand are enabled: ottla faults --url {address}")?;
+            writeln!(out, "Fault injection is enabled: ottla faults --url {address}")?;
         }
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;

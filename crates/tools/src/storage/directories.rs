@@ -200,8 +200,10 @@ fn check(
             Ok(report) => {
                 writeln!(
                     out,
-                    "Checked {} segments with {} bytes in {name}",
-                    report.segments, report.bytes
+                    "Checked {} segment{} ({} bytes) in {name}",
+                    report.segments,
+                    if report.segments == 1 { "" } else { "s" },
+                    report.bytes
                 )?;
                 (if discards { &mut discarded } else { &mut problems }).extend(report.findings);
             }
