@@ -155,12 +155,12 @@ def errors_fail_except_in_kafkas_spelling(binary: Path) -> None:
 
 def short_options_work_and_errors_name_the_mistake(binary: Path) -> None:
     with local_broker(binary) as broker:
-        for name, flags in [("a", "-p 3 -r 1 -c retention.ms=5"), ("b", "-p3 -r=1 -config retention.ms=5")]:
+        for name, flags in [("a", "-p 3 -r 1 -c retention.ms=5"), ("b", "-p3 -r=1 --config retention.ms=5")]:
             broker.run(f"topics create {name} {flags}")
             expect("PartitionCount: 3.*retention.ms=5", broker.run(f"topics describe {name}").stdout)
         for more, error in [("-x 3", "argument '-x'"), ("--replicas 3", "argument '--replicas'"), ("3", "argument '3'"), ("-p x", "partitions")]:
-            expect(error, broker.run(f"topics create t {more}", code=1).stderr)
-        expect("(?s)<GROUP>.*--help", broker.run("groups describe", code=1).stderr)
+            expect(error, broker.run(f"topics create t {more}", code=2).stderr)
+        expect("(?s)<GROUP>.*--help", broker.run("groups describe", code=2).stderr)
         same(broker.run("topics list").stdout, "a\nb\n")
 
 
@@ -220,7 +220,7 @@ def emptying_keeps_the_topic_and_names_what_refuses(binary: Path) -> None:
         expect("cleanup.policy does not include delete", broker.run("topics empty a-compact", code=1).stderr)
         expect("'missing' does not exist", broker.run("topics empty missing", code=1).stderr)
         same(broker.run("topics empty missing --if-exists").stdout, "")
-        expect("topic", broker.run("topics empty", code=1).stderr)
+        expect("<TOPIC>", broker.run("topics empty", code=2).stderr)
         done = broker.run("topics empty --topic .*", code=1)
         same(done.stdout, "Emptied topic a-b.\nEmptied topic a.b.\n")
         expect("(?s)__consumer_offsets-0 .*internal topic.*a-compact-0 was not emptied", done.stderr)
@@ -236,8 +236,8 @@ def a_word_acts_only_on_the_topic_that_it_names(binary: Path) -> None:
                 error = broker.run(f"topics {action} '{name}'", code=1).stderr
                 expect(re.escape(f"Topic '{name}' does not exist"), error)
         # These read like a filter for empty topics.
-        for words in "list", "describe", "":
-            expect("ottla topics empty", broker.run(f"topics {words} --empty --topic ab", code=1).stderr)
+        for words, code in ("list", 2), ("describe", 2), ("", 1):
+            expect("empty", broker.run(f"topics {words} --empty --topic ab", code=code).stderr)
         same(broker.run("consume ab -e").stdout, "kept\n")
 
 

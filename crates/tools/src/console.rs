@@ -4,6 +4,8 @@ use std::io::{self, IsTerminal as _, Write};
 
 use ottla_formats::escape::{append_visible, visible};
 
+use crate::Failure;
+
 /// How a command was written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Spelling {
@@ -39,6 +41,14 @@ impl Console<'_> {
         match self.spelling {
             Spelling::Kafka => writeln!(self.out, "{line}"),
             Spelling::Ottla => writeln!(self.err, "{}", line.trim_start()),
+        }
+    }
+
+    /// Returns a failure that Kafka's tool reports like invalid arguments, although they are valid.
+    pub fn failure_like_usage(&self, text: String) -> Failure {
+        match self.spelling {
+            Spelling::Kafka => Failure::Usage(text),
+            Spelling::Ottla => Failure::Message(text),
         }
     }
 

@@ -257,7 +257,9 @@ impl Plan<'_> {
         console: &mut Console<'_>,
     ) -> Result<Offsets, Failure> {
         let text = self.options.from_file.as_deref().map(read_text).transpose();
-        let text = text.map_err(|error| Failure::Usage(error.to_string()))?.unwrap_or_default();
+        let text = text
+            .map_err(|error| console.failure_like_usage(error.to_string()))?
+            .unwrap_or_default();
         let offsets = from_file(&text, self.group, is_only)?;
         if offsets.is_empty() {
             print_error(console, &format!("No reset plan for group {} found.", self.group))?;
@@ -312,7 +314,7 @@ fn new_offsets(
             let now = current(client, group)?;
             let shifted = names.iter().map(|name| match now.get(name) {
                 Some(offset) => Ok((name.clone(), offset.saturating_add(by))),
-                None => Err(Failure::Usage(format!(
+                None => Err(console.failure_like_usage(format!(
                     "Cannot shift offset for partition {name} since there is no current committed \
                      offset"
                 ))),
