@@ -76,6 +76,19 @@ fn schemas_are_registered_checked_listed_and_shown() {
 }
 
 #[test]
+fn normalizing_gives_two_spellings_of_a_schema_one_id() {
+    let registry = Registry::start();
+    let register = |flags: &str, schema: &str| {
+        let line = format!("schemas register s - -t json {flags}");
+        registry.run(&line, schema).ok().to_owned()
+    };
+    let (first, second) = (r#"{"title":"a","type":"object"}"#, r#"{"type":"object","title":"a"}"#);
+    assert_eq!(register("--normalize", first), "1\n");
+    assert_eq!(register("--normalize", second), "1\n");
+    assert_eq!(register("", second), "2\n");
+}
+
+#[test]
 fn subjects_and_versions_are_deleted_softly_unless_permanent() {
     let registry = Registry::start();
     let newer = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
