@@ -17,30 +17,31 @@
 //! With `default-features = false`, the crate builds sooner. The features `schema-registry` and
 //! `tiered-storage` add those, and `program` adds both, the command line and the web UI.
 //!
-//! The other modules are the parts of the program. How the broker works is described in
-//! `docs/architecture.md`, for those who want to change it.
+//! How the broker works is described in `docs/architecture.md`, for those who want to change it.
 
 #![cfg_attr(
     not(feature = "program"),
     allow(dead_code, unused_imports, reason = "the full build finds what nothing uses")
 )]
 
+// Only the program's `main` calls these two, so they can change in any release.
 #[cfg(feature = "program")]
+#[doc(hidden)]
 pub mod command_line;
-pub mod config;
-pub mod faults;
-pub mod logging;
 #[cfg(feature = "program")]
+#[doc(hidden)]
 pub mod server;
+
+pub mod faults;
 
 mod node;
 
-pub use config::Config;
 pub use node::sasl_ssl::SaslSsl;
 pub use node::test_broker::{
     TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster, Wait, WaitError,
 };
 pub use node::{Broker, StartError};
+pub use ottla_config::{Config, ConfigError};
 
 #[cfg(test)]
 mod testing;

@@ -187,12 +187,12 @@ impl Broker {
     }
 
     /// `node.id`.
-    pub fn node_id(&self) -> i32 {
+    pub(crate) fn node_id(&self) -> i32 {
         self.core.parts.node_id.0
     }
 
     /// Its state, connections and partitions in one line.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let (parts, admissions) = (&self.core.parts, &self.admissions);
         let (online, offline) = parts.partitions.count();
         format!(
@@ -213,7 +213,8 @@ impl Broker {
     }
 
     /// Addresses of the controller's listeners.
-    pub fn controller_addresses(&self) -> Vec<SocketAddr> {
+    #[cfg(test)]
+    pub(crate) fn controller_addresses(&self) -> Vec<SocketAddr> {
         self.controllers.iter().map(Serving::local_address).collect()
     }
 

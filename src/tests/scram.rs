@@ -1,11 +1,11 @@
 //! SCRAM users, as `kafka-configs` and `kafka-storage format` create them.
 
+use ottla_config::Config;
 use ottla_system::sys::random::Random;
 use ottla_system::testing::attempts;
 use ottla_tools::{format_storage, run_named};
 use ottla_types::Timestamp;
 
-use crate::Config;
 use crate::testing::node::Node;
 
 /// The exit code and all output.

@@ -40,7 +40,6 @@ pub mod nearest;
 mod node;
 pub mod overridden;
 pub mod providers;
-pub mod rules;
 mod runtime;
 mod secrets;
 pub mod seed;
@@ -77,14 +76,6 @@ pub use self::sources::Sources;
 use self::sources::{Given, ReadError};
 use self::topics_at_start::TopicAtStart;
 pub use self::value::{FromValue, Type, Value};
-
-/// The former name of [`NodeConfig`].
-#[deprecated(note = "renamed to `NodeConfig`")]
-pub type Node = NodeConfig;
-
-/// The rules by which a controller accepts dynamic settings.
-#[deprecated(note = "not needed: a broker creates its own")]
-pub type Rules = rules::SettingRules;
 
 /// A value and its origin.
 #[derive(Clone, PartialEq)]
@@ -374,12 +365,6 @@ impl Config {
     /// or with `CLUSTER_ID`, which containers set.
     pub fn formats_itself(&self) -> bool {
         self.without_file || self.cluster_id.is_some()
-    }
-
-    /// True for a node that was started without a properties file.
-    #[deprecated(note = "use `formats_itself`, which is also true if `CLUSTER_ID` is set")]
-    pub fn is_without_file(&self) -> bool {
-        self.without_file
     }
 
     /// The cluster id for new log directories, if one is set.

@@ -1,6 +1,10 @@
 //! The broker's log on standard output, in the format of Kafka.
 //!
-//! `ottla::logging` describes it, and exports `loggers`, whose `pub` items are therefore public API.
+//! ```text
+//! [2026-11-29 12:00:00,000] INFO Kafka Server started (server)
+//! ```
+//!
+//! Each line has the time in UTC, and ends with its logger in parentheses.
 //! A person who starts `ottla` in a terminal gets the log of `short.rs` instead.
 
 mod line;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use ottla_config::images::DEFAULT_CLUSTER_ID;
 use ottla_config::listeners::Endpoint;
-use ottla_config::rules::SettingRules;
 use ottla_config::{Config, NodeConfig, RuntimeConfig, keys};
 use ottla_metadata::controller;
+use ottla_metadata::controller::SettingRules;
 use ottla_metadata::controller::bootstrap::{Levels, format_metadata, levels};
 use ottla_metadata::controller::{
     Controller, ControllerCloser, ControllerOptions, ControllerStart, PartitionLimits, Serving,

@@ -26,10 +26,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::rules::SettingRules;
 use ottla_config::{RuntimeConfig, keys};
 use ottla_metadata::cluster::ConfigResource;
 use ottla_metadata::controller::ConfigRules as _;
+use ottla_metadata::controller::SettingRules;
 use ottla_partition::PartitionError;
 use ottla_system::sys::clock::{Clock, sleep, within};
 use ottla_system::sys::object_store::ObjectStore;

@@ -42,7 +42,7 @@ fn read(client_id: &str, positioned: i64, to: i64) -> Read {
         is_recent: true,
         began_with_lookup: true,
         positioned,
-        first_fetch: (to > 0).then_some(positioned),
+        first_fetch: Some(positioned),
         last_fetch: positioned,
         lookup_number: None,
         fetched: Some((0, to)),

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_broker::BrokerParts;
-use ottla_config::rules::SettingRules;
 use ottla_config::{Config, ConfigError, Scope, Type, UpdateMode, Value, advertised, lists, table};
 use ottla_metadata::cluster::{ConfigResource, ResourceType, Settings};
+use ottla_metadata::controller::SettingRules;
 use ottla_metadata::controller::{ConfigRules as _, SettingChange};
 use ottla_protocol::{ApiError, ErrorCode};
 use ottla_system::sys::hash::HashSet;

@@ -60,6 +60,7 @@ pub use self::quotas::{CLIENT_ID, IP, QUOTA_ENTITY_TYPES, QuotaMatch, USER, matc
 pub use self::reassignment::is_moving;
 use self::remote::RemoteController;
 use self::serving::Active;
+pub use self::setting_rules::SettingRules;
 pub use self::start::{ControllerCloser, ControllerStart, ControllerStartError, Serving, start};
 pub use self::tokens::{Hmac, MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 pub use self::topics::invalid_name;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use ottla_config::definition::Table;
 use ottla_config::kafka3::NewValue;
-use ottla_config::rules::SettingRules;
-use ottla_config::{Config, Definition, FromValue, Scope, Type, Value, group, keys, table, topic};
+use ottla_config::{
+    Config, Definition, FromValue, RuntimeConfig, Scope, Type, Value, group, keys, table, topic,
+};
 use ottla_protocol::{ApiError, ErrorCode};
 use ottla_types::SortedSet;
 
@@ -17,6 +18,20 @@ type Settings = BTreeMap<Arc<str>, Arc<str>>;
 type AllSettings = SharedMap<ConfigResource, Arc<Settings>>;
 
 const TAGS: &str = "streams.rack.aware.assignment.tags";
+
+/// Checks settings against their definitions. Where a resource has no value of its own, the value
+/// of the controller's node counts.
+#[derive(Clone, Debug)]
+pub struct SettingRules {
+    config: RuntimeConfig,
+}
+
+impl SettingRules {
+    /// Creates the rules for a node with this configuration.
+    pub fn new(config: RuntimeConfig) -> Self {
+        Self { config }
+    }
+}
 
 /// The scope of a resource's keys.
 fn scope_of(kind: ResourceType) -> Option<Scope> {
@@ -341,7 +356,6 @@ fn is_match(pattern: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ottla_config::{Config, RuntimeConfig};
 
     use super::*;
 
