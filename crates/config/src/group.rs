@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::temporal::SpanParser;
+
 use super::{Config, ConfigError, FromValue, Scope, Source, Value, keys, table};
 
 /// The assignors that are built in, by key: each with its name, and its class in Kafka.
@@ -107,31 +110,20 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
-/// An ISO-8601 duration of days, hours, minutes and seconds, such as `P1DT2H3M4.5S`.
+/// Returns the milliseconds of an ISO 8601 duration, such as `P1DT2H3M4.5S`. As in Java, a day has 24
+/// hours, and there are no longer units.
+pub fn duration_millis(text: &str) -> Option<i64> {
+    let span = SpanParser::new().parse_span(text).ok().filter(|span| span.get_weeks() == 0)?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    duration.as_millis().try_into().ok()
+}
+
+/// Parses the duration in a group's `by_duration:` setting.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let text = text.to_ascii_uppercase();
-    let text = text.strip_prefix('P').filter(|rest| !rest.is_empty() && !rest.ends_with('T'))?;
-    let (days, time) = text.split_once('T').unwrap_or((text, ""));
-    let mut total = Duration::ZERO;
-    for (mut rest, units) in
-        [(days, &[('D', 86_400)][..]), (time, &[('H', 3600), ('M', 60), ('S', 1)])]
-    {
-        for &(unit, seconds) in units {
-            let Some((number, after)) = rest.split_once(unit) else { continue };
-            let is_digit = |c: char| c.is_ascii_digit();
-            if !number.starts_with(is_digit)
-                || !number.chars().all(|c| is_digit(c) || c == '.' && unit == 'S')
-            {
-                return None;
-            }
-            let part = Duration::try_from_secs_f64(number.parse().ok()?).ok()?;
-            (total, rest) = (total.checked_add(part.checked_mul(seconds)?)?, after);
-        }
-        if !rest.is_empty() {
-            return None;
-        }
-    }
-    Some(total)
+    // Kafka must be able to read the stored value, and Java has fractions only of seconds.
+    let has_other_fraction = text.contains(['.', ',']) && !text.ends_with(['S', 's']);
+    let millis = duration_millis(text).filter(|_| !has_other_fraction)?;
+    millis.try_into().ok().map(Duration::from_millis)
 }
 
 #[cfg(test)]
@@ -166,7 +158,11 @@ mod tests {
     #[test]
     fn durations() {
         assert_eq!(parse_duration("P1dT2H3M4.5S"), Some(Duration::from_millis(93_784_500)));
-        for text in ["P", "PT", "P1DT", "P1H", "PT1.5M", "PT1S1M", "PT-1S", "PT1E3S", "1D"] {
+        assert_eq!(["PT1M", "pt1s", "-PT1S"].map(duration_millis), [60_000, 1000, -1000].map(Some));
+        for text in ["P1M", "P1Y", "P1W", "P1H", "PT1D", "P", "PT", "1D", "1 day"] {
+            assert_eq!(duration_millis(text), None, "{text}");
+        }
+        for text in ["P1DT", "PT1.5M", "PT1S1M", "PT-1S", "-PT1S", "PT1E3S"] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
     }

@@ -2,7 +2,6 @@
 
 use jiff::SpanRelativeTo;
 use jiff::civil::DateTime;
-use jiff::fmt::temporal::SpanParser;
 use jiff::tz::Offset;
 use ottla_types::{Date, Timestamp};
 
@@ -38,13 +37,6 @@ fn offset(zone: &str) -> Option<Offset> {
     let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
     let seconds = (i32::from(hours) * 60 + i32::from(minutes)) * 60;
     Offset::from_seconds(sign * seconds).ok().filter(|_| hours < 24 && minutes < 60)
-}
-
-/// Milliseconds of `P1DT2H3M4.5S`. As in Java, a day has 24 hours, and there are no longer units.
-pub fn duration_millis(text: &str) -> Option<i64> {
-    let span = SpanParser::new().parse_span(text).ok().filter(|span| span.get_weeks() == 0)?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    duration.as_millis().try_into().ok()
 }
 
 /// Milliseconds since 1970 of a time as people write it: `2h30m` before `now`, a date and time with
@@ -116,6 +108,7 @@ impl DateFormat {
 
 #[cfg(test)]
 mod tests {
+    use ottla_config::group::duration_millis;
     use ottla_system::testing::fuzz::fuzz;
 
     use super::*;
@@ -168,15 +161,6 @@ mod tests {
         fuzz(1000, &cases.map(|(text, _)| text.as_bytes().to_vec()), |bytes| {
             assert!(past_millis(&String::from_utf8_lossy(bytes), Timestamp(now)).unwrap_or(0) >= 0);
         });
-    }
-
-    #[test]
-    fn months_are_not_minutes() {
-        assert_eq!(duration_millis("P1DT2H3M4.5S"), Some(93_784_500));
-        assert_eq!(["PT1M", "pt1s", "-PT1S"].map(duration_millis), [60_000, 1000, -1000].map(Some));
-        for text in ["P1M", "P1Y", "P1W", "P1H", "PT1D", "P", "PT", "1D", "1 day"] {
-            assert_eq!(duration_millis(text), None, "{text}");
-        }
     }
 
     #[test]

@@ -8,9 +8,8 @@
 //! - `security.protocol`, because a client may use the listener without TLS;
 //! - the type and password of the truststore, because the file works with any of them.
 
-use std::fmt::Write as _;
-
 use ottla_security::sasl::jaas::quote;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 const CLIENTS: [&str; 4] = ["producer", "consumer", "admin", "streams"];
 
@@ -84,13 +83,7 @@ fn escape_placeholders(text: &str) -> String {
 
 /// Returns the `file:` URL of a path, with special characters percent-encoded.
 fn file_url(path: &str) -> String {
-    let mut url = "file:".to_owned();
-    for byte in path.replace(std::path::MAIN_SEPARATOR, "/").bytes() {
-        if byte.is_ascii_alphanumeric() || b"/:.-_".contains(&byte) {
-            url.push(char::from(byte));
-        } else {
-            let _ = write!(url, "%{byte:02X}");
-        }
-    }
-    url
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'/').remove(b':').remove(b'.').remove(b'-').remove(b'_');
+    format!("file:{}", utf8_percent_encode(&path.replace(std::path::MAIN_SEPARATOR, "/"), ESCAPED))
 }

@@ -1,9 +1,7 @@
 //! Names of files for topics and subjects that are distinct on Linux, macOS and Windows. `[P]`
 
-use std::fmt::Write as _;
-
 use ottla_types::{SortedMap, SortedSet};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 /// Windows has no files with these names, whatever their ending. Some take a digit.
 const DEVICES: [&str; 6] = ["aux", "con", "nul", "prn", "com", "lpt"];
@@ -36,8 +34,10 @@ impl FileNames {
                 b'.' => at > 0 && at + 1 < name.len(),
                 _ => byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'),
             };
-            let _ =
-                if is_plain { text.write_char(byte.into()) } else { write!(text, "%{byte:02X}") };
+            match is_plain {
+                true => text.push(byte.into()),
+                false => text.push_str(percent_encode_byte(byte)),
+            }
         }
         text
     }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use indexmap::{IndexMap, IndexSet};
+use percent_encoding::percent_decode_str;
 
 use crate::json::Value;
 use crate::{Budget, Result, bail};
@@ -149,7 +150,7 @@ impl<'a> Documents<'a> {
             // A value that is itself a schema is not checked.
             return from.child(&Value::Bool(true), budget);
         }
-        let fragment = percent_decode(fragment);
+        let fragment = percent_decode_str(fragment).decode_utf8_lossy();
         if let Some(pointer) = fragment.strip_prefix('/') {
             let mut steps: Vec<_> = pointer.split('/').collect();
             if let Some(place) = &found
@@ -237,15 +238,4 @@ pub fn join(base: &str, relative: &str) -> String {
         }
     }
     segments.join("/")
-}
-
-fn percent_decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or("").as_bytes().to_vec();
-    for part in parts {
-        let escaped = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(escaped.unwrap_or(b'%'));
-        bytes.extend_from_slice(&part.as_bytes()[if escaped.is_some() { 2 } else { 0 }..]);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -21,6 +21,7 @@ use ottla_client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettin
 use ottla_client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
 use ottla_client::share_consumer::ShareSettings;
 use ottla_client::{Address, Client, ClientSettings};
+use ottla_config::group::duration_millis;
 use ottla_config::listeners::SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
 use ottla_config::listeners::{SecurityProtocol, parse_address};
 use ottla_config::providers::resolve_properties;
@@ -34,7 +35,6 @@ use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
 
 use self::librdkafka::Translated;
 use self::property::{Property, Source};
-use crate::dates::duration_millis;
 use crate::progress::Messages;
 use crate::{Failure, NO_BROKER_ADVICE, Properties, Servers, variables, zookeeper};
 

@@ -7,13 +7,14 @@ use ottla_client::groups::{Group, GroupType, committed};
 use ottla_client::leaders::without_leader;
 use ottla_client::offsets::{EARLIEST, LATEST};
 use ottla_client::{Client, ClientError};
+use ottla_config::group::duration_millis;
 use ottla_formats::offsets_file::{self, export};
 use ottla_protocol::ErrorCode;
 use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use super::group_options::{Selection, print_error};
 use super::shared_lookups::SharedLookups;
-use crate::dates::{duration_millis, timestamp_millis};
+use crate::dates::timestamp_millis;
 use crate::table::{self, Column};
 use crate::text_file::read_text;
 use crate::{Console, Failure, Spelling};
