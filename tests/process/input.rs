@@ -130,6 +130,28 @@ fn an_avro_container_needs_a_schema_and_has_one() {
 }
 
 #[test]
+fn commands_read_a_properties_file_as_the_broker_does() {
+    let tools = Tools::start(&[]);
+    tools.run("produce t", "a").ok();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"# M\xfcller\ngroup.id=b\xfcro").unwrap();
+    finish(tools.command("consume t -e --command-config").arg(file.path()), "").ok();
+    let groups = finish(tools.command("groups list").env("OTTLA_COMMAND_CONFIG", file.path()), "");
+    assert!(groups.out.contains("büro"), "{groups:?}");
+}
+
+#[test]
+fn cr_ends_lines_of_json_only_on_request() {
+    let tools = Tools::start(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("n.avsc"), r#""int""#).unwrap();
+    let run = |line| finish(tools.command(line).current_dir(&directory), "1\r2\r");
+    run("produce t --schema-file n.avsc").fails(1, "--cr-lines");
+    run("produce t --schema-file n.avsc --cr-lines").ok();
+    assert_eq!(tools.out("consume t -e -f %s|"), "\x02|\x04|");
+}
+
+#[test]
 fn files_take_the_place_of_pipes() {
     let tools = Tools::start(&[]);
     let directory = tempfile::tempdir().unwrap();

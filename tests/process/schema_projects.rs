@@ -169,8 +169,12 @@ fn only_comments_may_have_another_encoding_and_other_languages_are_named() {
     assert_eq!(project.encoded("a.proto", r#"{"n":1}"#), "\x08\x01");
     project
         .write("doc.avsc", b"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\"\x80\xe4\"}");
-    project.run("schemas register s doc.avsc", "").ok();
-    assert!(project.registry.out("schemas show s").contains("€ä"));
+    assert_eq!(project.encoded("doc.avsc", r#""a""#), "a");
+    // A registry would store the damaged text.
+    project.run("schemas register s doc.avsc", "").fails(1, "doc.avsc: line 1 is not UTF-8");
+    project.run("schemas register p a.proto", "").ok();
+    project.write("comment.avsc", b"// M\xfcller\n{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}");
+    project.run("schemas register s comment.avsc", "").ok();
     project.write("symbol.avsc", b"{\"type\":\"enum\",\"name\":\"E\",\"symbols\":[\"\xe4\"]}");
     project.refuses("symbol.avsc", "not UTF-8");
     project.refuses("a.avdl", "idl2schemata");

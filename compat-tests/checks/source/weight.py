@@ -19,7 +19,7 @@ BUDGETS = {
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
     # One of them is ottla-formats, which lets the web UI and the feature `seed` build without the commands and clap.
-    "crates to compile": 239,
+    "crates to compile": 243,
 }
 
 

@@ -1,6 +1,8 @@
 //! The `-javaagent:JAR=ARGUMENT` options in `KAFKA_OPTS`. The node serves its own metrics where
 //! Prometheus' JMX exporter would; other agents get a warning.
 
+use ottla_types::text_file::decode_with_comments;
+
 use super::listeners::parse_address;
 use super::{java_options, sources};
 
@@ -47,9 +49,13 @@ fn parse_argument(argument: &str) -> Option<((&str, u16), &str)> {
 /// True if the exporter's YAML file protects its port. A missing file was part of the former image.
 fn is_secured(file: &str) -> bool {
     let path = std::path::Path::new(file);
-    let Ok(text) = sources::read_text(path) else {
-        return path.is_file() || path.try_exists().is_err();
-    };
+    match sources::read_text(path, |bytes| decode_with_comments(bytes, &asks_for_security)) {
+        Ok(text) => asks_for_security(&text),
+        Err(_) => path.is_file() || path.try_exists().is_err(),
+    }
+}
+
+fn asks_for_security(text: &str) -> bool {
     let lines = text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with('#'));
     let mut of_server = lines.skip_while(|line| !line.contains("httpServer"));
     of_server.any(|line| {

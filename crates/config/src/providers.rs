@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf, is_separator};
 
 use ottla_system::properties;
-use ottla_types::JavaTrim as _;
+use ottla_types::{JavaTrim as _, text_file};
 use regex_lite::Regex;
 
 use super::{java_options, keys};
@@ -101,14 +101,14 @@ impl Provider {
     }
 
     fn get(&self, path: &str, key: &str, env: &[(String, String)]) -> Result<String, String> {
-        let read = |file: PathBuf| match std::fs::read(&file) {
-            Ok(bytes) => Ok(properties::decode(&bytes)),
-            Err(error) => Err(format!("{}: {error}", file.display())),
+        let read = |file: PathBuf, decode: fn(&[u8]) -> Result<String, String>| {
+            let bytes = std::fs::read(&file).map_err(|error| error.to_string());
+            bytes.and_then(|it| decode(&it)).map_err(|it| format!("{}: {it}", file.display()))
         };
         match self {
             Self::File(allowed) => {
-                let mut lines = properties::parse(&read(allowed.check(path)?)?).into_iter();
-                let line = lines.rfind(|line| line.key == key);
+                let text = read(allowed.check(path)?, |bytes| Ok(properties::decode(bytes)))?;
+                let line = properties::parse(&text).into_iter().rfind(|line| line.key == key);
                 line.map(|line| line.value).ok_or_else(|| "the file has no such key".to_owned())
             }
             // On Windows, `C:name` would leave the directory, too.
@@ -117,7 +117,7 @@ impl Provider {
             {
                 Err("a key is the name of a file".to_owned())
             }
-            Self::Directory(allowed) => read(allowed.check(path)?.join(key)),
+            Self::Directory(allowed) => read(allowed.check(path)?.join(key), text_file::decode),
             Self::Environment(_) if !path.is_empty() => Err("variables have no path".to_owned()),
             Self::Environment(pattern) if !pattern.is_match(key) => {
                 Err("the variable does not match the provider's allowlist.pattern".to_owned())

@@ -5,6 +5,7 @@
 //! source provides one table with flat keys.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use ::config::{Map, Source, Value, ValueKind};
@@ -155,13 +156,16 @@ fn given(value: Value) -> Given {
 #[error("cannot read {}: {source}", .path.display())]
 pub struct ReadError {
     path: PathBuf,
-    source: std::io::Error,
+    source: io::Error,
 }
 
-/// Reads a text file. Java reads such files as UTF-8 or Latin-1, depending on the caller.
-pub fn read_text(path: &Path) -> Result<String, ReadError> {
-    let bytes = std::fs::read(path).map_err(|source| ReadError { path: path.into(), source })?;
-    Ok(properties::decode(&bytes))
+/// Reads a file, and turns its bytes into text with `decode`.
+pub fn read_text(
+    path: &Path,
+    decode: fn(&[u8]) -> Result<String, String>,
+) -> Result<String, ReadError> {
+    let text = std::fs::read(path).and_then(|bytes| decode(&bytes).map_err(io::Error::other));
+    text.map_err(|source| ReadError { path: path.into(), source })
 }
 
 fn file_layer(
@@ -169,7 +173,7 @@ fn file_layer(
     warnings: &mut Vec<String>,
 ) -> Result<(Layer, Option<Template>), ReadError> {
     let Some(path) = &sources.file else { return Ok((Layer::default(), None)) };
-    let text = read_text(path)?;
+    let text = read_text(path, |bytes| Ok(properties::decode(bytes)))?;
     for (line, warning) in properties::path_warnings(&text) {
         warnings.push(format!("{}:{line}: {warning}", path.display()));
     }

@@ -10,6 +10,7 @@
 //! `--config` before a setting, quotes around values, and spaces after colons.
 
 use ottla_system::properties::natural_lines;
+use ottla_types::text_file::decode_with_comments;
 
 use crate::seed;
 
@@ -29,6 +30,11 @@ pub struct TopicAtStart {
 /// Reads the value of `ottla.create.topics`.
 pub fn parse_list(text: &str) -> Result<Vec<TopicAtStart>, String> {
     text.split([',', '\n']).map(str::trim).filter(|topic| !topic.is_empty()).map(parse).collect()
+}
+
+/// Decodes a file of topics.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    decode_with_comments(bytes, &parse_lines)
 }
 
 /// Reads the content of a file; lines that begin with `#` are comments.

@@ -12,7 +12,6 @@
 //! | read the seed folder that `ottla export` writes | [`folder`] |
 //! | read and write a CSV file of committed offsets | [`offsets_file`] |
 //! | show the records of internal topics, such as `__consumer_offsets`, as JSON | [`internal_records`] |
-//! | decode a text file that may be UTF-8 or UTF-16 | [`text_file`] |
 //! | escape control characters before printing data | [`escape`] |
 //!
 //! Two neighbours have similar jobs. `ottla_records` has Kafka's binary format of record batches,
@@ -27,4 +26,3 @@ pub mod offsets_file;
 pub mod reader;
 mod remote_log_metadata;
 pub mod schemas;
-pub mod text_file;

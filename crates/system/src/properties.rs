@@ -7,6 +7,9 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+use encoding_rs::mem::decode_latin1;
+use encoding_rs::{Encoding, UTF_8};
+
 /// A key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
@@ -20,20 +23,13 @@ pub struct Property {
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The text of a file that people edit: UTF-16 if it begins with that byte-order mark, as in
-/// Windows PowerShell, otherwise UTF-8, or Latin-1 if it is not valid UTF-8.
+/// Decodes a properties file. Unlike other files, one that is not valid UTF-8 is Latin-1, as in Kafka.
 pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], high: usize| {
-        let unit = |pair: &[u8]| u16::from_be_bytes([pair[high], pair[1 - high]]);
-        String::from_utf16_lossy(&bytes.chunks_exact(2).map(unit).collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, 1),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, 0),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match str::from_utf8(rest) {
-            Ok(text) => text.to_owned(),
-            Err(_) => rest.iter().copied().map(char::from).collect(),
-        },
+    let (encoding, mark_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let bytes = &bytes[mark_len..];
+    match encoding.decode_without_bom_handling(bytes) {
+        (_, true) if encoding == UTF_8 => decode_latin1(bytes).into_owned(),
+        (text, _) => text.into_owned(),
     }
 }
 

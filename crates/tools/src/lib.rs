@@ -230,7 +230,7 @@ type Properties = Vec<Property>;
 fn read_properties(path: &Path) -> Result<Properties, Failure> {
     match path == Path::new(variables::UNNAMED_CONFIG) {
         true => variables::config(),
-        false => Ok(parse_properties(&text_file::read_text(path)?, Source::NamedFile)),
+        false => Ok(parse_properties(&text_file::read_properties_text(path)?, Source::NamedFile)),
     }
 }
 

@@ -1,13 +1,24 @@
-//! Reads the text files that tools are given, as editors and shells on any system save them.
+//! Reads the text files that tools are given.
 
 use std::path::Path;
 
-use ottla_formats::text_file::decoded;
+use ottla_formats::folder::in_file;
+use ottla_system::properties;
+use ottla_types::text_file::decode;
 
 use crate::Failure;
 
-/// The text of a file, without a byte-order mark.
+/// Returns the text of a file that has no comments.
 pub fn read_text(path: &Path) -> Result<String, Failure> {
-    let text = std::fs::read(path).map_err(|error| error.to_string()).and_then(decoded);
-    text.map_err(|reason| Failure::Message(format!("{}: {reason}", path.display())))
+    decode(&read(path)?).map_err(|reason| Failure::Message(in_file(path, reason)))
+}
+
+/// Returns the text of a properties file, as the broker reads it.
+pub fn read_properties_text(path: &Path) -> Result<String, Failure> {
+    Ok(properties::decode(&read(path)?))
+}
+
+/// Returns the bytes of a file. An error names the file.
+pub fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(path).map_err(|error| Failure::Message(in_file(path, error)))
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::client_config::property::{Property, Source};
 use crate::enclosing_run::{OuterFile, hides_registry};
-use crate::text_file::read_text;
+use crate::text_file::read_properties_text;
 use crate::{Failure, Properties, parse_properties};
 
 pub const SERVERS: &str = "OTTLA_BOOTSTRAP_SERVER";
@@ -56,7 +56,7 @@ pub fn registry(servers_of_file: Option<&str>) -> Option<String> {
 /// Returns true if a variable or its file names a registry that `ottla run` keeps from this command.
 pub fn has_hidden_registry(servers_of_file: Option<&str>) -> bool {
     let file_names_registry = || {
-        let text = var_os(CONFIG).and_then(|path| read_text(Path::new(&path)).ok());
+        let text = var_os(CONFIG).and_then(|path| read_properties_text(Path::new(&path)).ok());
         let entries = ottla_system::properties::parse(&text.unwrap_or_default());
         entries.iter().any(|entry| entry.key == REGISTRY_SETTING)
     };
@@ -77,8 +77,8 @@ pub fn config() -> Result<Properties, Failure> {
             "{CONFIG} must be the path of a file with client settings: {error}"
         )));
     }
-    let text =
-        read_text(Path::new(&path)).map_err(|it| Failure::Message(format!("{CONFIG}: {it}")))?;
+    let text = read_properties_text(Path::new(&path))
+        .map_err(|it| Failure::Message(format!("{CONFIG}: {it}")))?;
     let mut properties = parse_properties(&text, Source::VariableFile);
     properties.retain(|property| outer_file.is_none_or(|file| file.applies(&property.key)));
     Ok(properties)

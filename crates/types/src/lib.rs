@@ -8,6 +8,7 @@ pub mod file_url;
 pub mod pace;
 pub mod sorted;
 pub mod text;
+pub mod text_file;
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};

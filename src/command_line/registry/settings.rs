@@ -251,9 +251,9 @@ impl Settings {
                 java_options::JAAS_FILE
             ));
         };
-        let text = properties::decode(&read_file(path.as_ref())?);
+        let bytes = read_file(path.as_ref())?;
         let sections =
-            jaas::parse_file(&text, &java).map_err(|error| format!("{path}: {error}"))?;
+            jaas::parse_file(&bytes, &java).map_err(|error| format!("{path}: {error}"))?;
         let file = match sections.get(realm).map(Vec::as_slice) {
             Some([entry]) if entry.module.ends_with(".PropertyFileLoginModule") => {
                 entry.options.get("file")

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use ottla_security::credentials;
 use ottla_security::sasl::ScramHash;
-use ottla_types::JavaTrim as _;
+use ottla_types::{JavaTrim as _, text_file};
 
 use super::bitnami;
 use super::variables::Variables;
@@ -82,7 +82,7 @@ impl<'a> Translation<'a> {
     /// The content of a file that a variable names.
     pub fn read(&self, name: &str, path: &Path) -> Result<String, ConfigError> {
         let failed = |error| ConfigError::Conflict(format!("environment {name}: {error}"));
-        read_text(path).map(|text| text.java_trim().to_owned()).map_err(failed)
+        read_text(path, text_file::decode).map(|text| text.java_trim().to_owned()).map_err(failed)
     }
 
     pub fn is_set(&self, key: &str) -> bool {

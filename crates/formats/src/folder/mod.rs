@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use ottla_config::definition::Table;
 use ottla_config::seed::{SCHEMAS, SUBJECTS};
 use ottla_schemas::json::Node;
-use ottla_types::{Sort as _, SortedMap, SortedSet};
+use ottla_types::{Sort as _, SortedMap, SortedSet, text_file};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -36,7 +36,6 @@ pub use self::topics::Topic;
 use self::used_ids::UsedIds;
 use crate::offsets_file;
 use crate::reader::{Item, Layout, ReadError, Reader};
-use crate::text_file::decoded;
 
 pub const TOPICS: &str = "topics.txt";
 pub const RECORDS: &str = "records";
@@ -133,7 +132,7 @@ impl Folder {
         if !path.exists() {
             return Ok(());
         }
-        let rows = offsets_file::parse(&read_text(path)?, None)
+        let rows = offsets_file::parse(&read_text(path, &text_file::decode)?, None)
             .map_err(|(line, problem)| at_line(path, line, format!("it {problem}")))?;
         let mut seen = SortedSet::new();
         for row in rows {
@@ -183,11 +182,9 @@ fn at_line(path: &Path, line: usize, reason: impl Display) -> String {
     format!("{}, line {line}: {reason}", path.display())
 }
 
-fn read_text(path: &Path) -> Result<String> {
-    fs::read(path)
-        .map_err(|error| error.to_string())
-        .and_then(decoded)
-        .map_err(|it| in_file(path, it))
+fn read_text(path: &Path, decode: &dyn Fn(&[u8]) -> Result<String>) -> Result<String> {
+    let bytes = fs::read(path).map_err(|error| in_file(path, error))?;
+    decode(&bytes).map_err(|reason| in_file(path, reason))
 }
 
 /// The names and paths in a directory, in order, without notes and what editors and systems leave there.

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
+use crate::schemas::loader::text_to_register;
 use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
 
 const ENDINGS: [(&str, Format); 3] =
@@ -199,8 +200,8 @@ impl Subjects {
         let Some(number) = line.version else { return Ok(()) };
         if let Some(path) = line.file.as_ref().map(|it| folder.join(it)) {
             let format = line.format(&path)?;
-            line.schema =
-                Some(stored_text(format, &read_text(&path)?).map_err(|it| in_file(&path, it))?);
+            let text = read_text(&path, &|bytes| text_to_register(format, bytes))?;
+            line.schema = Some(stored_text(format, &text).map_err(|it| in_file(&path, it))?);
             line.schema_type = Some(format.name().into());
         }
         let fields = serde_json::to_vec(line).map_err(|error| error.to_string())?;

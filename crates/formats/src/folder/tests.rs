@@ -59,6 +59,20 @@ fn of(files: &[(&str, &str)]) -> Result<Vec<String>> {
 }
 
 #[test]
+fn only_comments_may_have_invalid_bytes() {
+    let folder = tempfile::tempdir().unwrap();
+    let with = |name: &str, bytes: &[u8]| {
+        fs::write(folder.path().join(name), bytes).unwrap();
+        load(folder.path())
+    };
+    let error = with(TOPICS, b"# M\xfcller\nb\xfcro:1").unwrap_err();
+    assert!(error.ends_with("topics.txt: line 2 is not UTF-8"), "{error}");
+    assert_eq!(with(TOPICS, b"# M\xfcller\nt:1"), Ok(Vec::new()));
+    let error = with(OFFSETS, b"a,t,0,0\nb\xfcro,t,0,0").unwrap_err();
+    assert!(error.ends_with("offsets.csv: line 2 is not UTF-8"), "{error}");
+}
+
+#[test]
 fn json_is_encoded_and_exported_bytes_are_not() {
     let records = r#"{"key": "k", "value": {"name": "a"}}
         {"key": {"base64": "/w=="}, "value": "\u0000\u0000\u0000\u0000\u0002\u0002b", "timestamp": 1}

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ottla_config::Scope;
 use ottla_config::definition::Table;
 use ottla_config::nearest::nearest;
-use ottla_config::topics_at_start::{TopicAtStart, parse_lines};
+use ottla_config::topics_at_start::{TopicAtStart, decode, parse_lines};
 use ottla_metadata::controller::invalid_name;
 use ottla_types::SortedMap;
 
@@ -47,7 +47,8 @@ pub(super) fn read(
              `ottla export` wrote this folder, the export has not finished",
         ));
     }
-    let lines = parse_lines(&read_text(path)?).map_err(|(line, it)| at_line(path, line, it))?;
+    let text = read_text(path, &decode)?;
+    let lines = parse_lines(&text).map_err(|(line, it)| at_line(path, line, it))?;
     let mut topics = SortedMap::<String, Topic>::new();
     let mut left_out = SortedMap::<String, usize>::new();
     for (line, mut definition) in lines {

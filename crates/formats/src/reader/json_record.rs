@@ -92,8 +92,7 @@ impl JsonRecord {
         // With a character for each byte, kcat's binary strings pass a parser of text.
         let widened = str::from_utf8(text)
             .map_err(|_| text.iter().copied().map(char::from).collect::<String>());
-        let text = widened.as_deref().unwrap_or_else(|text| text);
-        let json = text.trim_start_matches('\u{feff}');
+        let json = widened.as_deref().unwrap_or_else(|text| text);
         let fields = match Fields::parse(json, line) {
             Ok(fields) => fields,
             Err(_)
@@ -112,7 +111,7 @@ impl JsonRecord {
         let mut values = Values {
             is_export: is_kcat,
             is_widened: widened.is_err(),
-            ..Values::of_export(text.len())
+            ..Values::of_export(json.len())
         };
         // From anyone else, it is more likely text in another encoding.
         if values.is_widened && !is_kcat {
@@ -143,7 +142,7 @@ impl JsonRecord {
             doubts: Vec::new(),
             is_from_web_ui: false,
         };
-        if let Some(doubt) = record.find_loss(&fields, text)? {
+        if let Some(doubt) = record.find_loss(&fields, json)? {
             record.doubts.push(doubt);
         }
         Ok(record)

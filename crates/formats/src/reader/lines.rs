@@ -1,7 +1,5 @@
 //! Splits text into lines. A line ends with `\n` or `\r\n`, or with the input. `[P]`
 
-use serde::de::IgnoredAny;
-
 use super::{Counts, Item, Layout, Pending, Place, Take};
 
 pub struct LineSplitter {
@@ -37,19 +35,8 @@ impl LineSplitter {
     }
 
     pub fn finish<E>(mut self, take: Take<'_, E>) -> Result<(), E> {
-        let must_be_json = self.layout == Layout::JsonLines && self.counts.lines == 0;
         match self.pending.end_with(&[]) {
             Ok([]) => Ok(()),
-            // What is no JSON as one line can only be meant as several.
-            Ok(all)
-                if must_be_json
-                    && has_cr_lines(all)
-                    && serde_json::from_slice::<IgnoredAny>(all).is_err() =>
-            {
-                let mut again = Self::new(self.counts, Layout::CrLines, all.len());
-                again.push(all, take)?;
-                again.finish(take)
-            }
             text => take(Item { place: Place::of_line(self.counts.lines + 1), text, schema: None }),
         }
     }
@@ -58,11 +45,4 @@ impl LineSplitter {
         debug_assert!(!self.is_after_cr, "lines that CR ends cannot be suspended");
         self.pending.end_with(&[]).ok().map(<[u8]>::to_vec)
     }
-}
-
-/// True if CR may be meant to end lines: in text with several, or with one at its end.
-pub fn has_cr_lines(all: &[u8]) -> bool {
-    let Ok(text) = str::from_utf8(all) else { return false };
-    text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
-        && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
 }

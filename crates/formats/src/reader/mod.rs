@@ -26,6 +26,7 @@ mod web_ui_tests;
 
 use std::fmt;
 
+use encoding_rs::{Encoding, UTF_8};
 use ottla_schemas::Schema;
 
 pub use self::checks::{LIKELY_SECONDS, check_partition};
@@ -38,12 +39,11 @@ pub use self::fields::partition_above;
 pub(crate) use self::json_record::Form;
 pub use self::json_record::{JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
-pub use self::lines::has_cr_lines;
 pub use self::schema_field::SchemaField;
-pub(crate) use self::utf16::Utf16;
+use self::utf16::Utf16;
 pub use self::web_ui::OrderCheck;
 
-pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What a text consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,6 @@ pub enum Layout {
     CrLines,
     /// As `CrLines`, and nothing is detected, as in Kafka's tools.
     RawLines,
-    /// A JSON value on each line.
-    JsonLines,
     /// JSON values, wherever their lines end.
     Documents,
     /// JSON values in an array.
@@ -171,7 +169,7 @@ impl Reader {
     /// Continues the work of a reader that was [suspended](Self::suspend).
     pub fn after(counts: Counts, layout: Layout, max_len: usize) -> Self {
         let splitter = match layout {
-            Layout::Lines | Layout::CrLines | Layout::RawLines | Layout::JsonLines => {
+            Layout::Lines | Layout::CrLines | Layout::RawLines => {
                 Splitter::Lines(LineSplitter::new(counts, layout, max_len))
             }
             _ => Splitter::Documents(DocumentSplitter::new(counts, layout, max_len)),
@@ -191,11 +189,10 @@ impl Reader {
         if start.starts_with(MAGIC) {
             self.splitter = Splitter::Container(Container::new(self.counts(), self.max_len));
         }
-        let Some((utf16, rest)) = Utf16::after_mark(&start) else {
-            return self.split(start.strip_prefix(UTF8_MARK).unwrap_or(&start), take);
-        };
-        self.utf16 = Some(utf16);
-        self.split(rest, take)
+        let (encoding, mark_len) = Encoding::for_bom(&start).unwrap_or((UTF_8, 0));
+        // Without a mark of UTF-16, keys and values stay the bytes that they are.
+        self.utf16 = (encoding != UTF_8).then(|| Utf16::new(encoding));
+        self.split(&start[mark_len..], take)
     }
 
     /// The input has ended. Passes its last item to `take`, if that was still open.

@@ -1,40 +1,36 @@
 //! UTF-16 with a byte-order mark, which Windows PowerShell writes for `>`. `[P]`
 
-use std::ops::Range;
+use encoding_rs::{DecoderResult, Encoding, UTF_16LE};
 
 pub const INVALID: &str = "the text begins as UTF-16, but does not go on so";
-const HIGH_SURROGATES: Range<u16> = 0xd800..0xdc00;
 
 pub struct Utf16 {
-    is_little_endian: bool,
+    encoding: &'static Encoding,
     /// The start of a character whose end is in the next piece.
     partial: Vec<u8>,
 }
 
 impl Utf16 {
-    /// If the bytes begin with a mark, a decoder and the bytes after that.
-    pub fn after_mark(bytes: &[u8]) -> Option<(Self, &[u8])> {
-        let ([0xff, 0xfe, rest @ ..] | [0xfe, 0xff, rest @ ..]) = bytes else { return None };
-        Some((Self { is_little_endian: bytes[0] == 0xff, partial: Vec::new() }, rest))
+    pub fn new(encoding: &'static Encoding) -> Self {
+        Self { encoding, partial: Vec::new() }
     }
 
     /// The characters that end in this piece. An error has those before the invalid one.
     pub fn decode(&mut self, piece: &[u8]) -> Result<String, String> {
         self.partial.extend_from_slice(piece);
-        let pairs = self.partial.as_chunks().0.iter();
-        let mut units: Vec<u16> =
-            pairs.map(|pair| self.ordered(u16::from_be_bytes(*pair))).collect();
-        units.pop_if(|last| HIGH_SURROGATES.contains(last));
-        self.partial.drain(..units.len() * 2);
-        let mut text = String::new();
-        for decoded in char::decode_utf16(units) {
-            match decoded {
-                // UTF-32 begins with the same mark, and would give a NUL after each letter.
-                Ok('\0') | Err(_) => return Err(text),
-                Ok(character) => text.push(character),
-            }
+        // A decoder would not give the start of a character back, which a suspended reader needs.
+        let mut decoder = self.encoding.new_decoder_without_bom_handling();
+        let room = decoder.max_utf8_buffer_length_without_replacement(self.partial.len());
+        let mut text = String::with_capacity(room.unwrap_or_default());
+        let (result, _) =
+            decoder.decode_to_string_without_replacement(&self.partial, &mut text, false);
+        self.partial.drain(..2 * text.encode_utf16().count());
+        // UTF-32 begins with the same mark, and would give a NUL after each letter.
+        match (text.split_once('\0'), result) {
+            (Some((valid, _)), _) => Err(valid.to_owned()),
+            (None, DecoderResult::InputEmpty) => Ok(text),
+            (None, _) => Err(text),
         }
-        Ok(text)
     }
 
     pub fn is_complete(&self) -> bool {
@@ -44,11 +40,8 @@ impl Utf16 {
     /// The start of a file that has this decoded text, and then what was not decoded yet.
     pub(super) fn unread(&self, text: &[u8]) -> Vec<u8> {
         let text = format!("\u{feff}{}", String::from_utf8_lossy(text));
-        let bytes = text.encode_utf16().flat_map(|unit| self.ordered(unit).to_be_bytes());
+        let ordered = |unit: u16| if self.encoding == UTF_16LE { unit.swap_bytes() } else { unit };
+        let bytes = text.encode_utf16().map(ordered).flat_map(u16::to_be_bytes);
         bytes.chain(self.partial.iter().copied()).collect()
-    }
-
-    fn ordered(&self, unit: u16) -> u16 {
-        if self.is_little_endian { unit.swap_bytes() } else { unit }
     }
 }

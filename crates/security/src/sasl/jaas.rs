@@ -13,6 +13,9 @@ use std::str::Chars;
 
 use super::{Settings, SettingsError};
 use ottla_types::SortedMap;
+use ottla_types::text_file::decode_with_comments;
+
+type Sections = SortedMap<String, Vec<Entry>>;
 
 /// A login module with its options.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -43,11 +46,13 @@ pub fn parse_entries(text: &str) -> Result<Vec<Entry>, SettingsError> {
 }
 
 /// Parses a file into its sections. `${name}` in a value is replaced by that system property.
-pub fn parse_file(
-    text: &str,
-    java: Settings<'_>,
-) -> Result<SortedMap<String, Vec<Entry>>, SettingsError> {
-    let mut parser = Parser::new(text.trim_start_matches('\u{feff}'));
+pub fn parse_file(bytes: &[u8], java: Settings<'_>) -> Result<Sections, SettingsError> {
+    let parse = |text: &str| parse_sections(text, java);
+    parse(&decode_with_comments(bytes, &parse).map_err(SettingsError)?)
+}
+
+fn parse_sections(text: &str, java: Settings<'_>) -> Result<Sections, SettingsError> {
+    let mut parser = Parser::new(text);
     parser.java = Some(java);
     let mut sections = SortedMap::new();
     loop {

@@ -68,7 +68,7 @@ impl LoginModules {
             (None, Some(path)) => {
                 let failed = |reason| SettingsError(format!("JAAS file {path}: {reason}"));
                 let file = read_file(path).map_err(failed)?;
-                let file = jaas::parse_file(&String::from_utf8_lossy(&file), java);
+                let file = jaas::parse_file(&file, java);
                 let mut file = file.map_err(|error| failed(error.0))?;
                 sections.iter().find_map(|name| file.remove(*name)).unwrap_or_default()
             }

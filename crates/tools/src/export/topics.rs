@@ -59,6 +59,7 @@ impl Export<'_> {
     pub(super) fn topics(&mut self) -> Result<Topics, Failure> {
         let mut topics = self.choose_topics()?;
         let path = &self.options.folder.join(TOPICS);
+        // The user's lines are written again, so even a comment must have no invalid bytes.
         let previous = if path.exists() { read_text(path)? } else { String::new() };
         let names = Vec::from_iter(topics.partitions.keys());
         let mut text = HEADING.to_owned();

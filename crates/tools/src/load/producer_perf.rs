@@ -11,6 +11,7 @@ use ottla_types::{Sort as _, uuid_text};
 use super::measure::Rate;
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Property;
+use crate::text_file::read_text;
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };
@@ -339,7 +340,7 @@ fn count_outcomes(
 }
 
 fn read_payloads(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let text = if path.exists() { read_text(path)? } else { String::new() };
     if text.is_empty() {
         return Err(Failure::message("File does not exist or empty file provided."));
     }

@@ -3,7 +3,7 @@
 //! Each gets only a warning, since it can also be meant: HL7 has CR within a message, and broken JSON
 //! tests a consumer.
 
-use ottla_formats::reader::{JsonRecord, has_cr_lines};
+use ottla_formats::reader::JsonRecord;
 use serde::de::IgnoredAny;
 
 #[derive(Default)]
@@ -47,6 +47,13 @@ impl LineDoubts {
         let number = self.binary_line.unwrap_or(number);
         Some(format!("line {number} {doubt}; --lines turns this warning off."))
     }
+}
+
+/// True if CR may be meant to end lines: in text with several, or with one at its end.
+fn has_cr_lines(all: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(all) else { return false };
+    text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
+        && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
 }
 
 pub fn doubt_about_document(text: &[u8], number: usize) -> Option<&'static str> {

@@ -133,7 +133,7 @@ impl Tool for Options {
             topic,
             max_len,
             origin,
-            layout: options.layout(sender.has_encoders),
+            layout: options.layout(),
             on_refusal: OnRefusal::FailAtEnd,
             sender: &mut sender,
         };
@@ -234,14 +234,13 @@ impl RecordOptions {
         self.json && !self.repartition && self.partition.is_none()
     }
 
-    pub fn layout(&self, has_encoders: bool) -> Layout {
+    pub fn layout(&self) -> Layout {
         match self {
             Self { json: true, documents: true, .. } => Layout::RecordDocuments,
             Self { json: true, .. } => Layout::Records,
             Self { documents: true, .. } => Layout::Documents,
             Self { array: true, .. } => Layout::Array,
             Self { cr_lines: true, .. } => Layout::CrLines,
-            _ if has_encoders => Layout::JsonLines,
             _ => Layout::Lines,
         }
     }

@@ -10,9 +10,8 @@ use ottla_formats::reader::{
     partition_above,
 };
 use ottla_formats::schemas::{Encoding, Part};
-use ottla_formats::text_file::decoded;
 use ottla_schemas::Schema;
-use ottla_types::Timestamp;
+use ottla_types::{Timestamp, text_file};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -107,8 +106,8 @@ impl ItemSender for RecordSender<'_> {
         producer: &mut Producer<usize>,
         has_ended: bool,
     ) -> Result<(), Failure> {
-        match self.options.layout(self.has_encoders) {
-            Layout::Lines | Layout::CrLines => self.target.open(producer),
+        match self.options.layout() {
+            Layout::Lines | Layout::CrLines if !self.has_encoders => self.target.open(producer),
             _ if has_ended => {
                 self.target.create_empty(producer);
                 Ok(())
@@ -132,7 +131,7 @@ impl ItemSender for RecordSender<'_> {
                 if container_schema(text).is_some() {
                     return Err(place.error("it is an Avro container, which --input reads").into());
                 }
-                file = decoded(text.to_vec()).map_err(|reason| place.error(reason))?;
+                file = text_file::decode(text).map_err(|reason| place.error(reason))?;
                 of_value(file.as_bytes())
             }
             _ if options.json => {

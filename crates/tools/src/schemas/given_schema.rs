@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use ottla_formats::folder::in_file;
 use ottla_formats::schemas::client::{invalid, segment};
+use ottla_formats::schemas::loader::text_to_register;
 use ottla_formats::schemas::{Loader, Part, Registration, RegistryError, SchemaVersion};
 use ottla_schemas::{Format, Schema};
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use serde_json::{Value, json};
 use super::options::Registry;
 use crate::Failure;
 use crate::client_config::{ClientConfig, simple_name};
-use crate::text_file::read_text;
+use crate::text_file::read;
 
 /// Without them, fields that are meant to be encrypted would be stored as they are.
 const NO_RULES: &str = "this tool cannot run the rules of a data contract";
@@ -168,7 +170,8 @@ impl PartProperties<'_> {
         };
         // Named references replace the search for files, and a pipe has no neighbours.
         if self.get("refs").is_some() || !(path.is_file() || path.is_dir()) {
-            request["schema"] = read_text(path)?.into();
+            let text = text_to_register(format, &read(path)?);
+            request["schema"] = text.map_err(|it| Failure::Message(in_file(path, it)))?.into();
             return Ok((request, None));
         }
         let files = Loader::on_disk(&[path.to_owned()], &[], Some(format)).and_then(|loader| {

@@ -120,7 +120,7 @@ fn load(file: Option<PathBuf>) -> Result<Config, Failure> {
 fn load_without_lookup(sources: &Sources) -> Result<Config, Failure> {
     // A pipe can be read only once.
     let file = sources.file.as_deref().filter(|file| file.is_file());
-    if let Some(Ok(text)) = file.map(crate::text_file::read_text) {
+    if let Some(Ok(text)) = file.map(crate::text_file::read_properties_text) {
         crate::warn_of_paths(&text);
     }
     let config = Flags { skips_lookup: true, ..Flags::default() }.load(sources);

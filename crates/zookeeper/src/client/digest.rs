@@ -15,11 +15,11 @@ pub struct Login {
 impl Login {
     /// The user in a section of a JAAS file.
     pub fn from_jaas(
-        text: &str,
+        file: &[u8],
         section: &str,
         java: &dyn Fn(&str) -> Option<String>,
     ) -> Option<Self> {
-        let entries = jaas::parse_file(text, java).ok()?.remove(section)?;
+        let entries = jaas::parse_file(file, java).ok()?.remove(section)?;
         entries.into_iter().find_map(|mut entry| {
             let user = entry.options.remove("username")?;
             Some(Self { user, password: entry.options.remove("password")? })
@@ -64,7 +64,7 @@ mod tests {
     fn the_proof_is_that_of_the_example_in_rfc_2831() {
         let file =
             r#"Client { a.DigestLoginModule required username="chris" password="secret"; };"#;
-        let login = Login::from_jaas(file, "Client", &|_| None).unwrap();
+        let login = Login::from_jaas(file.as_bytes(), "Client", &|_| None).unwrap();
         let challenge = r#"realm="elwood.innosoft.com",nonce="OA6MG9tEQGm2hh",qop="auth""#;
         let response = login.respond(challenge, "imap/elwood.innosoft.com", "OA6MHXh6VqTrRk");
         assert!(response.unwrap().contains("response=d388dad90d4bbd760a152321f2143af7"));

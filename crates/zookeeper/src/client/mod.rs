@@ -142,9 +142,9 @@ fn read_login(java: &dyn Fn(&str) -> Option<String>) -> Option<Login> {
     if java("zookeeper.sasl.client").as_deref() == Some("false") {
         return None;
     }
-    let text = std::fs::read_to_string(java(JAAS_FILE)?).ok()?;
+    let file = std::fs::read(java(JAAS_FILE)?).ok()?;
     let section = java("zookeeper.sasl.clientconfig");
-    Login::from_jaas(&text, section.as_deref().unwrap_or("Client"), java)
+    Login::from_jaas(&file, section.as_deref().unwrap_or("Client"), java)
 }
 
 pub struct Node {

@@ -3,13 +3,9 @@
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use ottla_schemas::Format;
 use ottla_schemas::project::{Definition, Outline, outline, without_docs};
-
-use crate::text_file::decoded;
-
-/// The bytes 0x80 to 0x9f of Windows-1252. All others are as in Unicode.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+use ottla_schemas::{Format, json};
+use ottla_types::text_file::decode_with_comments;
 
 pub struct Source {
     pub path: PathBuf,
@@ -18,16 +14,19 @@ pub struct Source {
     pub format: Format,
     /// Empty if it cannot be read.
     pub text: String,
+    /// Why the text can describe records, but must not be registered.
+    pub damage: Option<String>,
     outline: OnceCell<Result<Outline, String>>,
 }
 
 impl Source {
     pub fn new(path: &Path, name: String, format: Format, bytes: Result<Vec<u8>, String>) -> Self {
+        let damage = bytes.as_ref().ok().and_then(|bytes| text_to_register(format, bytes).err());
         let (text, outline) = match bytes.and_then(|bytes| text_of(format, &bytes)) {
             Ok(text) => (text, OnceCell::new()),
             Err(reason) => (String::new(), Err(reason).into()),
         };
-        Self { path: path.into(), name, format, text, outline }
+        Self { path: path.into(), name, format, text, damage, outline }
     }
 
     pub fn outline(&self) -> Result<&Outline, String> {
@@ -61,25 +60,20 @@ pub fn short_name(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }
 
-/// UTF-8 or UTF-16. Comments and documentation can also be in Windows-1252.
+/// Decodes a schema file. Its comments and its documentation may have invalid bytes.
 pub fn text_of(format: Format, bytes: &[u8]) -> Result<String, String> {
-    decoded(bytes.to_vec()).or_else(|reason| {
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        let mut text = String::new();
-        for chunk in bytes.utf8_chunks() {
-            text.push_str(chunk.valid());
-            text.extend(chunk.invalid().iter().map(|byte| {
-                WINDOWS_1252.chars().nth(usize::from(byte & 0x7f)).unwrap_or_else(|| (*byte).into())
-            }));
-        }
-        // The encoding is a guess, so nothing that reaches a record may depend on it.
-        let meaning = |text: &str| without_docs(format, text, None);
-        if meaning(&text) == meaning(&String::from_utf8_lossy(bytes)) {
-            Ok(text)
-        } else {
-            Err(reason)
-        }
-    })
+    decode_with_comments(bytes, &|text| without_docs(format, text, None))
+}
+
+/// Decodes a schema file for a registry. That stores the documentation, so only comments may have
+/// invalid bytes.
+pub fn text_to_register(format: Format, bytes: &[u8]) -> Result<String, String> {
+    match format {
+        Format::Protobuf => text_of(format, bytes),
+        _ => decode_with_comments(bytes, &|text| {
+            json::parse_with_comments(text).map_or_else(|_| text.into(), |it| it.to_string())
+        }),
+    }
 }
 
 pub fn ending(path: &Path) -> String {

@@ -21,7 +21,7 @@ fn java(name: &str) -> Option<String> {
 
 #[test]
 fn a_file_has_comments_quotes_escapes_and_properties() {
-    let sections = jaas::parse_file(FILE, &java).unwrap();
+    let sections = jaas::parse_file(FILE.as_bytes(), &java).unwrap();
     let [first, second] = &sections["KafkaServer"][..] else { panic!("{sections:?}") };
     let options: Vec<_> = first.options.iter().map(|(key, value)| (&**key, &**value)).collect();
     let wanted = [
@@ -35,6 +35,13 @@ fn a_file_has_comments_quotes_escapes_and_properties() {
 }
 
 #[test]
+fn only_the_comments_of_a_file_may_have_invalid_bytes() {
+    assert!(jaas::parse_file(b"// M\xfcller\nS { M required; };", &java).is_ok());
+    let error = jaas::parse_file(b"// M\xfcller\nS { M required a=\"\xfc\"; };", &java);
+    assert_eq!(error.unwrap_err().0, "line 2 is not UTF-8");
+}
+
+#[test]
 fn errors_name_the_line_and_quote_nothing() {
     for (entry, reason) in [
         ("M required password=\"typed\"", "';' after the last one"),
@@ -43,7 +50,7 @@ fn errors_name_the_line_and_quote_nothing() {
         ("M typed;", "flag"),
         ("M required password=\"${typed}\";", "system property"),
     ] {
-        let error = jaas::parse_file(&format!("S {{\n{entry}}};"), &java).unwrap_err().0;
+        let error = jaas::parse_file(format!("S {{\n{entry}}};").as_bytes(), &java).unwrap_err().0;
         assert!(error.starts_with("line 2: ") && error.contains(reason), "{error}");
         assert!(!error.contains("typed"), "{error}");
     }
@@ -90,7 +97,7 @@ proptest! {
     fn damaged_jaas_gets_an_error_of_one_line(damage in damage()) {
         let text = damaged(FILE.as_bytes(), &damage);
         let text = String::from_utf8_lossy(&text);
-        for error in [jaas::parse_file(&text, &java).err(), jaas::parse_entries(&text).err()] {
+        for error in [jaas::parse_file(text.as_bytes(), &java).err(), jaas::parse_entries(&text).err()] {
             prop_assert!(error.is_none_or(|error| error.0.starts_with("line ") && !error.0.contains('\n')));
         }
     }
