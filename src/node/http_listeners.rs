@@ -1,10 +1,10 @@
 //! Binds the ports of the HTTP server.
 
-use ottla_config::listeners::parse_address;
 use ottla_config::{Config, images, keys};
 use ottla_http::Http;
 use ottla_network::{BindError, Listener, ListenerInfo, SocketSettings};
 use ottla_protocol::apis::ListenerKind;
+use ottla_types::HostPort;
 use tracing::warn;
 
 use super::StartError;
@@ -35,7 +35,7 @@ fn listen_for_http(host: &str, port: u16, is_optional: bool) -> Result<Listener,
 fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
     let key = keys::OTTLA_HTTP_LISTENER;
     let Some(address) = config.get(key).filter(|it| !it.is_empty()) else { return Ok(None) };
-    let (host, port) = parse_address(&address).ok_or_else(|| {
+    let HostPort(host, port) = HostPort::parse(&address).ok_or_else(|| {
         StartError::Bind(format!("ottla.http.listener is {address}, which is not HOST:PORT"))
     })?;
     let can_move = config.is_implied(key.name);

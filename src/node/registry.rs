@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_config::listeners::parse_address;
 use ottla_config::{Config, added_listeners, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Started, needs_credentials};
 use ottla_network::{Listener, ListenerInfo, SocketSettings};
 use ottla_protocol::apis::ListenerKind;
+use ottla_types::HostPort;
 use tracing::warn;
 
 pub use super::listeners::registry_address as address;
@@ -33,7 +33,7 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
         return Ok(None);
     }
     let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
-    let (host, port) = parse_address(&address).ok_or_else(malformed)?;
+    let HostPort(host, port) = HostPort::parse(&address).ok_or_else(malformed)?;
     let listener = bind_port(host, port)?;
     listener.listen()?;
     Ok(Some(listener))

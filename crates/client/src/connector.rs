@@ -19,6 +19,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequest;
 use ottla_protocol::{Message as _, Request};
 use ottla_security::tls::explain_io;
 use ottla_system::sys::clock::{wall_now, within};
+use ottla_types::HostPort;
 
 use super::route::{Route, SEPARATE_TUNNELS, address_text, tunnel_advice};
 use super::{Address, ClientError, ClientSettings, metadata_request};
@@ -322,9 +323,9 @@ impl Connector {
     }
 
     fn refused(&self, cause: &str) -> ClientError {
-        let (host, port) = &self.address;
+        let address = HostPort(&self.address.0, self.address.1);
         ClientError::Authentication(format!(
-            "Connection to {host}:{port} failed authentication: {cause}"
+            "Connection to {address} failed authentication: {cause}"
         ))
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 
 use ottla_network::exchange::ResponseError;
 use ottla_protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
+use ottla_types::HostPort;
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +13,7 @@ pub enum ClientError {
     #[error("{}", .0.message.clone().unwrap_or_else(|| text(.0.code)))]
     Refused(ApiError),
     /// Cannot connect to a broker.
-    #[error("Connection to {host}:{port} could not be established: {source}")]
+    #[error("Connection to {} could not be established: {source}", HostPort(.host, *.port))]
     Unreachable {
         /// The host.
         host: String,

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 
 use ottla_protocol::messages::metadata_response::MetadataResponse;
-use ottla_types::{SortedMap, SortedSet};
+use ottla_types::{HostPort, SortedMap, SortedSet};
 
 use super::{Address, ClientError, ClientSettings};
 
@@ -147,8 +147,5 @@ pub fn tunnel_advice(address: &Address) -> String {
 /// Formats an address as `host:port`. It escapes control characters, because the host comes from the
 /// cluster and is printed on a terminal.
 pub fn address_text((host, port): &Address) -> String {
-    match host.contains(':') {
-        true => format!("[{}]:{port}", host.escape_debug()),
-        false => format!("{}:{port}", host.escape_debug()),
-    }
+    HostPort(&host.escape_debug().to_string(), *port).to_string()
 }

@@ -4,7 +4,8 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use super::listeners::parse_address;
+use ottla_types::HostPort;
+
 use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
 use super::{Config, ConfigError, Sources, java_options, keys};
@@ -210,7 +211,7 @@ pub(crate) fn keep_registry_local(settings: &mut GivenSettings) {
 
 /// Returns true if the host in `HOST:PORT` is a loopback address.
 fn is_loopback(address: &str) -> bool {
-    parse_address(address).is_some_and(|(host, _)| {
+    HostPort::parse(address).is_some_and(|HostPort(host, _)| {
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     })
 }

@@ -1,9 +1,9 @@
 //! The `-javaagent:JAR=ARGUMENT` options in `KAFKA_OPTS`. The node serves its own metrics where
 //! Prometheus' JMX exporter would; other agents get a warning.
 
+use ottla_types::HostPort;
 use ottla_types::text_file::decode_with_comments;
 
-use super::listeners::parse_address;
 use super::{java_options, sources};
 
 /// Parts of the names that people give to the exporter's jar.
@@ -30,19 +30,19 @@ pub fn exporter_address(
         };
         warnings.push(format!("-javaagent:{} has no effect: {reason}", jar.escape_debug()));
     }
-    found.map(|(host, port)| (host.to_owned(), port))
+    found.map(|HostPort(host, port)| (host.to_owned(), port))
 }
 
 /// Parses `[HOST:]PORT:FILE`.
-fn parse_argument(argument: &str) -> Option<((&str, u16), &str)> {
+fn parse_argument(argument: &str) -> Option<(HostPort<'_>, &str)> {
     // The last colon can be that of a drive.
     argument
         .rmatch_indices(':')
         .take(if ottla_system::sys::os::IS_WINDOWS { 2 } else { 1 })
         .find_map(|(at, _)| {
             let address = &argument[..at];
-            let port_alone = address.parse().ok().map(|port| ("", port));
-            Some((port_alone.or_else(|| parse_address(address))?, &argument[at + 1..]))
+            let port_alone = address.parse().ok().map(|port| HostPort("", port));
+            Some((port_alone.or_else(|| HostPort::parse(address))?, &argument[at + 1..]))
         })
 }
 

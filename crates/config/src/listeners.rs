@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_types::HostPort;
+
 /// The security protocol of a listener. The numbers are those in broker registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SecurityProtocol {
@@ -66,8 +68,7 @@ pub struct Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let host = self.host.as_deref().unwrap_or("");
-        let (open, close) = if host.contains(':') { ("[", "]") } else { ("", "") };
-        write!(f, "{}://{open}{host}{close}:{}", self.listener, self.port)
+        write!(f, "{}://{}", self.listener, HostPort(host, self.port))
     }
 }
 
@@ -122,24 +123,12 @@ pub fn parse_endpoints(
 fn parse_endpoint(entry: &str, protocols: &ProtocolMap) -> Result<Endpoint, String> {
     let unreadable = || format!("Unable to parse {entry} to a broker endpoint");
     let (name, address) = entry.split_once("://").ok_or_else(unreadable)?;
-    let (host, port) = parse_address(address).ok_or_else(unreadable)?;
+    let HostPort(host, port) = HostPort::parse(address).ok_or_else(unreadable)?;
     let listener = name.to_uppercase();
     let protocol = *protocols
         .get(&listener)
         .ok_or_else(|| format!("No security protocol defined for listener {listener}"))?;
     Ok(Endpoint { listener, host: (!host.is_empty()).then(|| host.to_owned()), port, protocol })
-}
-
-/// `host:port`, `[v6]:port` or `v6:port`; the host can be empty.
-pub fn parse_address(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').unwrap_or(host);
-    let host = host.strip_suffix(']').unwrap_or(host);
-    let is_host = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    if !host.chars().all(is_host) || !port.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    Some((host, port.parse().ok()?))
 }
 
 /// Two listeners can only share a port if one has an IPv4 address and the other an IPv6 address.
@@ -173,8 +162,9 @@ pub fn parse_voters(entries: &[String]) -> Result<Vec<Voter>, String> {
         let bad = || format!("{entry} is not of the form id@host:port");
         let (id, address) = entry.split_once('@').ok_or_else(bad)?;
         let id = id.parse().ok().filter(|id| *id >= 0).ok_or_else(bad)?;
-        let (host, port) =
-            parse_address(address).filter(|(host, _)| !host.is_empty()).ok_or_else(bad)?;
+        let HostPort(host, port) = HostPort::parse(address)
+            .filter(|HostPort(host, _)| !host.is_empty())
+            .ok_or_else(bad)?;
         if voters.iter().any(|voter| voter.id == id) {
             return Err(format!("voter {id} is listed twice"));
         }
@@ -188,9 +178,9 @@ pub fn parse_servers(entries: &[String]) -> Result<Vec<(String, u16)>, String> {
     let servers = entries.iter().filter(|entry| !entry.is_empty());
     servers
         .map(|entry| {
-            parse_address(entry)
-                .filter(|(host, _)| !host.is_empty())
-                .map(|(host, port)| (host.to_owned(), port))
+            HostPort::parse(entry)
+                .filter(|HostPort(host, _)| !host.is_empty())
+                .map(|HostPort(host, port)| (host.to_owned(), port))
                 .ok_or_else(|| {
                     format!("Invalid url in controller.quorum.bootstrap.servers: {entry}")
                 })

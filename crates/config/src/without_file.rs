@@ -4,8 +4,10 @@
 //! was in a process of its own, or there was none. So that each variable changes one setting and
 //! the node still starts, what they leave open is derived here.
 
+use ottla_types::HostPort;
+
 use super::defaults::WITHOUT_FILE;
-use super::listeners::{SecurityProtocol, parse_address};
+use super::listeners::SecurityProtocol;
 use super::sources::{Given, GivenSettings};
 
 /// The origin of defaults and derived values.
@@ -95,23 +97,20 @@ fn has_role(settings: &GivenSettings, role: &str) -> bool {
 fn endpoints<'s>(settings: &'s GivenSettings, key: &str) -> Vec<(String, &'s str, u16)> {
     let endpoint = |entry: &'s str| {
         let (name, address) = entry.split_once("://")?;
-        parse_address(address).map(|(host, port)| (name.to_uppercase(), host, port))
+        HostPort::parse(address).map(|HostPort(host, port)| (name.to_uppercase(), host, port))
     };
     entries(text(settings, key).unwrap_or_default()).filter_map(endpoint).collect()
 }
 
 fn listener(name: &str, host: &str, port: u16) -> String {
-    match host.contains(':') && !host.starts_with('[') {
-        true => format!("{name}://[{host}]:{port}"),
-        false => format!("{name}://{host}:{port}"),
-    }
+    format!("{name}://{}", HostPort(host, port))
 }
 
 /// The address of this node in `controller.quorum.voters`.
-fn own_voter(settings: &GivenSettings) -> Option<(&str, u16)> {
+fn own_voter(settings: &GivenSettings) -> Option<HostPort<'_>> {
     let id = text(settings, "node.id").unwrap_or("1");
     let mut voters = entries(text(settings, VOTERS)?).filter_map(|voter| voter.split_once('@'));
-    parse_address(voters.find(|(voter, _)| *voter == id)?.1)
+    HostPort::parse(voters.find(|(voter, _)| *voter == id)?.1)
 }
 
 fn add_identity(settings: &mut GivenSettings) {
@@ -207,8 +206,8 @@ fn add_both_ports(settings: &mut GivenSettings) -> bool {
     const SECOND: &str = "PLAINTEXT_HOST";
     let all = endpoints(settings, ADVERTISED);
     let [(name, host, port)] = all.as_slice() else { return false };
-    let server = text(settings, SERVERS).and_then(|all| parse_address(entries(all).next()?));
-    let is_taken = own_voter(settings).or(server).is_some_and(|(_, taken)| taken == *port);
+    let server = text(settings, SERVERS).and_then(|all| HostPort::parse(entries(all).next()?));
+    let is_taken = own_voter(settings).or(server).is_some_and(|HostPort(_, taken)| taken == *port);
     if name != "PLAINTEXT" || *port == 9092 || is_taken {
         return false;
     }
@@ -233,15 +232,15 @@ fn add_controller_listener(settings: &mut GivenSettings, has_listeners: bool, na
         return false;
     }
     let is_default = settings.get(LISTENERS).is_some_and(|given| given.origin == ORIGIN);
-    let server = text(settings, SERVERS).and_then(|all| parse_address(entries(all).next()?));
+    let server = text(settings, SERVERS).and_then(|all| HostPort::parse(entries(all).next()?));
     let added = match (own_voter(settings), server) {
-        (Some((host @ ("localhost" | "127.0.0.1"), port)), _) if has_listeners => {
+        (Some(HostPort(host @ ("localhost" | "127.0.0.1"), port)), _) if has_listeners => {
             listener(name, host, port)
         }
-        (Some((_, port)), _) => listener(name, "", port),
+        (Some(HostPort(_, port)), _) => listener(name, "", port),
         _ if is_default => listener(name, "", 9093),
         _ if has_listeners && OF_CONTROLLERS.into_iter().any(has) => return false,
-        (None, Some((_, port))) => listener(name, "", port),
+        (None, Some(HostPort(_, port))) => listener(name, "", port),
         // A broker on a free port is one of a test, and leaves the known port to others.
         (None, None) if bound.first().is_some_and(|(.., port)| *port == 0) => {
             listener(name, "127.0.0.1", 0)

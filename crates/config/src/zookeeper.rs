@@ -6,6 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_types::HostPort;
+
 use crate::listeners::Endpoint;
 use crate::sources::{Given, GivenSettings};
 use crate::without_file::{self, Port, entries};
@@ -115,7 +117,7 @@ impl Config {
         }
         if !others.is_empty() {
             let mut all: Vec<_> =
-                others.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+                others.iter().map(|(host, port)| HostPort(host, *port).to_string()).collect();
             all.dedup();
             found.push((keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name, all.join(",")));
         }

@@ -9,7 +9,7 @@ use std::fmt;
 use ottla_diagnostics::lag::GroupOffset;
 use ottla_groups::Kind;
 use ottla_metadata::cluster::PartitionRegistration;
-use ottla_types::BrokerId;
+use ottla_types::{BrokerId, HostPort};
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
@@ -45,11 +45,7 @@ fn cluster(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
 fn broker(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
     let own = figures.image.broker(figures.node).filter(|broker| !broker.fenced);
     let info = own.and_then(|broker| broker.endpoints.first()).map(|endpoint| {
-        let (host, port) = (&endpoint.host, endpoint.port);
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        };
+        let address = HostPort(&endpoint.host, endpoint.port);
         ([label("id", figures.node), label("address", address)], 1.0)
     });
     families.gauge("kafka_broker_info", "A broker and its first advertised address.", info)

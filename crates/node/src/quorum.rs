@@ -21,7 +21,7 @@ use ottla_metadata::raft::{
 use ottla_storage::log_manager::LogStore;
 use ottla_storage::log_manager::meta_properties::MetaProperties;
 use ottla_storage::log_manager::unused::check_unused;
-use ottla_types::{BrokerId, DirectoryId, uuid_text};
+use ottla_types::{BrokerId, DirectoryId, HostPort, uuid_text};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -117,15 +117,17 @@ fn founds_quorum(config: &Config, platform: &Platform, has_data: bool) -> Result
         Some((host, port)) if !has_data && config.cluster_id().is_none() => {
             Err(StartError::Storage(format!(
                 "{dir} is not formatted, and controller.quorum.bootstrap.servers names another \
-                 controller, {host}:{port}. To join its cluster, set CLUSTER_ID. To form a new one, \
+                 controller, {}. To join its cluster, set CLUSTER_ID. To form a new one, \
                  use `ottla storage format` with --initial-controllers or --standalone. A single \
-                 node needs no bootstrap servers"
+                 node needs no bootstrap servers",
+                HostPort(&host, port)
             )))
         }
         Some((host, port)) => {
             info!(
                 "This controller joins an existing quorum, because \
-                 controller.quorum.bootstrap.servers names another one: {host}:{port}"
+                 controller.quorum.bootstrap.servers names another one: {}",
+                HostPort(&host, port)
             );
             Ok(false)
         }

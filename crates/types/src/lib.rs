@@ -5,6 +5,7 @@
 
 mod date;
 pub mod file_url;
+mod host_port;
 pub mod pace;
 pub mod sorted;
 pub mod text;
@@ -19,6 +20,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
 pub use self::date::Date;
+pub use self::host_port::HostPort;
 pub use self::sorted::{Sort, SortedMap, SortedSet};
 
 /// The release of Kafka that Ottla follows.

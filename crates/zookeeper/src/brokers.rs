@@ -1,7 +1,7 @@
 //! The running brokers: ephemeral nodes in `/brokers/ids`, in Kafka's format.
 
 use ottla_config::listeners::{Endpoint, SecurityProtocol};
-use ottla_types::Timestamp;
+use ottla_types::{HostPort, Timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::client::{Error, Mode, Session};
@@ -39,9 +39,8 @@ fn parse(id: i32, data: &[u8]) -> Broker {
 }
 
 pub(crate) fn registration(endpoints: &[Endpoint], rack: Option<&str>, now: Timestamp) -> String {
-    let url = |Endpoint { listener, host, port, .. }: &Endpoint| match host.as_deref() {
-        Some(host) if host.contains(':') => format!("{listener}://[{host}]:{port}"),
-        host => format!("{listener}://{}:{port}", host.unwrap_or_default()),
+    let url = |Endpoint { listener, host, port, .. }: &Endpoint| {
+        format!("{listener}://{}", HostPort(host.as_deref().unwrap_or_default(), *port))
     };
     let protocols = endpoints.iter().map(|it| (it.listener.clone(), it.protocol.name().into()));
     let plain = endpoints.iter().find(|it| it.protocol == SecurityProtocol::Plaintext);

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::{as_log_dir, may_write_unasked};
-use ottla_config::listeners::parse_address;
 use ottla_config::seed::has_schemas;
 use ottla_config::{Key, keys};
 use ottla_network::is_port_taken;
 use ottla_system::sys::predecessor::once_free;
 use ottla_system::sys::random::Random;
+use ottla_types::HostPort;
 
 use super::Arguments;
 use crate::command_line::CommandError;
@@ -240,9 +240,10 @@ fn seed_folder(arguments: &Arguments) -> Result<Option<String>, CommandError> {
 }
 
 fn nth_address(first: String, index: u16) -> String {
-    let port = parse_address(&first).and_then(|(_, port)| port.checked_add(index));
-    match first.rsplit_once(':').zip(port) {
-        Some(((host, first), port)) if first != "0" => format!("{host}:{port}"),
+    match HostPort::parse(&first) {
+        Some(HostPort(host, port @ 1..)) if let Some(port) = port.checked_add(index) => {
+            HostPort(host, port).to_string()
+        }
         _ => first,
     }
 }
@@ -271,7 +272,7 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
 }
 
 fn is_taken(address: &str) -> bool {
-    parse_address(address).is_some_and(|(host, port)| is_port_taken(host, port))
+    HostPort::parse(address).is_some_and(|HostPort(host, port)| is_port_taken(host, port))
 }
 
 /// Refuses ports that another program has, before any file is written.

@@ -6,7 +6,7 @@ use hyper::header::{AUTHORIZATION, LOCATION};
 use hyper::http::request;
 use hyper::{Method, Response, StatusCode};
 use ottla_http::faults::check_site;
-use ottla_types::Sort as _;
+use ottla_types::{HostPort, Sort as _};
 use serde_json::{Value, json};
 
 use super::peer::{self, Caller, Refusal};
@@ -18,10 +18,7 @@ const NO_NODE: &str = "No node of the cluster is running.";
 pub fn web_ui(processes: &Processes) -> Result<Response<Full<Bytes>>, Refusal> {
     let node = processes.running().into_iter().find_map(|id| peer::client(&processes.layout, id));
     let node = node.ok_or_else(|| Refusal::unavailable(NO_NODE))?;
-    let url = match node.host.contains(':') {
-        true => format!("http://[{}]:{}/", node.host, node.port),
-        false => format!("http://{}:{}/", node.host, node.port),
-    };
+    let url = format!("http://{}/", HostPort(node.host, node.port));
     let response = Response::builder().status(StatusCode::FOUND).header(LOCATION, url);
     response.body(Full::default()).map_err(|error| Refusal::unavailable(error.to_string()))
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode};
-use ottla_config::listeners::parse_address;
 use ottla_network::client::{NodeClient, Tcp, connect};
 use ottla_network::{HttpClient, HttpError};
 use ottla_protocol::messages::metadata_request::MetadataRequest;
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_system::sys::clock::within;
+use ottla_types::HostPort;
 use serde_json::{Value, json};
 
 use super::layout::Layout;
@@ -107,7 +107,7 @@ impl Caller<'_> {
 const STARTING: &str = "The broker is starting.";
 
 pub fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
-    let (host, port) = parse_address(layout.node(node).http.as_deref()?)?;
+    let HostPort(host, port) = HostPort::parse(layout.node(node).http.as_deref()?)?;
     let host = if matches!(host, "" | "0.0.0.0" | "::") { "localhost" } else { host };
     Some(HttpClient { host, port, tls: None, max_body_bytes: usize::MAX })
 }
@@ -115,7 +115,7 @@ pub fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
 /// True if the node serves clients, and names these nodes to them.
 pub async fn is_ready(layout: &Layout, node: u16, others: &[u16]) -> bool {
     let check = async {
-        let (host, port) = parse_address(&layout.node(node).address)?;
+        let HostPort(host, port) = HostPort::parse(&layout.node(node).address)?;
         let serves = match client(layout, node).filter(|http| http.port != 0) {
             Some(http) => {
                 let head = Request::get("/ready").header(HOST, "localhost");

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use clap::Args;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
-use ottla_config::listeners::{Endpoint, SecurityProtocol, parse_address};
+use ottla_config::listeners::{Endpoint, SecurityProtocol};
 use ottla_config::{Config, keys};
 use ottla_network::client::{
     CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
@@ -30,6 +30,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequest;
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_system::sys::clock::{SystemClock, sleep, within};
 use ottla_tools::client_security;
+use ottla_types::HostPort;
 
 use self::watch::{Marks, PAUSE, START_PAUSE, Wait};
 use super::{CommandError, Settings};
@@ -73,8 +74,8 @@ pub struct Arguments {
 type Address = (String, u16);
 
 fn host_and_port(text: &str) -> Result<Address, String> {
-    match parse_address(text) {
-        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
+    match HostPort::parse(text) {
+        Some(HostPort(host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
         _ => Err("not of the form HOST:PORT".into()),
     }
 }
@@ -141,13 +142,13 @@ async fn check_once(
         }
         Ok::<_, Failure>(details)
     };
-    let (host, port) = &address;
+    let shown = HostPort(&address.0, address.1);
     let failure = match within(Duration::from_secs(seconds.into()), check).await {
-        Some(Ok(details)) => return Ok(format!("serving at {host}:{port} {details}")),
+        Some(Ok(details)) => return Ok(format!("serving at {shown} {details}")),
         Some(Err(failure)) => failure.to_string(),
         None => format!("no answer within {seconds} s"),
     };
-    Err(CommandError::Refused(format!("not serving at {host}:{port}: {failure}")))
+    Err(CommandError::Refused(format!("not serving at {shown}: {failure}")))
 }
 
 /// Where and how to ask.
@@ -236,7 +237,7 @@ fn login_target(config: &Config) -> Option<Target> {
 
 fn http_target(config: &Config, path: &'static str) -> Option<Target> {
     let http = config.get(keys::OTTLA_HTTP_LISTENER)?;
-    let (host, port) = parse_address(&http).filter(|(_, port)| *port != 0)?;
+    let HostPort(host, port) = HostPort::parse(&http).filter(|HostPort(_, port)| *port != 0)?;
     Some(((local_host(host), port), Probe::Http(path)))
 }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ClientSettings;
-use ottla_config::listeners::parse_address;
 use ottla_config::providers::resolve_properties;
 use ottla_config::{Sources, java_options};
 use ottla_http::registry::{BROKER_TIMEOUT, CLIENT_ID, Cors, PasswordFile, Standalone};
@@ -19,7 +18,7 @@ use ottla_registry::{Defaults, Level, TopicSettings};
 use ottla_security::sasl::jaas;
 use ottla_security::tls::{ServerTls, java_option};
 use ottla_system::properties;
-use ottla_types::SortedSet;
+use ottla_types::{HostPort, SortedSet};
 
 const VARIABLE_PREFIX: &str = "SCHEMA_REGISTRY_";
 const CLIENT_PREFIX: &str = "kafkastore.";
@@ -187,7 +186,7 @@ impl Settings {
         }
         let parse = |url: &str| {
             let (scheme, address) = url.split_once("://")?;
-            let (host, port) = parse_address(address.trim_end_matches('/'))?;
+            let HostPort(host, port) = HostPort::parse(address.trim_end_matches('/'))?;
             let has_tls = scheme.eq_ignore_ascii_case("https");
             // Java takes this for all addresses, those of IPv6 too.
             let host = if host == "0.0.0.0" { "" } else { host };

@@ -4,6 +4,7 @@ use core::net::IpAddr;
 
 use ottla_config::NodeConfig;
 use ottla_config::listeners::Endpoint;
+use ottla_types::HostPort;
 
 use crate::recorder::observations::{Alternative, Route};
 
@@ -26,7 +27,11 @@ pub fn route(
         return None;
     }
     let alternative = alternative(node, address_of, listener, is_local(&host));
-    Some(Route { listener: listener.into(), advertised: address(&host, port), alternative })
+    Some(Route {
+        listener: listener.into(),
+        advertised: HostPort(&host, port).to_string(),
+        alternative,
+    })
 }
 
 /// A broker in a container often has one listener for the host, which advertises `localhost`, and one
@@ -46,7 +51,7 @@ fn alternative(
         .min_by_key(|(it, _)| {
             (it.protocol != own.protocol, it.listener != node.inter_broker_listener)
         })?;
-    let mut address = address(&host, port);
+    let mut address = HostPort(&host, port).to_string();
     // The client may use this address already, and the published port leads to the wrong listener.
     if !was_told_local {
         address = format!("{address} with the port mapping {port}:{}", other.port);
@@ -61,10 +66,6 @@ fn alternative(
 
 fn is_local(host: &str) -> bool {
     ["localhost", "127.0.0.1", "::1"].contains(&host)
-}
-
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

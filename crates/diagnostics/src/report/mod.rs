@@ -32,7 +32,7 @@ use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
 use ottla_security::acl::{CLUSTER_NAME, ResourceType};
-use ottla_types::{BrokerId, SortedSet};
+use ottla_types::{BrokerId, HostPort, SortedSet};
 
 pub use self::condition::Condition;
 use self::counts::Counter;
@@ -88,7 +88,7 @@ impl Inspector<'_> {
         let ranges = Vec::from_iter(ranges.collect::<SortedSet<_>>());
         let counts = Counter::default().count(self, &image, ranges, &silent).await;
         let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
-        let addresses = endpoints.map(|it| format!("{}:{}", it.host, it.port));
+        let addresses = endpoints.map(|it| HostPort(&it.host, it.port).to_string());
         let addresses = Vec::from_iter(addresses.collect::<SortedSet<_>>());
         let facts = text::Facts {
             state,

@@ -2,7 +2,7 @@
 
 use ottla_config::keys;
 use ottla_metadata::cluster::{BrokerRegistration, PartitionRegistration};
-use ottla_types::SortedMap;
+use ottla_types::{HostPort, SortedMap};
 use serde::Serialize;
 
 use super::Source;
@@ -110,7 +110,7 @@ fn describe(broker: &BrokerRegistration, leads: usize, with_listeners: bool) -> 
     Broker {
         id: broker.id.0,
         listeners: listeners
-            .map(|one| format!("{}://{}:{}", one.listener, one.host, one.port))
+            .map(|one| format!("{}://{}", one.listener, HostPort(&one.host, one.port)))
             .collect(),
         rack: broker.rack.as_ref().map(ToString::to_string),
         fenced: broker.fenced,

@@ -18,7 +18,7 @@ use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::random::Random;
 use ottla_system::sys::removal::Order;
 use ottla_system::sys::watch;
-use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp};
+use ottla_types::{BrokerId, HostPort, LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
@@ -214,7 +214,8 @@ impl Driver {
                     // The transport has logged it.
                     let mut state = self.shared.state.lock();
                     let (host, port) = state.address(from).unwrap_or_default();
-                    let problem = format!("authentication with {host}:{port} failed: {cause}");
+                    let problem =
+                        format!("authentication with {} failed: {cause}", HostPort(&host, port));
                     state.problems.insert(from, problem);
                 }
                 self.handle(Input::Lost(from, call, false))
@@ -268,7 +269,7 @@ impl Driver {
     fn report_problem(&self, from: BrokerId, problem: &str) {
         let mut state = self.shared.state.lock();
         let (host, port) = state.address(from).unwrap_or_default();
-        let problem = format!("the controller at {host}:{port} {problem}");
+        let problem = format!("the controller at {} {problem}", HostPort(&host, port));
         if state.problems.insert(from, problem.clone()).as_ref() != Some(&problem) {
             error!("Problem in the metadata quorum: {problem}");
         }

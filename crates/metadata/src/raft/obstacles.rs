@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_network::client::NodeClient;
 use ottla_protocol::ErrorCode;
-use ottla_types::{BrokerId, LeaderEpoch, Offset};
+use ottla_types::{BrokerId, HostPort, LeaderEpoch, Offset};
 
 use super::damage::WITHOUT_LEADER;
 use super::node::{Fault, FetchRequest};
@@ -51,7 +51,7 @@ impl Raft {
         }
         let voters = membership.voters().iter().map(|voter| voter.key.id);
         let all = voters.chain(membership.bootstrap_ids()).filter_map(|id| state.address(id));
-        let all: Vec<_> = all.map(|(host, port)| format!("{host}:{port}")).collect();
+        let all: Vec<_> = all.map(|(host, port)| HostPort(&host, port).to_string()).collect();
         let places = if all.is_empty() { String::new() } else { format!(" at {}", all.join(", ")) };
         let mut text =
             format!("no leader was found{places}; a majority of the controllers must run");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_system::sys::clock::within;
+use ottla_types::HostPort;
 
 use super::{HandshakeFailure, Transport};
 
@@ -32,7 +33,7 @@ pub async fn try_login(transport: &dyn Transport, addresses: Vec<(String, u16)>)
             Some(Err(error)) => {
                 let failure = error.downcast::<HandshakeFailure>().ok();
                 let refusal = failure.filter(HandshakeFailure::is_refusal);
-                refusals.extend(refusal.map(|cause| format!("{host}:{port}: {cause}")));
+                refusals.extend(refusal.map(|cause| format!("{}: {cause}", HostPort(&host, port))));
             }
             None => {}
         }

@@ -14,7 +14,7 @@ use ottla_security::sasl::ClientLogin;
 use ottla_security::tls;
 use ottla_security::tls::ClientTls;
 use ottla_system::sys::clock::{Clock, sleep};
-use ottla_types::SortedMap;
+use ottla_types::{HostPort, SortedMap};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tracing::{info, warn};
@@ -91,7 +91,7 @@ impl SecureTransport {
         let failures = self.0.failures.lock();
         let refusals = failures.iter().filter(|(_, failure)| failure.cause != ENDED);
         let ((host, port), failure) = refusals.max_by_key(|(_, failure)| failure.retry_at)?;
-        Some(format!("{host}:{port}: {}", failure.cause))
+        Some(format!("{}: {}", HostPort(host, *port), failure.cause))
     }
 
     /// Its credentials, if they can be used.
@@ -141,17 +141,17 @@ impl Shared {
 
     fn record(&self, address: (String, u16), cause: Option<&String>) {
         let (mut failures, now) = (self.failures.lock(), self.clock.monotonic());
-        let (before, listener, (host, port)) =
-            (failures.remove(&address), &self.listener, &address);
+        let (before, listener, peer) =
+            (failures.remove(&address), &self.listener, HostPort(&address.0, address.1));
         let Some(cause) = cause else {
             if before.is_some() {
-                info!("Authentication with listener {listener} at {host}:{port} succeeds now");
+                info!("Authentication with listener {listener} at {peer} succeeds now");
             }
             return;
         };
         let before = before.unwrap_or_default();
         if before.cause != *cause {
-            warn!("Authentication with listener {listener} at {host}:{port} failed: {cause}");
+            warn!("Authentication with listener {listener} at {peer} failed: {cause}");
         }
         let backoff = (before.backoff * 2).clamp(*BACKOFF.start(), *BACKOFF.end());
         failures.retain(|_, failure| now < failure.retry_at + FAILURE_RETENTION);

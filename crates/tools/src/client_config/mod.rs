@@ -22,8 +22,8 @@ use ottla_client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSett
 use ottla_client::share_consumer::ShareSettings;
 use ottla_client::{Address, Client, ClientSettings};
 use ottla_config::group::duration_millis;
+use ottla_config::listeners::SecurityProtocol;
 use ottla_config::listeners::SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
-use ottla_config::listeners::{SecurityProtocol, parse_address};
 use ottla_config::providers::resolve_properties;
 use ottla_config::{Sources, java_options};
 use ottla_network::client::Security;
@@ -31,7 +31,7 @@ use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
 use ottla_security::tls::{ClientTls, java_option, java_warnings};
 use ottla_system::sys::clock::SystemClock;
-use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
+use ottla_types::{HostPort, JavaTrim as _, SortedMap, SortedSet};
 
 use self::librdkafka::Translated;
 use self::property::{Property, Source};
@@ -584,7 +584,7 @@ pub fn with_default_ports(servers: &str) -> String {
         let has_port = host.contains(':') && !host.ends_with(']');
         // A number alone is a port whose host was forgotten.
         let is_host = !host.bytes().all(|byte| byte.is_ascii_digit())
-            && parse_address(&format!("{host}:{DEFAULT_PORT}")).is_some();
+            && HostPort::parse(&format!("{host}:{DEFAULT_PORT}")).is_some();
         if is_host && !has_port { format!("{server}:{DEFAULT_PORT}") } else { server.to_owned() }
     };
     Vec::from_iter(servers.split(is_server_separator).map(with_port)).join(",")
@@ -614,12 +614,10 @@ pub fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
     // A comma can be part of a password.
     let has_secret = unless_secret(servers) != servers;
     let servers = servers.split(is_server_separator);
-    let address = |server: &str| match parse_address(
+    let address = |server: &str| match HostPort::parse(
         server.split_once("://").map_or(server, |(_, rest)| rest),
     ) {
-        Some((host, port)) if !host.is_empty() && !host.contains('@') && port != 0 => {
-            Ok((host.to_owned(), port))
-        }
+        Some(HostPort(host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
         _ => Err(Failure::Message(format!(
             "Invalid url in bootstrap.servers: {}",
             if has_secret { "[hidden]" } else { server }

@@ -18,7 +18,7 @@ use ottla_protocol::messages::unregister_controller_request::UnregisterControlle
 use ottla_protocol::messages::unregister_controller_response::UnregisterControllerResponse;
 use ottla_storage::log_manager::meta_properties::MetaProperties;
 use ottla_system::sys::real_disk::RealDisk;
-use ottla_types::{parse_uuid, uuid_text};
+use ottla_types::{HostPort, parse_uuid, uuid_text};
 
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool, lookup, read_properties, table};
 
@@ -220,10 +220,7 @@ impl Options {
 
 /// `LISTENER://host:port`
 fn endpoint(listener: &str, host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true => format!("{listener}://[{host}]:{port}"),
-        false => format!("{listener}://{host}:{port}"),
-    }
+    format!("{listener}://{}", HostPort(host, port))
 }
 
 fn remove(

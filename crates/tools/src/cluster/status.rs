@@ -9,7 +9,7 @@ use clap::Parser;
 use ottla_client::{Client, ClientError};
 use ottla_formats::escape::{append_json, visible};
 use ottla_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
-use ottla_types::Sort as _;
+use ottla_types::{HostPort, Sort as _};
 use serde::Serialize;
 
 use super::metadata_quorum::describe_quorum;
@@ -70,10 +70,7 @@ struct Broker {
 
 impl Broker {
     fn new(id: i32, host: &str, port: i32, rack: Option<&str>, fenced: bool) -> Self {
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        };
+        let address = HostPort(host, port.try_into().unwrap_or_default()).to_string();
         Self { id, address, rack: rack.map(str::to_owned), fenced }
     }
 }

@@ -16,7 +16,7 @@ use ottla_security::credentials;
 use ottla_storage::log_manager::meta_properties::MetaProperties;
 use ottla_system::sys::disk::Disk;
 use ottla_system::sys::random::Random;
-use ottla_types::{BrokerId, DirectoryId, SortedSet, Timestamp, parse_uuid};
+use ottla_types::{BrokerId, DirectoryId, HostPort, SortedSet, Timestamp, parse_uuid};
 
 use crate::Failure;
 use crate::cluster::release::{level_of_release, name_of_level};
@@ -273,10 +273,9 @@ fn parse_voters(text: &str, listener: &str) -> Result<VoterSet, Failure> {
     let parse = |entry: &str| {
         let (id, rest) = entry.split_once('@')?;
         let (address, directory) = rest.rsplit_once(':')?;
-        let (host, port) = address.rsplit_once(':')?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let HostPort(host, port) = HostPort::parse(address)?;
         let id = id.parse().ok().filter(|id| *id >= 0).filter(|_| !host.is_empty())?;
-        Some(voter(BrokerId(id), host, port.parse().ok()?, parse_uuid(directory)?, listener))
+        Some(voter(BrokerId(id), host, port, parse_uuid(directory)?, listener))
     };
     let mut voters = Vec::new();
     for entry in text.split(',') {

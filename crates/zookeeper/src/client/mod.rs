@@ -10,11 +10,10 @@ use std::io;
 use std::time::Duration;
 
 use ottla_config::java_options::JAAS_FILE;
-use ottla_config::listeners::parse_address;
 use ottla_network::client::{Channel, Transport};
 use ottla_system::sys::clock::within;
 use ottla_system::sys::random::Random;
-use ottla_types::SortedMap;
+use ottla_types::{HostPort, SortedMap};
 
 use self::digest::Login;
 use self::wire::{Reader, Writer};
@@ -69,7 +68,7 @@ impl Ensemble {
         let text = text.trim().trim_matches(['"', '\'']);
         let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         let server = |server: &str| match server.contains(':') && !server.ends_with(']') {
-            true => parse_address(server).map(|(host, port)| (host.to_owned(), port)),
+            true => HostPort::parse(server).map(|HostPort(host, port)| (host.to_owned(), port)),
             false => Some((server.trim_matches(['[', ']']).to_owned(), DEFAULT_PORT)),
         };
         let servers = servers.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -133,7 +132,7 @@ impl Ensemble {
 impl std::fmt::Display for Ensemble {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let all: Vec<_> =
-            self.servers.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+            self.servers.iter().map(|(host, port)| HostPort(host, *port).to_string()).collect();
         write!(f, "ZooKeeper at {}{}", all.join(",").escape_debug(), self.chroot.escape_debug())
     }
 }

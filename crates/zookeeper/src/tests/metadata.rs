@@ -130,6 +130,6 @@ fn a_length_on_the_wire_is_limited_by_the_bytes_that_follow() {
 fn addresses_are_read_as_in_kafka() {
     let parse = |text| Ensemble::new(text, &|_| None).map(|it| it.to_string());
     assert_eq!(parse("\"a, b_c:1,/x/y/\"").unwrap(), "ZooKeeper at a:2181,b_c:1/x/y");
-    assert_eq!(parse("[::1]/").unwrap(), "ZooKeeper at ::1:2181");
+    assert_eq!(parse("[::1]/").unwrap(), "ZooKeeper at [::1]:2181");
     assert!(["/x", "a:b", "tcp://a:1"].into_iter().all(|text| parse(text).is_err()));
 }
