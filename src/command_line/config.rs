@@ -14,7 +14,7 @@ const ARGUMENT: &str = "The setting or environment variable to explain. With --p
 #[derive(Debug, Args)]
 #[command(override_usage = "ottla config --print [OPTIONS] [FILE]\n       ottla config <KEY>")]
 #[command(mut_arg("file", |it| it.required_unless_present("print").help(ARGUMENT)))]
-#[command(group(ArgGroup::new("sources").args(["port", "data_dir", "overrides"]).multiple(true).requires("print")))]
+#[command(group(ArgGroup::new("sources").args(["port", "host", "data_dir", "overrides"]).multiple(true).requires("print")))]
 pub struct Arguments {
     /// Print every setting with its value and where it was set.
     #[arg(long)]

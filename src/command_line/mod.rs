@@ -28,6 +28,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 use ottla_config::flags::Flags;
+use ottla_config::private::parse_host;
 use ottla_config::{Config, Sources};
 
 /// A Kafka-compatible broker. Without a command, it runs a single node.
@@ -51,6 +52,9 @@ struct Settings {
     /// Listen on this port instead of 9092; 0 picks a free loopback port.
     #[arg(long, conflicts_with = "file")]
     port: Option<u16>,
+    /// Serve other hosts too, on this address; 0.0.0.0 stands for all addresses.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "file", value_parser = parse_host)]
+    host: Option<String>,
     /// Store data in this directory instead of ./ottla-data.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -82,7 +86,7 @@ struct AddedListeners {
     // The settings check its form, since clap's error would quote the password.
     #[arg(long, value_name = "USER:PASSWORD", value_parser = NonEmptyStringValueParser::new())]
     sasl_ssl: Option<String>,
-    /// Add a listener for Docker Desktop at host.docker.internal:PORT.
+    /// Add a listener for Docker Desktop or Podman at host.docker.internal:PORT.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     docker_port: Option<u16>,
 }
@@ -139,6 +143,7 @@ impl Settings {
     fn flags(&self) -> Flags<'_> {
         Flags {
             port: self.port,
+            host: self.host.as_deref(),
             data_dir: self.data_dir.as_deref(),
             dev: self.dev,
             breakpoints: self.breakpoints,

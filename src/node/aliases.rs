@@ -56,7 +56,7 @@ fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
         let is_default = advertised.is_none()
             && !config.has_file()
             && endpoint.host.as_deref() == Some("localhost");
-        return (is_default && !has_tls).then(outside_of_image);
+        return (is_default && !has_tls).then(|| outside_of_image(config.has_host_flag()));
     };
     let is_pod = container.is_in_kubernetes || container.is_in_ecs;
     if is_sasl_ssl(config, &endpoint.listener) {
@@ -72,9 +72,15 @@ fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
     (has_no_host && container.has_generated_name()).then_some(Placement::ContainerByName)
 }
 
-fn outside_of_image() -> Placement {
+fn outside_of_image(has_host_flag: bool) -> Placement {
     let is_container = CONTAINER_MARKS.iter().any(|mark| Path::new(mark).exists());
-    if is_container { Placement::OtherImage } else { Placement::Computer }
+    match (is_container, has_host_flag) {
+        (false, false) => Placement::Computer,
+        (false, true) => Placement::OpenComputer,
+        (true, false) => Placement::OtherImage,
+        // The clients of a published port have dialled `localhost`, as with Ottla's image.
+        (true, true) => Placement::Container,
+    }
 }
 
 #[cfg(test)]
@@ -93,7 +99,7 @@ mod tests {
     #[test]
     fn only_a_single_node_without_an_advertised_host_has_aliases() {
         let image = ("OTTLA_IMAGE", "true");
-        assert_eq!(placement_with(&[]), Some(outside_of_image()));
+        assert_eq!(placement_with(&[]), Some(outside_of_image(false)));
         assert_eq!(
             placement_with(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://localhost:9092")]),
             None

@@ -334,7 +334,8 @@ fn warn_of_exposure<'l>(
     let bound = bound.filter(|it| names.contains(&it.info().name));
     let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
     let exporter = open_http.and_then(Http::exporter_address);
-    if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address), exporter) {
+    let http = open_http.map(Http::address);
+    if let Some(line) = listeners::exposure_warning(config.has_host_flag(), bound, http, exporter) {
         warn!(name: ottla_logging::EXPOSURE, "{line}");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_config::private::REGISTRY_LISTENER;
 use ottla_config::{Config, added_listeners, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Started, needs_credentials};
@@ -14,13 +15,13 @@ pub use super::listeners::registry_address as address;
 use super::{Broker, Seeding, StartError, listeners};
 
 /// A socket that does not listen yet.
-pub fn bind_port(host: &str, port: u16) -> Result<Listener, StartError> {
-    let info = ListenerInfo { name: "SCHEMA_REGISTRY_HTTP".to_owned(), kind: ListenerKind::Broker };
+pub fn bind_port(host: &str, port: u16, is_private: bool) -> Result<Listener, StartError> {
+    let info = ListenerInfo { name: REGISTRY_LISTENER.to_owned(), kind: ListenerKind::Broker };
     Ok(Listener::bind(
         info,
         host,
         port,
-        SocketSettings { backlog: 1024, ..SocketSettings::default() },
+        SocketSettings { backlog: 1024, is_private, ..SocketSettings::default() },
     )?)
 }
 
@@ -34,7 +35,7 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
     }
     let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
     let HostPort(host, port) = HostPort::parse(&address).ok_or_else(malformed)?;
-    let listener = bind_port(host, port)?;
+    let listener = bind_port(host, port, config.is_private(REGISTRY_LISTENER))?;
     listener.listen()?;
     Ok(Some(listener))
 }
@@ -85,7 +86,7 @@ fn start(
     let needs_login = needs_credentials(&config)
         || security.certificates
         || added_listeners::login(&config).is_some();
-    let is_exposed = !address.ip().to_canonical().is_loopback();
+    let is_exposed = listener.is_open();
     if needs_login && security.users.is_none() && !security.certificates {
         warn!(
             "The schema registry of this secured broker cannot authenticate anyone. Add a SASL \

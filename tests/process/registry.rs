@@ -343,7 +343,25 @@ fn other_sites_and_large_bodies_are_refused() {
             code
         );
     }
-    assert_eq!(named.register("b", 2)["id"], 1);
+    assert_eq!(rest.register("b", 2)["id"], 1);
+}
+
+#[test]
+fn only_an_opened_registry_lets_programs_use_any_host_name() {
+    let status =
+        |rest: &Rest<'_>, host| rest.with("host", host).get("/config")["error_code"].as_i64();
+    let private = builder().schema_registry().start().unwrap();
+    let opened = builder().setting("ottla.schema.registry.listener", ":0").start().unwrap();
+    let alone = Alone::start(private.bootstrap_servers(), &[]).unwrap();
+    for (rest, refusal) in [
+        (&Rest::of(private.schema_registry_url()), Some(421)),
+        (&alone.rest, Some(421)),
+        (&Rest::of(opened.schema_registry_url()), None),
+    ] {
+        assert_eq!(status(rest, "host.docker.internal:8081"), None);
+        assert_eq!(status(rest, "a-printer.local"), refusal);
+        assert_eq!(status(rest, "registry.example.com"), refusal);
+    }
 }
 
 /// With SASL and ACLs. The password of `admin` and `ann` is `pw`.

@@ -224,9 +224,12 @@ fn the_default_http_listener_shows_no_metrics_to_strangers() {
         "--override=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--override=allow.everyone.if.no.acl.found=true",
     ];
-    for (settings, host, is_served) in
-        [(&[][..], "localhost", true), (&[], "example.com", false), (&secured, "localhost", false)]
-    {
+    for (settings, host, is_served) in [
+        (&[][..], "localhost", true),
+        (&[], "example.com", false),
+        (&[], "a-printer.local", false),
+        (&secured, "localhost", false),
+    ] {
         let mut process = ottla(&FIXTURE).args(settings).spawn().unwrap();
         let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
         let mut stream = TcpStream::connect(ready["nodes"][0]["http"].as_str().unwrap()).unwrap();

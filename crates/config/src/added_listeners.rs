@@ -97,7 +97,7 @@ fn add(config: &mut Config, key: &str, new: Endpoint, host: &str) -> Result<(), 
 }
 
 /// Docker Desktop passes a container's connection on from loopback, so only its port tells it from
-/// that of a local client.
+/// that of a local client. Rootless Podman connects from an address that the container has too.
 fn add_docker(config: &mut Config, port: u16) -> Result<(), ConfigError> {
     let key = keys::OTTLA_DOCKER_PORT.name;
     let protocol = SecurityProtocol::Plaintext;
@@ -108,8 +108,13 @@ fn add_docker(config: &mut Config, port: u16) -> Result<(), ConfigError> {
         let reason = "adds a listener without a login, so it needs a broker that has PLAINTEXT";
         return Err(refusal(config, key, reason));
     }
-    let host = Some("127.0.0.1".to_owned());
-    add(config, key, Endpoint { listener: DOCKER.to_owned(), host, port, protocol }, DOCKER_HOST)
+    config.private_listeners.push(DOCKER.to_owned());
+    add(
+        config,
+        key,
+        Endpoint { listener: DOCKER.to_owned(), host: None, port, protocol },
+        DOCKER_HOST,
+    )
 }
 
 /// Clients trim their settings, and a file for librdkafka has no escapes.
@@ -125,7 +130,7 @@ fn check_login(config: &Config) -> Result<(), ConfigError> {
     Err(refusal(config, LOGIN, reason))
 }
 
-/// It is bound to the host of the first listener, so it lets in no other computers than that does.
+/// It has the host of the first listener and is private if that is, so it lets in the same computers.
 fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), ConfigError> {
     let Some(first) = config.node.listeners.first() else {
         return Err(refusal(config, LOGIN, "needs a node that is a broker"));
@@ -155,6 +160,9 @@ fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), Confi
     let host = hosts.first().cloned().unwrap_or_else(|| usual_host(config, first).to_owned());
     let protocol = SecurityProtocol::SaslSsl;
     let new = Endpoint { listener: SASL_SSL.to_owned(), host: first.host.clone(), port, protocol };
+    if config.is_private(&first.listener) {
+        config.private_listeners.push(SASL_SSL.to_owned());
+    }
     add(config, LOGIN, new, &host)
 }
 
@@ -225,7 +233,7 @@ mod tests {
         let logins = ["hunter2", ":hunter2", "hunter2:", "a:hunter2 ", "a:hunter2\nb"];
         let others = [
             (("listeners", "SASL_SSL://:9092"), "without TLS and SASL"),
-            (("ottla.sasl.ssl.port", "9093"), "CONTROLLER://:9093 has"),
+            (("ottla.sasl.ssl.port", "9093"), "CONTROLLER://127.0.0.1:9093 has"),
             (("ottla.docker.port", "70000"), "Not a port"),
             (("ottla.sasl.ssl.hosts", "kafka:9094"), "without a port"),
             (("listener.name.sasl_ssl.ssl.keystore.key", "a"), "cannot be used with"),

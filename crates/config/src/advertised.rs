@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn only_addresses_of_the_brokers_listeners_are_accepted() {
         let config = Config::from_overrides(&[]).unwrap();
-        let endpoints = parse(config.node(), "plaintext://a:1, CONTROLLER://localhost:9093");
+        let endpoints = parse(config.node(), "plaintext://a:1, CONTROLLER://127.0.0.1:9093");
         assert_eq!(Vec::from_iter(endpoints.unwrap().iter().map(|it| it.port)), [1]);
         for (text, reason) in [
             ("", "inter-broker"),

@@ -15,7 +15,7 @@ use crate::{Config, FromValue as _, Scope, Type, Value, keys};
 pub const WITHOUT_FILE: [(&str, &str); 13] = [
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
-    ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+    ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
     ("controller.listener.names", "CONTROLLER"),
     ("controller.quorum.bootstrap.servers", "localhost:9093"),
     ("log.dirs", "ottla-data"),

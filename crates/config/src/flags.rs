@@ -1,23 +1,28 @@
 //! The settings that the flags `--port`, `--data-dir` and `--temporary` stand for, and the program's
 //! default for the web UI.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use ottla_types::HostPort;
 
 use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
-use super::{Config, ConfigError, Sources, java_options, keys};
+use super::{Config, ConfigError, Sources, java_options, keys, private};
 
 /// The origin of a temporary `log.dirs`.
 pub(crate) const TEMPORARY: &str = "--temporary";
+
+/// The origin of the `listeners` that `--port` stands for.
+pub(crate) const PORT: &str = "--port";
+
+/// The origin of `listeners` whose address `--host` has chosen.
+pub(crate) const HOST: &str = "--host";
 
 /// The variable in which `cluster --temporary` tells its nodes the directory that it will remove. It
 /// is no setting, so that a copy of their files cannot turn off the syncs of data that stays.
 pub const TEMPORARY_CLUSTER: &str = "OTTLA_INTERNAL_TEMPORARY_CLUSTER";
 
-/// By default, the schema registry listens on this port of all addresses.
+/// The schema registry's default address.
 const REGISTRY_ADDRESS: &str = ":8081";
 
 /// Shorthands for settings.
@@ -25,6 +30,8 @@ const REGISTRY_ADDRESS: &str = ":8081";
 pub struct Flags<'a> {
     /// The port for clients; 0 for a free one on 127.0.0.1.
     pub port: Option<u16>,
+    /// The host of the broker and the registry, as [`private::parse_host`] returns it. It opens them.
+    pub host: Option<&'a str>,
     /// With a `port` of 0, the HOST:PORT for clients, while all other ports stay free ones.
     pub fixed_address: Option<&'a str>,
     /// The only log directory.
@@ -148,9 +155,23 @@ impl Flags<'_> {
             }
             _ => return false,
         };
-        let text = if self.port == Some(0) { "127.0.0.1:0" } else { REGISTRY_ADDRESS }.into();
+        let (usual_host, port) =
+            if self.port == Some(0) { ("127.0.0.1", ":0") } else { ("", REGISTRY_ADDRESS) };
+        let text = match self.host.unwrap_or(usual_host) {
+            host if host.contains(':') => format!("[{host}]{port}"),
+            host => format!("{host}{port}"),
+        };
         settings.insert(key.into(), Given { text, origin });
         true
+    }
+
+    /// Refuses a `--host` that would have no effect, since the image listens on all addresses.
+    pub(crate) fn check_host_in_image(self) -> Result<(), ConfigError> {
+        if self.host.is_none_or(str::is_empty) {
+            return Ok(());
+        }
+        let reason = "--host cannot choose an address in Ottla's image; set listeners instead";
+        Err(ConfigError::Conflict(reason.to_owned()))
     }
 
     /// The flags that stand for one setting each.
@@ -211,9 +232,7 @@ pub(crate) fn keep_registry_local(settings: &mut GivenSettings) {
 
 /// Returns true if the host in `HOST:PORT` is a loopback address.
 fn is_loopback(address: &str) -> bool {
-    HostPort::parse(address).is_some_and(|HostPort(host, _)| {
-        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-    })
+    HostPort::parse(address).is_some_and(|HostPort(host, _)| private::is_loopback(host))
 }
 
 /// True if changes in the web UI give nobody more than the port for clients does: only this host
@@ -270,11 +289,11 @@ fn set_port(
     let host = if port == 0 { "127.0.0.1" } else { "" };
     let address = fixed_address.map_or_else(|| format!("{host}:{port}"), str::to_owned);
     let text = format!("PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
-    settings.entry(LISTENERS.to_owned()).or_insert_with(|| Given { text, origin: "--port".into() });
+    settings.entry(LISTENERS.to_owned()).or_insert_with(|| Given { text, origin: PORT.into() });
     Ok(())
 }
 
-fn conflict(flag: &str, key: &str, origin: &str) -> ConfigError {
+pub(crate) fn conflict(flag: &str, key: &str, origin: &str) -> ConfigError {
     ConfigError::Conflict(format!(
         "{flag} cannot be used with {key} ({origin}); remove one of them"
     ))

@@ -39,6 +39,7 @@ pub mod lists;
 pub mod nearest;
 mod node;
 pub mod overridden;
+pub mod private;
 pub mod providers;
 mod runtime;
 mod secrets;
@@ -145,6 +146,8 @@ pub struct Config {
     exporter_address: Option<(String, u16)>,
     warnings: Vec<String>,
     without_file: bool,
+    /// The names of the listeners that serve only this computer and its containers.
+    private_listeners: Vec<String>,
     /// See [`flags::TEMPORARY_CLUSTER`].
     temporary_cluster: Option<String>,
     container: Option<Container>,
@@ -179,12 +182,14 @@ impl Config {
         images::add_dev_switch(&mut gathered, variables);
         defaults::add_dev(&mut gathered.settings);
         defaults::add_breakpoints(&mut gathered.settings);
-        let mut container = None;
+        let (mut container, mut private_listeners) = (None, Vec::new());
         if variables.is_in_image() {
+            flags.check_host_in_image()?;
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
         } else if !has_file {
-            without_file::complete(&mut gathered.settings, None);
-            flags.add_web_ui(&mut gathered.settings);
+            let settings = &mut gathered.settings;
+            private_listeners = private::complete(settings, flags, has_default_registry)?;
+            flags.add_web_ui(settings);
         } else {
             zookeeper::complete_file(&mut gathered.settings);
         }
@@ -205,6 +210,7 @@ impl Config {
             exporter_address: java_agents::exporter_address(&sources.env, &mut gathered.warnings),
             warnings: gathered.warnings,
             without_file: !has_file,
+            private_listeners,
             temporary_cluster: variables.get(flags::TEMPORARY_CLUSTER).map(str::to_owned),
             container,
             cluster_id: sources.cluster_id().map(str::to_owned),

@@ -19,9 +19,9 @@ pub const LISTENERS: &str = "listeners";
 pub const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 const ROLES: &str = "process.roles";
-const NAMES: &str = "controller.listener.names";
-const VOTERS: &str = "controller.quorum.voters";
-const SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub const NAMES: &str = "controller.listener.names";
+pub const VOTERS: &str = "controller.quorum.voters";
+pub const SERVERS: &str = "controller.quorum.bootstrap.servers";
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
 const SHARE_REPLICAS: &str = "share.coordinator.state.topic.replication.factor";
 const SHARE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
@@ -85,7 +85,7 @@ pub fn implied(text: impl Into<String>) -> Given {
     Given { text: text.into(), origin: ORIGIN.to_owned() }
 }
 
-fn text<'s>(settings: &'s GivenSettings, key: &str) -> Option<&'s str> {
+pub fn text<'s>(settings: &'s GivenSettings, key: &str) -> Option<&'s str> {
     settings.get(key).map(|given| given.text.trim())
 }
 
@@ -94,7 +94,7 @@ fn has_role(settings: &GivenSettings, role: &str) -> bool {
 }
 
 /// Name, host and port of each valid listener in a setting.
-fn endpoints<'s>(settings: &'s GivenSettings, key: &str) -> Vec<(String, &'s str, u16)> {
+pub fn endpoints<'s>(settings: &'s GivenSettings, key: &str) -> Vec<(String, &'s str, u16)> {
     let endpoint = |entry: &'s str| {
         let (name, address) = entry.split_once("://")?;
         HostPort::parse(address).map(|HostPort(host, port)| (name.to_uppercase(), host, port))
@@ -102,12 +102,12 @@ fn endpoints<'s>(settings: &'s GivenSettings, key: &str) -> Vec<(String, &'s str
     entries(text(settings, key).unwrap_or_default()).filter_map(endpoint).collect()
 }
 
-fn listener(name: &str, host: &str, port: u16) -> String {
+pub fn listener(name: &str, host: &str, port: u16) -> String {
     format!("{name}://{}", HostPort(host, port))
 }
 
 /// The address of this node in `controller.quorum.voters`.
-fn own_voter(settings: &GivenSettings) -> Option<HostPort<'_>> {
+pub fn own_voter(settings: &GivenSettings) -> Option<HostPort<'_>> {
     let id = text(settings, "node.id").unwrap_or("1");
     let mut voters = entries(text(settings, VOTERS)?).filter_map(|voter| voter.split_once('@'));
     HostPort::parse(voters.find(|(voter, _)| *voter == id)?.1)

@@ -7,7 +7,8 @@
 //! Besides, other sites must not read the data through the browser of a person who can reach the
 //! broker. A browser lets them neither read responses nor add a header to requests, unless the name of
 //! the site leads to the broker (DNS rebinding). So requests need a header, and a host name that nobody
-//! else can own.
+//! else can own. Any host on the local network can claim a name such as `a.local`, so a developer's
+//! broker accepts only the names of its own computer.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -18,7 +19,8 @@ use ottla_broker::BrokerParts;
 use ottla_config::added_listeners::is_sasl_ssl;
 use ottla_config::ignored::SUPER_USERS;
 use ottla_config::listeners::SecurityProtocol;
-use ottla_config::{Config, keys};
+use ottla_config::private::is_host_for_containers;
+use ottla_config::{Config, host_name, keys};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_security::Principal;
 use ottla_types::JavaTrim as _;
@@ -29,6 +31,22 @@ use super::responses::Refusal;
 
 /// Endings that do not exist in the public DNS.
 const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".test"];
+
+/// Which host names a server accepts, besides addresses and the names that are advertised or listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HostRule {
+    /// The names of this computer. It is `ottla.http.host.check.enable`.
+    ThisComputer,
+    /// All names that do not exist in the public DNS, such as those of Compose and Kubernetes.
+    NotPublic,
+}
+
+impl HostRule {
+    /// Returns the rule for a value of `ottla.http.host.check.enable`.
+    pub fn of(checks_host: bool) -> Self {
+        if checks_host { Self::ThisComputer } else { Self::NotPublic }
+    }
+}
 
 /// The header that the page adds to its requests.
 const HEADER: &str = "ottla-view";
@@ -113,18 +131,33 @@ pub fn is_cross_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Refuses a host name that another site could own, unless the settings of `broker` allow it.
+/// Without a broker, only the names of this computer pass.
 pub fn check_host(
     headers: &HeaderMap,
     broker: Option<&BrokerParts>,
 ) -> Result<(), (StatusCode, &'static str)> {
-    let allowed = broker.map(|it| it.config.current().get(keys::OTTLA_HTTP_ALLOWED_HOSTS));
-    let image = broker.map(|it| it.image.borrow().clone());
-    check_host_among(headers, &allowed.unwrap_or_default(), image.as_deref())
+    let Some(broker) = broker else {
+        return check_host_among(headers, HostRule::ThisComputer, &[], None);
+    };
+    let rule = HostRule::of(broker.config.current().get(keys::OTTLA_HTTP_HOST_CHECK_ENABLE));
+    check_host_by(headers, rule, broker)
+}
+
+/// Does the same as [`check_host`], with another rule than that of the settings.
+pub fn check_host_by(
+    headers: &HeaderMap,
+    rule: HostRule,
+    broker: &BrokerParts,
+) -> Result<(), (StatusCode, &'static str)> {
+    let allowed = broker.config.current().get(keys::OTTLA_HTTP_ALLOWED_HOSTS);
+    let image = broker.image.borrow().clone();
+    check_host_among(headers, rule, &allowed, Some(&image))
 }
 
 /// The same with these names, and those that the brokers of `image` advertise.
 pub fn check_host_among(
     headers: &HeaderMap,
+    rule: HostRule,
     allowed: &[String],
     image: Option<&ClusterImage>,
 ) -> Result<(), (StatusCode, &'static str)> {
@@ -133,7 +166,9 @@ pub fn check_host_among(
         names.any(|name| name.eq_ignore_ascii_case(host.trim_end_matches('.')))
     };
     match host(headers).parse::<Authority>() {
-        Ok(host) if is_own(host.host(), image) || is_allowed(host.host()) => Ok(()),
+        Ok(host) if is_own(host.host(), rule, image) || is_allowed(host.host()) => Ok(()),
+        // Health checks with `nc` name no host. A browser always does.
+        _ if !headers.contains_key(HOST) => Ok(()),
         _ => Err((
             StatusCode::MISDIRECTED_REQUEST,
             "The broker does not know this host name, which could belong to another site. Use \
@@ -172,19 +207,26 @@ pub fn needs_credentials(config: &Config) -> bool {
         || own.any(|endpoint| endpoint.protocol != SecurityProtocol::Plaintext)
 }
 
-/// True for hosts that no stranger can give to a site: addresses, names without a dot or with a
-/// private ending, and those that brokers advertise.
-fn is_own(host: &str, image: Option<&ClusterImage>) -> bool {
+/// True for hosts that no stranger can give to a site: addresses, the names of the rule, and those
+/// that brokers advertise.
+fn is_own(host: &str, rule: HostRule, image: Option<&ClusterImage>) -> bool {
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     let is_advertised = || {
         let brokers = image.iter().flat_map(|image| image.brokers.values());
         let mut endpoints = brokers.flat_map(|broker| &broker.endpoints);
         endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(&host))
     };
-    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || !host.contains('.')
-        || PRIVATE_ENDINGS.iter().any(|ending| host.ends_with(ending))
-        || is_advertised()
+    let is_of_rule = || match rule {
+        HostRule::ThisComputer => {
+            host == "localhost"
+                || is_host_for_containers(&host)
+                || host_name().eq_ignore_ascii_case(&host)
+        }
+        HostRule::NotPublic => {
+            !host.contains('.') || PRIVATE_ENDINGS.iter().any(|ending| host.ends_with(ending))
+        }
+    };
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() || is_of_rule() || is_advertised()
 }
 
 #[cfg(test)]
@@ -216,12 +258,19 @@ mod tests {
             cordoned_directories: None,
         };
         image.brokers.insert(BrokerId(1), std::sync::Arc::new(broker));
-        for own in ["localhost", "127.0.0.1", "[::1]", "ottla", "a.localhost", "Kafka.Example.com."]
+        let by_rule = |host: &str| {
+            [HostRule::ThisComputer, HostRule::NotPublic].map(|it| is_own(host, it, Some(&image)))
+        };
+        for own in ["localhost", "127.0.0.1", "[::1]", "host.docker.internal", "Kafka.Example.com."]
         {
-            assert!(is_own(own, Some(&image)), "{own}");
+            assert_eq!(by_rule(own), [true, true], "{own}");
+        }
+        assert!(by_rule(&host_name())[0]);
+        for claimable in ["a-printer", "a-printer.local", "a.localhost", "a.docker.internal"] {
+            assert_eq!(by_rule(claimable), [false, true], "{claimable}");
         }
         for foreign in ["example.com", "127.0.0.1.example.com", "kafka.example.com.org"] {
-            assert!(!is_own(foreign, Some(&image)), "{foreign}");
+            assert_eq!(by_rule(foreign), [false, false], "{foreign}");
         }
     }
 

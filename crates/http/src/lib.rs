@@ -505,7 +505,7 @@ impl HttpState {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting\n");
         };
         let config = broker.parts.config.current();
-        if (is_unasked(&config) || config.get(keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE))
+        if config.get(keys::OTTLA_HTTP_HOST_CHECK_ENABLE)
             && let Err((status, reason)) = access::check_host(headers, Some(&broker.parts))
         {
             return text(status, reason);

@@ -28,7 +28,9 @@ const MAX_TABLE_BYTES: u64 = 128 << 10;
 pub enum Placement {
     /// Directly on a computer. The listener itself advertises `localhost`.
     Computer,
-    /// The same in a container of another image, such as one for development.
+    /// The same, opened to other hosts with `--host`.
+    OpenComputer,
+    /// Like `Computer`, in a container of another image, such as one for development.
     OtherImage,
     /// In Ottla's image. The listener itself advertises the container's name.
     Container,
@@ -69,6 +71,7 @@ fn decide(placement: Placement, origin: Origin) -> Advertised {
     use Origin::{Bridged, Forwarded, Loopback, Neighbour, OwnAddress, Routed};
     match (placement, origin) {
         (Placement::Computer, OwnAddress | Bridged) => Advertised::Destination,
+        (Placement::OpenComputer, origin) if origin != Loopback => Advertised::Destination,
         (Placement::OtherImage, Bridged | Neighbour) => Advertised::Destination,
         (Placement::Container, Bridged | Neighbour | Routed) => Advertised::Destination,
         (Placement::Container, Loopback | OwnAddress | Forwarded) => Advertised::Localhost,
@@ -112,10 +115,17 @@ impl Aliases {
 
     /// The alias for a connection from `peer` to the address `local`.
     pub fn choose(&mut self, peer: IpAddr, local: IpAddr) -> Option<Arc<ListenerInfo>> {
+        // An IPv6 address can need a scope, and not every client can parse one. But on another host,
+        // `localhost` is sure to fail.
+        let is_usable = match local {
+            IpAddr::V4(_) => true,
+            IpAddr::V6(local) => {
+                self.placement == Placement::OpenComputer && !local.is_unicast_link_local()
+            }
+        };
         match decide(self.placement, self.origin(peer, local)) {
             Advertised::Localhost => Some(Arc::clone(&self.localhost)),
-            // An IPv6 address can need a scope, and not every client can parse one.
-            Advertised::Destination if local.is_ipv4() => {
+            Advertised::Destination if is_usable => {
                 Some(alias(&self.localhost, &local.to_string()))
             }
             Advertised::Destination | Advertised::OfListener => None,
@@ -202,6 +212,16 @@ mod tests {
         ] {
             assert_eq!(all.each_mut().map(|it| host(it, peer, local)), expected, "{peer}");
         }
+    }
+
+    #[test]
+    fn an_opened_broker_tells_other_hosts_the_address_that_they_dialled() {
+        let mut aliases = aliases(OpenComputer);
+        for peer in ["192.0.2.1", "192.0.2.8", "203.0.113.9", OWN] {
+            assert_eq!(host(&mut aliases, peer, OWN), OWN, "{peer}");
+        }
+        assert_eq!(host(&mut aliases, "2001:db8::8", "2001:db8::7"), "2001:db8::7");
+        assert_eq!(host(&mut aliases, "127.0.0.1", "127.0.0.1"), "");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Binds the sockets of a listener, unless another program has its port.
+//! Binds the sockets of a listener, unless another program has its port, and accepts connections.
 
 use std::future::poll_fn;
 use std::io;
@@ -8,10 +8,15 @@ use std::task::Poll;
 use ottla_system::sys::{os, resolver};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpStream;
+use tracing::warn;
 
 use super::listener::SocketSettings;
+use super::peer_gate;
 
 pub(super) const ANY_IPV4: &str = "0.0.0.0";
+
+/// A private listener logs the first refusal of at most this many addresses.
+const MAX_LOGGED_PEERS: usize = 100;
 
 /// True if a listener on `host:port` would fail because the port is in use.
 pub fn is_port_taken(host: &str, port: u16) -> bool {
@@ -31,15 +36,19 @@ pub(super) struct Bound {
 /// addresses gets both: Java connects to 127.0.0.1, and other clients may try only `::1`.
 pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
     let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
-    let addresses: Vec<SocketAddr> = if is_dual_stack {
-        vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
-    } else {
-        resolver::resolve(host, port)?
-    };
+    let addresses: Vec<SocketAddr> =
+        if is_dual_stack && settings.is_private && !os::can_find_routes() {
+            vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
+        } else if is_dual_stack {
+            vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
+        } else {
+            resolver::resolve(host, port)?
+        };
     // If two listeners of this node share the port, one would find the other in its way.
     let leaves_overlaps_to_system = os::refuses_overlapping_binds() || settings.ipv4_only;
     let first = bind_first(&addresses, leaves_overlaps_to_system, |it| bind_one(it, settings))?;
-    let address = first.local_addr()?;
+    let mut address = first.local_addr()?;
+    address.set_ip(address.ip().to_canonical());
     let sockets = match address.ip() == Ipv6Addr::UNSPECIFIED {
         true => split_by_family(first, address, settings)?,
         false => vec![first],
@@ -75,26 +84,51 @@ fn split_by_family(
 
 /// Accepts connections on the sockets of one listener.
 #[derive(Debug)]
-pub struct Acceptor(Vec<tokio::net::TcpListener>);
+pub struct Acceptor {
+    sockets: Vec<tokio::net::TcpListener>,
+    is_private: bool,
+    /// The addresses whose refusal has been logged.
+    logged_peers: Vec<IpAddr>,
+}
 
 impl Acceptor {
-    pub(super) fn new(sockets: Vec<TcpListener>) -> io::Result<Self> {
-        sockets
-            .into_iter()
-            .map(tokio::net::TcpListener::from_std)
-            .collect::<Result<_, _>>()
-            .map(Self)
+    pub(super) fn new(sockets: Vec<TcpListener>, settings: &SocketSettings) -> io::Result<Self> {
+        let sockets = sockets.into_iter().map(tokio::net::TcpListener::from_std);
+        let sockets = sockets.collect::<Result<_, _>>()?;
+        Ok(Self { sockets, is_private: settings.is_private, logged_peers: Vec::new() })
     }
 
-    /// The next connection and its peer. None is lost if the future is dropped.
+    /// The next connection and its peer. None is lost if the future is dropped. A private listener
+    /// closes the connections of other hosts before it reads from them.
     pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        // The sockets take turns, so that a busy one cannot starve the other.
-        self.0.reverse();
-        poll_fn(|context| {
-            let mut polled = self.0.iter().map(|socket| socket.poll_accept(context));
-            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
-        })
-        .await
+        loop {
+            // The sockets take turns, so that a busy one cannot starve the other.
+            self.sockets.reverse();
+            let (stream, peer) = poll_fn(|context| {
+                let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
+                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            })
+            .await?;
+            if !self.is_private || self.admits(peer.ip().to_canonical(), stream.local_addr()?) {
+                return Ok((stream, peer));
+            }
+        }
+    }
+
+    fn admits(&mut self, peer: IpAddr, local: SocketAddr) -> bool {
+        let own = local.ip().to_canonical();
+        if peer_gate::admits(peer, own, || os::find_route(own, peer).ok()) {
+            return true;
+        }
+        if self.logged_peers.len() < MAX_LOGGED_PEERS && !self.logged_peers.contains(&peer) {
+            self.logged_peers.push(peer);
+            warn!(
+                "Refused a connection from {peer} to port {}, which serves only this computer and \
+                 its containers. To serve other hosts, start Ottla with --host 0.0.0.0",
+                local.port()
+            );
+        }
+        false
     }
 }
 
@@ -146,7 +180,13 @@ fn is_in_use(error: &io::Error) -> bool {
 
 fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<TcpListener> {
     // All addresses include IPv4.
-    open(address, address.ip() == Ipv6Addr::UNSPECIFIED, settings)
+    match (open(address, address.ip() == Ipv6Addr::UNSPECIFIED, settings), address.ip()) {
+        // A sandbox may allow only sockets of IPv6.
+        (Err(error), IpAddr::V4(ip)) if ip.is_loopback() && os::lacks_route(&error) => {
+            open((ip.to_ipv6_mapped(), address.port()).into(), true, settings).map_err(|_| error)
+        }
+        (opened, _) => opened,
+    }
 }
 
 fn open(
@@ -204,9 +244,18 @@ mod tests {
         sockets.iter().for_each(|it| it.set_nonblocking(true).unwrap());
         let addresses = sockets.each_ref().map(|it| it.local_addr().unwrap());
         let _clients = [0, 0, 1, 1].map(|at| std::net::TcpStream::connect(addresses[at]).unwrap());
-        let mut acceptor = Acceptor::new(sockets.into()).unwrap();
+        let mut acceptor = Acceptor::new(sockets.into(), &SocketSettings::default()).unwrap();
         let mut next = async || acceptor.accept().await.unwrap().0.local_addr().unwrap();
         assert_ne!(next().await, next().await);
+    }
+
+    #[test]
+    fn a_private_listener_is_on_loopback_where_routes_are_unknown() {
+        let settings = SocketSettings { is_private: true, ..SocketSettings::default() };
+        for socket in bind("", 0, &settings).unwrap().sockets {
+            let address = socket.local_addr().unwrap();
+            assert!(os::can_find_routes() || address.ip().is_loopback(), "{address}");
+        }
     }
 
     #[test]

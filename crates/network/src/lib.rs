@@ -32,6 +32,7 @@ mod local;
 mod login;
 mod oauth;
 mod outgoing;
+mod peer_gate;
 mod routes;
 mod stream;
 #[cfg(any(test, feature = "testing"))]

@@ -45,6 +45,9 @@ pub struct SocketSettings {
     pub ipv4_only: bool,
     /// The node can do without it, and does not wait for a port that is in use.
     pub is_optional: bool,
+    /// It serves only this computer and its containers. Where containers arrive on loopback, it binds
+    /// only that in place of all addresses.
+    pub is_private: bool,
 }
 
 /// A listener's address cannot be bound.
@@ -153,6 +156,11 @@ impl Listener {
             || self.tls.as_ref().is_some_and(|tls| tls.requires_certificate())
     }
 
+    /// Returns true if other hosts can connect.
+    pub fn is_open(&self) -> bool {
+        !self.settings.is_private && !self.address.ip().to_canonical().is_loopback()
+    }
+
     /// The bound address, with the real port.
     pub fn local_address(&self) -> SocketAddr {
         self.address
@@ -194,7 +202,7 @@ impl Listener {
     pub fn into_acceptor(self) -> io::Result<Acceptor> {
         let sockets = self.sockets.into_inner();
         debug_assert!(!sockets.is_empty(), "the port is still released");
-        Acceptor::new(sockets)
+        Acceptor::new(sockets, &self.settings)
     }
 
     /// Accepts connections until stopped.
@@ -203,7 +211,7 @@ impl Listener {
         let (stop, stopping) = watch::channel(false);
         let runtime = shared.runtimes.first().cloned().unwrap_or_else(Handle::current);
         let _inside = runtime.enter();
-        let socket = Acceptor::new(self.sockets.into_inner())?;
+        let socket = Acceptor::new(self.sockets.into_inner(), &self.settings)?;
         let accepting = Accepting {
             socket,
             info: self.info,

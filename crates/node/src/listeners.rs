@@ -54,6 +54,7 @@ fn bind_one(
     let shares_port = all.any(|other| other != endpoint && other.port == endpoint.port);
     let settings = SocketSettings {
         is_optional: false,
+        is_private: config.is_private(&endpoint.listener),
         ipv4_only: shares_port && endpoint.port != 0,
         backlog: config.get(keys::SOCKET_LISTEN_BACKLOG_SIZE),
         send_buffer: given_size(config, keys::SOCKET_SEND_BUFFER_BYTES),
@@ -77,9 +78,10 @@ pub fn is_published_on_loopback(config: &Config) -> bool {
     config.container().is_some_and(|container| container.is_published_on_loopback)
 }
 
-/// One line about the listeners that are bound to more than loopback and do not authenticate, with
-/// the settings that restrict them.
+/// One line about the listeners that other hosts can reach and that do not authenticate, with the
+/// settings that restrict them. `has_host_flag` is true if `--host` has opened the broker.
 pub fn exposure_warning<'l>(
+    has_host_flag: bool,
     listeners: impl Iterator<Item = &'l Listener>,
     http: Option<SocketAddr>,
     exporter: Option<SocketAddr>,
@@ -88,8 +90,12 @@ pub fn exposure_warning<'l>(
     let (mut exposed, mut restricted, mut settings) = (Vec::new(), Vec::new(), Vec::new());
     for listener in listeners {
         let (name, mut address) = (&listener.info().name, listener.local_address());
-        if is_exposed(&address) && !listener.authenticates() {
+        let needs_warning = listener.is_open() && !listener.authenticates();
+        if needs_warning {
             exposed.push(format!("{name} ({address})"));
+        }
+        // In `listeners`, the address of a private listener would open it.
+        if needs_warning || (is_exposed(&address) && !listener.is_open()) {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         // A listener can have a second port, but the setting names it once.
@@ -98,21 +104,23 @@ pub fn exposure_warning<'l>(
             restricted.push(format!("{start}{address}"));
         }
     }
-    if !exposed.is_empty() {
-        settings.push(format!("listeners={}", restricted.join(",")));
+    if !exposed.is_empty() && has_host_flag {
+        settings.push("remove --host".to_owned());
+    } else if !exposed.is_empty() {
+        settings.push(format!("set listeners={}", restricted.join(",")));
     }
     if let Some(address) = http.filter(is_exposed) {
         exposed.push(format!("HTTP ({address})"));
-        settings.push(format!("ottla.http.listener=127.0.0.1:{}", address.port()));
+        settings.push(format!("set ottla.http.listener=127.0.0.1:{}", address.port()));
     }
     if let Some(address) = exporter.filter(is_exposed) {
         exposed.push(format!("the JMX exporter's port ({address})"));
-        settings.push(format!("-javaagent:JAR=127.0.0.1:{}:FILE", address.port()));
+        settings.push(format!("set -javaagent:JAR=127.0.0.1:{}:FILE", address.port()));
     }
     (!exposed.is_empty()).then(|| {
         format!(
             "Other hosts can connect without authentication to {}. To accept connections only \
-             from this host, set {}. In a container, publish the ports on 127.0.0.1 instead",
+             from this host, {}. In a container, publish the ports on 127.0.0.1 instead",
             exposed.join(", "),
             settings.join(" and ")
         )
@@ -285,7 +293,7 @@ mod tests {
             let config = Config::from_overrides(&[("listeners", listeners)]).unwrap();
             let kinds = [ListenerKind::Broker, ListenerKind::Controller];
             let bound = kinds.map(|kind| bind(&config, kind, &Tls::default()).unwrap());
-            exposure_warning(bound.iter().flatten(), http.parse().ok(), None)
+            exposure_warning(false, bound.iter().flatten(), http.parse().ok(), None)
         };
         let local = "PLAINTEXT://localhost:0,CONTROLLER://127.0.0.1:0";
         assert_eq!(warning(local, "[::1]:9404"), None);
@@ -301,7 +309,8 @@ mod tests {
     #[test]
     fn the_port_of_the_jmx_exporter_can_be_exposed_alone() {
         let http = "127.0.0.1:9404".parse().ok();
-        let warning = |exporter: &str| exposure_warning([].iter(), http, exporter.parse().ok());
+        let warning =
+            |exporter: &str| exposure_warning(false, [].iter(), http, exporter.parse().ok());
         assert_eq!(warning("127.0.0.1:7071"), None);
         let line = warning("[::]:7071").unwrap();
         assert!(line.contains("([::]:7071)") && line.contains("=127.0.0.1:7071:"), "{line}");
@@ -324,7 +333,7 @@ mod tests {
             let mut settings: Vec<_> = keys.iter().map(|(key, text)| (&**key, &**text)).collect();
             settings.push(("listener.name.ssl.ssl.client.auth", client_auth));
             let listeners = bind_ssl(&settings).unwrap();
-            assert_eq!(exposure_warning(listeners.iter(), None, None).is_some(), is_exposed);
+            assert_eq!(exposure_warning(false, listeners.iter(), None, None).is_some(), is_exposed);
         }
     }
 

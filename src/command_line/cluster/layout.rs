@@ -98,7 +98,7 @@ impl Layout {
         };
         let flag = if arguments.temporary { "--temporary" } else { "--directory" };
         as_log_dir(flag, &directory.join("node-1"))?;
-        let overrides = shared_settings(arguments, &nodes, is_unasked);
+        let overrides = shared_settings(arguments, &nodes);
         let has_https = is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE);
         Ok(Self {
             directory,
@@ -167,11 +167,7 @@ impl Layout {
 }
 
 /// The overrides, and the switches that they leave open.
-fn shared_settings(
-    arguments: &Arguments,
-    nodes: &[Addresses],
-    has_unasked_http: bool,
-) -> Vec<(String, String)> {
+fn shared_settings(arguments: &Arguments, nodes: &[Addresses]) -> Vec<(String, String)> {
     let mut settings = arguments.overrides.clone();
     settings.extend(arguments.seed.clone().map(|it| (keys::OTTLA_SEED_DIR.name.to_owned(), it)));
     let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
@@ -183,7 +179,7 @@ fn shared_settings(
         (keys::OTTLA_BREAKPOINTS_ENABLE, arguments.breakpoints),
         (keys::OTTLA_SEED_RELOAD_ENABLE, arguments.reseed),
         (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
-        (keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE, has_unasked_http),
+        (keys::OTTLA_HTTP_HOST_CHECK_ENABLE, true),
     ] {
         if is_on && given(arguments, key.name).is_none() {
             settings.push((key.name.to_owned(), "true".to_owned()));

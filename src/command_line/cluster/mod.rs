@@ -82,8 +82,8 @@ pub struct Arguments {
     /// --port=0.
     #[arg(long)]
     schema_registry: bool,
-    /// Add listeners for Docker Desktop. The first node is at host.docker.internal:PORT, and the
-    /// other nodes use the following ports.
+    /// Add listeners for Docker Desktop or Podman. The first node is at host.docker.internal:PORT,
+    /// and the other nodes use the following ports.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=60_000))]
     docker_port: Option<u16>,
     /// Only to say why it is refused.

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use ottla_config::Sources;
+use ottla_config::private::parse_host;
 use ottla_http::registry::{Access, Server};
+use ottla_node::listeners::reachable;
 use ottla_registry::Registry;
 use ottla_system::sys::clock::SystemClock;
 use ottla_system::sys::os::process::reap_orphans;
@@ -24,6 +26,9 @@ pub struct Arguments {
     /// A properties file in the format of Confluent Schema Registry. `SCHEMA_REGISTRY_...`
     /// environment variables override its settings.
     file: Option<PathBuf>,
+    /// Serve other hosts too, on this address; 0.0.0.0 stands for all addresses.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "file", value_parser = parse_host)]
+    host: Option<String>,
     /// Override a setting of the file or environment, such as
     /// kafkastore.bootstrap.servers=localhost:9092; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
@@ -31,9 +36,9 @@ pub struct Arguments {
 }
 
 /// Serves until a signal ends it.
-pub fn run(Arguments { file, overrides }: Arguments) -> Result<u8, CommandError> {
+pub fn run(Arguments { file, host, overrides }: Arguments) -> Result<u8, CommandError> {
     let settings = Settings::load(&Sources::from_process(file, overrides));
-    let settings = settings.map_err(CommandError::Refused)?;
+    let settings = settings.and_then(|it| it.with_host(host)).map_err(CommandError::Refused)?;
     let _log = ottla_logging::init()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.spawn(reap_orphans());
@@ -62,18 +67,20 @@ async fn start(settings: Settings) -> Result<Server, Box<dyn std::error::Error>>
     let topic = settings.topic()?;
     let defaults = settings.defaults()?;
     let timeout = settings.start_timeout()?;
-    let access = settings.access()?;
+    let mut access = settings.access()?;
     let mut ports = Vec::new();
     let mut urls = Vec::new();
     for (host, port, has_tls) in settings.listeners()? {
         let tls = has_tls.then(|| settings.tls()).transpose()?;
-        let listener = bind_port(&host, port)?;
+        let listener = bind_port(&host, port, settings.is_private())?;
         let address = listener.local_address();
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
         let needs_login = access.users.is_some() || tls.iter().any(|it| it.requires_certificate());
-        if !needs_login && !address.ip().to_canonical().is_loopback() {
+        access.checks_host &= !listener.is_open();
+        if !needs_login && listener.is_open() {
             warnings.push(format!("other hosts can connect to {address} without authentication."));
         }
+        let address = if listener.is_open() { address } else { reachable(address) };
         urls.push(format!("{}://{address}", if has_tls { "https" } else { "http" }));
         ports.push((listener, tls));
     }

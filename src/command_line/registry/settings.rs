@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ClientSettings;
+use ottla_config::images::variables::Variables;
 use ottla_config::providers::resolve_properties;
-use ottla_config::{Sources, java_options};
+use ottla_config::{Sources, java_options, keys};
 use ottla_http::registry::{BROKER_TIMEOUT, CLIENT_ID, Cors, PasswordFile, Standalone};
 use ottla_registry::{Defaults, Level, TopicSettings};
 use ottla_security::sasl::jaas;
@@ -50,6 +51,10 @@ pub struct Settings {
     /// The variables, with the registry's Java options in the place of Kafka's.
     env: Vec<(String, String)>,
     read: RefCell<SortedSet<String>>,
+    /// With a file or in the image, the registry has Confluent's defaults.
+    has_confluents_defaults: bool,
+    /// The value of `--host`.
+    host: Option<String>,
     /// By line of the file.
     pub path_warnings: Vec<(usize, String)>,
 }
@@ -85,7 +90,22 @@ impl Settings {
         let mut env = sources.env.clone();
         env.retain(|(name, _)| name != "KAFKA_OPTS");
         env.push(("KAFKA_OPTS".to_owned(), options));
-        Ok(Self { values, env, read: RefCell::default(), path_warnings })
+        let has_confluents_defaults = sources.file.is_some() || Variables(&env).is_in_image();
+        let read = RefCell::default();
+        Ok(Self { values, env, read, has_confluents_defaults, host: None, path_warnings })
+    }
+
+    /// Adds the value of `--host`.
+    pub fn with_host(self, host: Option<String>) -> Result<Self, String> {
+        if host.is_some() && self.text("listeners").is_some() {
+            return Err("--host cannot be used with listeners; remove one of them".to_owned());
+        }
+        Ok(Self { host, ..self })
+    }
+
+    /// Returns true if the registry serves only this computer and its containers.
+    pub fn is_private(&self) -> bool {
+        !self.has_confluents_defaults && self.host.is_none() && self.text("listeners").is_none()
     }
 
     /// False if these are the settings of something else, such as a broker.
@@ -182,7 +202,11 @@ impl Settings {
     pub fn listeners(&self) -> Result<Vec<(String, u16, bool)>, String> {
         let urls = self.list("listeners", "");
         if urls.is_empty() {
-            return Ok(vec![(String::new(), self.parsed("port", 8081)?, false)]);
+            return Ok(vec![(
+                self.host.clone().unwrap_or_default(),
+                self.parsed("port", 8081)?,
+                false,
+            )]);
         }
         let parse = |url: &str| {
             let (scheme, address) = url.split_once("://")?;
@@ -228,6 +252,8 @@ impl Settings {
             users,
             open_paths: self.list("authentication.skip.paths", ""),
             hosts: [self.list("host.name", ""), self.list("ottla.http.allowed.hosts", "")].concat(),
+            checks_host: self
+                .parsed(keys::OTTLA_HTTP_HOST_CHECK_ENABLE.name, !self.has_confluents_defaults)?,
             cors: Cors {
                 origins: self.list("access.control.allow.origin", ""),
                 methods: self.list("access.control.allow.methods", "GET,POST,HEAD"),

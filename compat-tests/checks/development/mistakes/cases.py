@@ -463,7 +463,7 @@ def port_in_use(trial: Trial) -> None:
 def registry_port_in_use(trial: Trial) -> None:
     with socket.create_server(("", 8081)):
         trial.watch(trial.spawn(trial.binary, "--schema-registry"))
-        trial.start("ottla.schema.registry.listener=:8082")
+        trial.start("ottla.schema.registry.listener=localhost:8082")
         trial.works("register", address="http://localhost:8082", program=PYTHON_REGISTRY)
 
 

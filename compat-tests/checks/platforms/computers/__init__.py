@@ -1,14 +1,14 @@
 """Imitates other people's computers, and runs the manual's first steps, a crash, a cluster, a Java client and librdkafka on each.
 
 Each step has its own namespaces, which reach nothing outside, and runs the statically linked binary, as the packages have it. Further steps count
-name lookups and syncs, connect from containers, and put the data on file systems like those of Windows and macOS. Needs root."""
+name lookups and syncs, connect from containers and from the LAN, and put the data on file systems like those of Windows and macOS. Needs root."""
 
 import argparse
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from checks.platforms.computers import addresses, computer, conditions, file_systems, first_use, java_library, programs, syncs, wsl
+from checks.platforms.computers import addresses, computer, conditions, file_systems, first_use, java_library, neighbours, programs, syncs, wsl
 from rig import add_option, libraries, network, software
 from rig.steps import run_steps, select_names, total
 
@@ -29,7 +29,7 @@ def prepare(_: argparse.Namespace) -> None:
 
 def chosen_steps(arguments: argparse.Namespace) -> dict[str, Callable]:
     computers = dict(conditions.COMBINED)
-    others = addresses.STEPS + syncs.STEPS + wsl.STEPS
+    others = addresses.STEPS + neighbours.STEPS + syncs.STEPS + wsl.STEPS
     if not arguments.quick:
         computers |= {condition.__name__: [condition] for condition in conditions.ALL}
         others += file_systems.STEPS + java_library.STEPS

@@ -13,14 +13,14 @@ from rig.steps import expect
 BRIDGE = "172.17.0.1"
 
 
-def add_bridge() -> None:
-    ip("link add docker0 type bridge", f"address add {BRIDGE}/16 dev docker0", "link set docker0 up")
+def add_bridge(bridge: str = "docker0", gateway: str = BRIDGE) -> None:
+    ip(f"link add {bridge} type bridge", f"address add {gateway}/16 dev {bridge}", f"link set {bridge} up")
 
 
-def add_container(name: str, address: str) -> str:
+def add_container(name: str, address: str, bridge: str = "docker0", gateway: str = BRIDGE) -> str:
     """Returns the beginning of a command that runs there."""
-    ip(f"netns add {name}", f"link add {name} type veth peer name eth0 netns {name}", f"link set {name} master docker0 up")
-    for command in f"address add {address}/16 dev eth0", "link set lo up", "link set eth0 up", f"route add default via {BRIDGE}":
+    ip(f"netns add {name}", f"link add {name} type veth peer name eth0 netns {name}", f"link set {name} master {bridge} up")
+    for command in f"address add {address}/16 dev eth0", "link set lo up", "link set eth0 up", f"route add default via {gateway}":
         ip(f"-n {name} {command}")
     return f"nsenter --net=/run/netns/{name}"
 

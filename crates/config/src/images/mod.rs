@@ -44,7 +44,8 @@ const TEMPLATE_VOTERS: (&str, &str) = ("controller.quorum.voters", "1@localhost:
 const TEMPLATE_LOG_DIR: &str = "/tmp/kraft-combined-logs";
 
 /// The lines of those files besides the settings of a node without a file.
-const TEMPLATE_LINES: [(&str, &str); 3] = [
+const TEMPLATE_LINES: [(&str, &str); 4] = [
+    (LISTENERS, "PLAINTEXT://:9092,CONTROLLER://:9093"),
     (ADVERTISED, "PLAINTEXT://localhost:9092"),
     ("log.dirs", TEMPLATE_LOG_DIR),
     ("log.dirs", data::DEFAULT),
@@ -75,6 +76,7 @@ impl Template {
     pub fn is_unchanged(self, key: &str, value: &str) -> bool {
         crate::defaults::WITHOUT_FILE
             .iter()
+            .filter(|(key, _)| *key != LISTENERS)
             .chain(&TEMPLATE_LINES)
             .any(|line| *line == (key, value))
             || (self.has_only_edits && (key, value) == TEMPLATE_VOTERS)

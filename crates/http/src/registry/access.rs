@@ -15,11 +15,11 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use super::headers::text;
 use super::{Cors, PasswordFile};
 use crate::Started;
-use crate::access::{self, User};
+use crate::access::{self, HostRule, User};
 use crate::login::{Credentials, Logins, Peer};
 
 pub enum Access {
-    Broker(Arc<Started>),
+    Broker(Arc<Started>, HostRule),
     Standalone(Standalone),
 }
 
@@ -30,24 +30,32 @@ pub struct Standalone {
     pub open_paths: Vec<String>,
     /// Further host names by which browsers may reach it.
     pub hosts: Vec<String>,
+    /// Every request must use one of those names, or a name of this computer.
+    pub checks_host: bool,
     pub cors: Cors,
 }
 
 impl Access {
-    /// Keeps other sites out. Programs may use any host name: a browser adds `Origin` to each request
-    /// that could change something, and no page can prevent that.
+    /// Keeps other sites out. Unless the registry accepts only the names of this computer, programs may
+    /// use any host name: a browser adds `Origin` to each request that could change something, and no
+    /// page can prevent that.
     pub(super) fn check_site(&self, request: &Parts) -> Result<(), Response> {
         let headers = &request.headers;
-        if !headers.contains_key(ORIGIN) && !text(headers, USER_AGENT).starts_with("Mozilla/") {
+        let (rule, is_allowed_site) = match self {
+            Self::Broker(_, rule) => (*rule, false),
+            Self::Standalone(own) => (HostRule::of(own.checks_host), own.cors.allows(request)),
+        };
+        if !is_allowed_site && access::is_cross_origin(headers) {
+            return Err(Response::error(403, "Other web sites cannot use this registry"));
+        }
+        let is_browser =
+            headers.contains_key(ORIGIN) || text(headers, USER_AGENT).starts_with("Mozilla/");
+        if rule == HostRule::NotPublic && (is_allowed_site || !is_browser) {
             return Ok(());
         }
         let host = match self {
-            Self::Standalone(own) if own.cors.allows(request) => return Ok(()),
-            _ if access::is_cross_origin(headers) => {
-                return Err(Response::error(403, "Other web sites cannot use this registry"));
-            }
-            Self::Standalone(own) => access::check_host_among(headers, &own.hosts, None),
-            Self::Broker(broker) => access::check_host(headers, Some(&broker.parts)),
+            Self::Standalone(own) => access::check_host_among(headers, rule, &own.hosts, None),
+            Self::Broker(broker, _) => access::check_host_by(headers, rule, &broker.parts),
         };
         host.map_err(|(status, reason)| Response::error(status.as_u16(), reason))
     }
@@ -60,7 +68,7 @@ impl Access {
         now: Duration,
     ) -> Result<Sender, Response> {
         match self {
-            Self::Broker(broker) => {
+            Self::Broker(broker, _) => {
                 // Unlike the web UI, it serves the application, whose login is to be tested.
                 let user = match added_listeners::login(&broker.parts.config.current()) {
                     Some(_) => access::log_in(broker, logins, peer, &request.headers).await,

@@ -11,7 +11,7 @@ use ottla_security::Principal;
 
 use super::{Access, BROKER_TIMEOUT, CLIENT_ID, Server};
 use crate::Started;
-use crate::access::{User, super_users};
+use crate::access::{HostRule, User, super_users};
 use crate::local::LocalConnections;
 
 /// The running registry of a broker.
@@ -63,8 +63,10 @@ impl BuiltIn {
         };
         let clock = Arc::clone(&broker.parts.clock);
         let registry = Arc::new(Registry::start(client, topic, Defaults::default(), clock)?);
+        let rule =
+            HostRule::of(config.get(keys::OTTLA_HTTP_HOST_CHECK_ENABLE) && !listener.is_open());
         let ports = vec![(listener, broker.security.tls.clone())];
-        let access = Access::Broker(Arc::clone(broker));
+        let access = Access::Broker(Arc::clone(broker), rule);
         let server = Server::start(Arc::clone(&registry), access, ports, descriptors)?;
         let _ = broker.registry.set(registry);
         Ok(Self { server, local, url })

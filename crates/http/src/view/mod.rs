@@ -187,6 +187,12 @@ impl View {
         let path = request.uri.path();
         let file = if path == "/" { "/index.html" } else { path };
         if let Some((_, text)) = FILES.iter().find(|(name, _)| *name == file) {
+            if let Some(Started { parts, .. }) = node.started.get().map(Arc::as_ref)
+                && parts.config.current().get(keys::OTTLA_HTTP_HOST_CHECK_ENABLE)
+                && let Err((status, reason)) = access::check_host(&request.headers, Some(parts))
+            {
+                return Some(crate::text(status, reason));
+            }
             let kind = match file.rsplit('.').next() {
                 Some("html") => "text/html; charset=utf-8",
                 Some("css") => "text/css; charset=utf-8",

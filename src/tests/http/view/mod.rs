@@ -176,6 +176,9 @@ fn data_are_only_for_the_page_itself() {
     let from = |host| status(&format!("Host: {host}\r\nOrigin: https://{host}\r\nottla-view: 1"));
     assert_eq!(["ui.example.com", "ui.example.com:8443"].map(from), ["200"; 2]);
     assert_eq!(["x.ui.example.com", "ui.example.com.org"].map(from), ["421"; 2]);
+    assert_eq!(["a-printer.local", "a-printer"].map(from), ["421"; 2], "neighbours can claim them");
+    assert!(ask_with(&node, "GET /", "Host: a-printer.local").starts_with("HTTP/1.1 421"));
+    assert!(ask_with(&node, "GET /health", "Host: a-printer.local").starts_with("HTTP/1.1 200"));
     let page = ask(&node, "GET /");
     assert!(
         page.contains("content-security-policy: default-src 'none'; script-src 'self'"),

@@ -12,6 +12,8 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
+pub(super) use super::netlink::find_route;
+
 /// Kafka's processes have a niceness of 0; background threads have a lower priority.
 const BACKGROUND_NICENESS: i32 = 10;
 
@@ -86,6 +88,10 @@ pub fn refuses_overlapping_binds() -> bool {
 }
 
 pub fn refuses_connections_before_listen() -> bool {
+    true
+}
+
+pub fn can_find_routes() -> bool {
     true
 }
 

@@ -14,6 +14,8 @@
 mod cgroup;
 #[cfg(target_os = "linux")]
 mod linux;
+#[cfg(target_os = "linux")]
+mod netlink;
 mod portable;
 #[cfg(unix)]
 mod unix;
@@ -22,6 +24,7 @@ mod windows;
 
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::net::IpAddr;
 
 use memmap2::MmapMut;
 use rustix::fd::AsFd;
@@ -58,6 +61,17 @@ pub struct FileId {
 pub struct OtherOwner {
     pub user: u32,
     pub owner: u32,
+}
+
+/// How this computer sends packets to an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The address is one of its own.
+    Local,
+    /// The address is on the network of the interface with this name.
+    Direct(String),
+    /// Another host forwards the packets.
+    Gateway,
 }
 
 /// SIGTERM, SIGKILL, SIGSTOP and SIGCONT.
@@ -141,6 +155,14 @@ per_system! {
 
     /// True if a connection to a port that is bound but does not listen yet is refused at once.
     fn refuses_connections_before_listen() -> bool;
+
+    /// False if [`find_route`] is `Unsupported`. Containers on such a system run in a virtual
+    /// machine, and their connections arrive on loopback.
+    fn can_find_routes() -> bool;
+
+    /// Returns the current route from one of this computer's addresses to another address. Nothing
+    /// is sent.
+    fn find_route(from: IpAddr, to: IpAddr) -> io::Result<Route>;
 
     /// One read from the page cache: `WouldBlock` if it would wait for the disk, `Unsupported` if
     /// the system or the file system cannot tell.

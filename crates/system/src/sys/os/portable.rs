@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io;
+use std::net::IpAddr;
 
 use memmap2::MmapMut;
 use rustix::fd::AsFd;
 use rustix::io::Errno;
 
+use super::Route;
 use super::descriptors::OPEN_MAX;
 pub(super) use super::sockets::{prepare_socket, send};
 
@@ -50,6 +52,14 @@ pub fn refuses_overlapping_binds() -> bool {
 /// macOS drops such a connection silently, and the client tries again after a second.
 pub fn refuses_connections_before_listen() -> bool {
     cfg!(windows)
+}
+
+pub fn can_find_routes() -> bool {
+    false
+}
+
+pub fn find_route(_: IpAddr, _: IpAddr) -> io::Result<Route> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {

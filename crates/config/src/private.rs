@@ -1,0 +1,226 @@
+//! Who can reach a node that has no properties file and runs outside the image. `[P]`
+//!
+//! Its listeners are *private*: they serve only this computer and its containers. The user opens them
+//! with `--host`, with `listeners`, or by advertising an address that is meant for other hosts. The
+//! crate `network` enforces what is decided here.
+
+use core::net::IpAddr;
+
+use ottla_types::HostPort;
+
+use crate::flags::{self, Flags};
+use crate::sources::GivenSettings;
+use crate::without_file::{
+    self, ADVERTISED, LISTENERS, NAMES, SERVERS, VOTERS, endpoints, entries, listener, text,
+};
+use crate::{Config, ConfigError, keys};
+
+/// The name of the schema registry's listener.
+pub const REGISTRY_LISTENER: &str = "SCHEMA_REGISTRY_HTTP";
+
+/// The names by which containers reach their host.
+const HOST_FOR_CONTAINERS: [&str; 9] = [
+    "host.docker.internal",
+    "gateway.docker.internal",
+    "host.containers.internal",
+    "host.lima.internal",
+    "host.orb.internal",
+    "host.rancher-desktop.internal",
+    "host.minikube.internal",
+    "host.k3d.internal",
+    "host.testcontainers.internal",
+];
+
+/// Returns true for a name that a container engine gives its host, such as `host.docker.internal`.
+pub fn is_host_for_containers(host: &str) -> bool {
+    HOST_FOR_CONTAINERS.iter().any(|name| name.eq_ignore_ascii_case(host))
+}
+
+/// Returns true for `localhost` and for loopback addresses.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Returns true if the name cannot lead another host to this computer.
+fn is_local(host: &str) -> bool {
+    is_loopback(host) || host.ends_with(".localhost") || is_host_for_containers(host)
+}
+
+/// Converts the value of `--host` to the host of a listener, which is empty for all addresses.
+pub fn parse_host(text: &str) -> Result<String, &'static str> {
+    let host = text.trim_start_matches('[').trim_end_matches(']');
+    let is_in_name = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
+    match host.parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => Ok(String::new()),
+        Ok(_) => Ok(host.to_owned()),
+        Err(_) if !host.is_empty() && host.chars().all(is_in_name) => Ok(host.to_owned()),
+        Err(_) => Err("expected an IP address such as 0.0.0.0, or a host name, without a port"),
+    }
+}
+
+/// Completes the settings as [`without_file::complete`] does, and returns the names of the private
+/// listeners. `has_default_registry` is true if the user has asked for a registry without an address.
+pub(crate) fn complete(
+    settings: &mut GivenSettings,
+    flags: Flags<'_>,
+    has_default_registry: bool,
+) -> Result<Vec<String>, ConfigError> {
+    let given = settings.get(LISTENERS).filter(|it| it.origin != flags::PORT);
+    let given = given.filter(|it| !it.text.trim().is_empty()).map(|it| it.origin.clone());
+    without_file::complete(settings, None);
+    let host_check = keys::OTTLA_HTTP_HOST_CHECK_ENABLE.name.to_owned();
+    settings.entry(host_check).or_insert_with(|| without_file::implied("true"));
+    match (given, flags.host) {
+        (Some(origin), Some(_)) => return Err(flags::conflict(flags::HOST, LISTENERS, &origin)),
+        (Some(_), None) => return Ok(Vec::new()),
+        (None, _) => {}
+    }
+
+    let is_advertised_locally =
+        endpoints(settings, ADVERTISED).iter().all(|(_, host, _)| is_local(host));
+    let is_private = flags.host.is_none() && is_advertised_locally;
+    let controllers = text(settings, NAMES).unwrap_or_default().to_uppercase();
+    let (mut private, mut bound) = (Vec::new(), Vec::new());
+    for (name, mut host, port) in endpoints(settings, LISTENERS) {
+        if entries(&controllers).all(|controller| controller != name) {
+            host = flags.host.unwrap_or(host);
+            private.extend(is_private.then(|| name.clone()));
+        } else if host.is_empty() {
+            let quorum = quorum_addresses(settings, &name);
+            if quorum.iter().all(|HostPort(host, _)| is_loopback(host)) {
+                // The node must recognise its own address among them. Otherwise it needs no lookup.
+                host = quorum.iter().find(|it| it.1 == port).map_or("127.0.0.1", |it| it.0);
+            } else if quorum.iter().all(|HostPort(host, _)| is_local(host)) {
+                private.push(name.clone());
+            }
+        }
+        bound.push(listener(&name, host, port));
+    }
+    // A malformed entry stays, so that it is reported.
+    if let Some(listeners) = settings.get_mut(LISTENERS)
+        && entries(&listeners.text).count() == bound.len()
+    {
+        listeners.text = bound.join(",");
+        if flags.host.is_some() {
+            flags::HOST.clone_into(&mut listeners.origin);
+        }
+    }
+    if is_private && has_default_registry {
+        private.push(REGISTRY_LISTENER.to_owned());
+    }
+    Ok(private)
+}
+
+/// Returns the addresses of controllers that the user has named, beginning with this node's own.
+fn quorum_addresses<'s>(settings: &'s GivenSettings, listener: &str) -> Vec<HostPort<'s>> {
+    let advertised = endpoints(settings, ADVERTISED).into_iter().filter(|it| it.0 == listener);
+    let given = [VOTERS, SERVERS].into_iter().filter_map(|key| settings.get(key));
+    let others = given
+        .filter(|it| it.origin != without_file::ORIGIN)
+        .flat_map(|it| entries(&it.text))
+        .filter_map(|entry| HostPort::parse(entry.rsplit('@').next()?));
+    let own = advertised.map(|(_, host, port)| HostPort(host, port));
+    own.chain(without_file::own_voter(settings)).chain(others).collect()
+}
+
+#[doc(hidden)]
+impl Config {
+    /// Returns true if the listener of this name serves only this computer and its containers.
+    pub fn is_private(&self, listener: &str) -> bool {
+        self.private_listeners.iter().any(|name| name == listener)
+    }
+
+    /// Returns true if `--host` has chosen the address of the broker's listeners.
+    pub fn has_host_flag(&self) -> bool {
+        self.given.get(LISTENERS).is_some_and(|it| it.origin == flags::HOST)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Sources;
+
+    /// Returns all listeners of a node with a registry. The private ones end with `!`.
+    fn listeners(flags: Flags<'_>, variables: &str) -> Result<String, ConfigError> {
+        let pairs = variables.split_whitespace().filter_map(|it| it.split_once('='));
+        let env = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let flags = Flags { schema_registry: true, skips_lookup: true, ..flags };
+        let config = flags.load(&Sources { env, ..Sources::default() })?;
+        let mark = |name: &str| if config.is_private(name) { "!" } else { "" };
+        let all = config.node.listeners.iter().chain(&config.node.controller_listeners);
+        let all = Vec::from_iter(all.map(|it| format!("{it}{}", mark(&it.listener))));
+        let registry = config.get(keys::OTTLA_SCHEMA_REGISTRY_LISTENER).unwrap();
+        Ok(format!("{} {registry}{}", all.join(" "), mark(REGISTRY_LISTENER)))
+    }
+
+    #[test]
+    fn only_settings_that_are_meant_for_other_hosts_open_a_listener() {
+        const PRIVATE: &str = "PLAINTEXT://:9092! CONTROLLER://localhost:9093 :8081!";
+        const OPEN: &str = "PLAINTEXT://:9092 CONTROLLER://localhost:9093 :8081";
+        for (variables, expected) in [
+            ("", "PLAINTEXT://:9092! CONTROLLER://127.0.0.1:9093 :8081!"),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092", PRIVATE),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://[::1]:9092", PRIVATE),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka.localhost:9092", PRIVATE),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host.docker.internal:9092", PRIVATE),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 KAFKA_LISTENERS=", PRIVATE),
+            ("KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093", PRIVATE),
+            ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093", PRIVATE),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://devbox:9092", OPEN),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://:9092", OPEN),
+            ("KAFKA_LISTENERS=PLAINTEXT://:9092", OPEN),
+            (
+                "KAFKA_CONTROLLER_QUORUM_VOTERS=1@one:9093,2@two:9093",
+                "PLAINTEXT://:9092! CONTROLLER://:9093 :8081!",
+            ),
+            (
+                "KAFKA_CONTROLLER_QUORUM_VOTERS=1@host.docker.internal:9093",
+                "PLAINTEXT://:9092! CONTROLLER://:9093! :8081!",
+            ),
+            (
+                "KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER=:8081 KAFKA_OTTLA_SASL_SSL_LOGIN=a:b",
+                "PLAINTEXT://:9092! SASL_SSL://:9094! CONTROLLER://127.0.0.1:9093 :8081",
+            ),
+            ("OTTLA_IMAGE=true KAFKA_LOG_DIRS=/data", "PLAINTEXT://:9092 CONTROLLER://:9093 :8081"),
+        ] {
+            assert_eq!(listeners(Flags::default(), variables).unwrap(), expected, "{variables}");
+        }
+    }
+
+    #[test]
+    fn the_host_flag_opens_the_broker_and_the_registry_but_nothing_else() {
+        let with = |host, port| Flags { host, port, ..Flags::default() };
+        for (flags, expected) in [
+            (with(None, Some(9192)), "PLAINTEXT://:9192! CONTROLLER://127.0.0.1:0 :8081!"),
+            (with(Some(""), Some(0)), "PLAINTEXT://:0 CONTROLLER://127.0.0.1:0 :0"),
+            (
+                with(Some("fd00::7"), None),
+                "PLAINTEXT://[fd00::7]:9092 CONTROLLER://127.0.0.1:9093 [fd00::7]:8081",
+            ),
+            (
+                Flags { sasl_ssl: Some("a:b"), docker_port: Some(7), ..with(Some(""), None) },
+                "PLAINTEXT://:9092 DOCKER://:7! SASL_SSL://:9094 CONTROLLER://127.0.0.1:9093 :8081",
+            ),
+        ] {
+            assert_eq!(listeners(flags, "").unwrap(), expected);
+        }
+        for (variables, reason) in [
+            ("KAFKA_LISTENERS=PLAINTEXT://:9092", "--host cannot be used with listeners"),
+            ("OTTLA_IMAGE=true KAFKA_LOG_DIRS=/data", "image"),
+        ] {
+            let error = listeners(with(Some("127.0.0.1"), None), variables).unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_host_is_one_address_or_name() {
+        for (text, host) in [("0.0.0.0", ""), ("::", ""), ("[::1]", "::1"), ("devbox", "devbox")] {
+            assert_eq!(parse_host(text).unwrap(), host);
+        }
+        for text in ["", "0.0.0.0:9092", "a,b", "http://a"] {
+            assert!(parse_host(text).is_err(), "{text}");
+        }
+    }
+}

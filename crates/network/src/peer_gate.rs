@@ -1,0 +1,89 @@
+//! Which peers a private listener serves: this computer and its containers. `[P]`
+//!
+//! A peer has completed TCP's handshake, so it is wherever the route to its address leads. The caller
+//! asks the system for that route for each connection, since bridges come and go. In doubt, a peer is
+//! refused. `aliases` must not be used for this: it only chooses an address, and guesses.
+
+use core::net::IpAddr;
+
+use ottla_system::sys::os::Route;
+
+/// The bridges of Docker, Podman, CNI and nerdctl that have one of these names and a number.
+const NUMBERED_BRIDGES: [&str; 5] = ["docker", "podman", "cni-podman", "cni", "nerdctl"];
+
+/// Decides about a connection from `peer` to the address `local`. `route` finds the route back, and
+/// is not called for the usual clients on this computer.
+pub fn admits(peer: IpAddr, local: IpAddr, route: impl FnOnce() -> Option<Route>) -> bool {
+    if peer.is_loopback() || peer == local {
+        return true;
+    }
+    // Every interface has this network, so the route does not say where the peer is.
+    if matches!(peer, IpAddr::V6(peer) if peer.is_unicast_link_local()) {
+        return false;
+    }
+    match route() {
+        Some(Route::Local) => true,
+        Some(Route::Direct(interface)) => is_container_bridge(&interface),
+        Some(Route::Gateway) | None => false,
+    }
+}
+
+fn is_container_bridge(interface: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let is_network_id = |text: &str| {
+        text.len() == 12 && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+    };
+    interface == "docker_gwbridge"
+        || interface.strip_prefix("br-").is_some_and(is_network_id)
+        || NUMBERED_BRIDGES.iter().any(|name| interface.strip_prefix(name).is_some_and(is_number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ip(text: &str) -> IpAddr {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn only_this_computer_and_its_containers_are_admitted() {
+        let on = |interface: &str| Some(Route::Direct(interface.to_owned()));
+        for (peer, route, is_admitted) in [
+            ("192.0.2.11", Some(Route::Local), true),
+            ("172.17.0.2", on("docker0"), true),
+            ("172.18.0.2", on("br-0123456789ab"), true),
+            ("172.19.0.2", on("docker_gwbridge"), true),
+            ("10.88.0.2", on("podman0"), true),
+            ("10.89.0.2", on("cni-podman12"), true),
+            ("10.42.0.2", on("cni0"), true),
+            ("10.4.0.2", on("nerdctl0"), true),
+            ("fd00::2", on("br-0123456789ab"), true),
+            ("192.0.2.20", on("eth0"), false),
+            ("192.0.2.20", on("br0"), false),
+            ("192.0.2.20", on("br-lan"), false),
+            ("192.0.2.20", on("br-1f2e"), false),
+            ("192.0.2.20", on("br-guestnetwork"), false),
+            ("192.0.2.20", on("docker"), false),
+            ("192.0.2.20", on("docker-lan0"), false),
+            ("192.168.122.2", on("virbr0"), false),
+            // A VPN has a more specific route into Docker's usual network.
+            ("172.17.0.2", on("tun0"), false),
+            ("172.17.0.2", Some(Route::Gateway), false),
+            ("172.17.0.2", None, false),
+            ("fe80::2", on("docker0"), false),
+        ] {
+            let case = format!("{peer} by {route:?}");
+            assert_eq!(admits(ip(peer), ip("192.0.2.10"), || route), is_admitted, "{case}");
+        }
+    }
+
+    #[test]
+    fn local_clients_need_no_route() {
+        for (peer, local) in
+            [("127.0.0.1", "127.0.1.1"), ("::1", "::1"), ("192.0.2.10", "192.0.2.10")]
+        {
+            assert!(admits(ip(peer), ip(local), || panic!("{peer} was looked up")));
+        }
+    }
+}
