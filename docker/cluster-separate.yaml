@@ -24,6 +24,8 @@ x-broker: &broker
   KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
   # For overrides: the host's port may lead to 9092 or 29092, and CONTAINERS may be left out.
   OTTLA_ACCEPT_BOTH_PORTS: "true"
+  # Records and committed offsets do not expire, unless you set a retention.
+  KAFKA_OTTLA_UNLIMITED_RETENTION_ENABLE: "true"
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: 3
   KAFKA_TRANSACTION_STATE_LOG_MIN_ISR: 2

@@ -14,13 +14,14 @@ services:
       KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
       # For overrides: the host's port may lead to 9092 or 29092, and CONTAINERS may be left out.
       OTTLA_ACCEPT_BOTH_PORTS: "true"
+      # Records and committed offsets do not expire, unless you set a retention.
+      KAFKA_OTTLA_UNLIMITED_RETENTION_ENABLE: "true"
 
       KAFKA_SSL_KEYSTORE_TYPE: PEM
       KAFKA_SSL_KEYSTORE_LOCATION: /etc/kafka/secrets/node.pem
       KAFKA_SSL_TRUSTSTORE_TYPE: PEM
       KAFKA_SSL_TRUSTSTORE_LOCATION: /etc/kafka/secrets/ca.pem
       KAFKA_OTTLA_HTTP_SSL_ENABLE: "true"
-      KAFKA_OTTLA_HTTP_METRICS_LOGIN_ENABLE: "true"
 
       # SCRAM users are in the metadata, so the way to the controller uses PLAIN.
       KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512

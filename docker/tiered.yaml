@@ -19,6 +19,8 @@ services:
       KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
       # For overrides: the host's port may lead to 9092 or 29092, and CONTAINERS may be left out.
       OTTLA_ACCEPT_BOTH_PORTS: "true"
+      # Records and committed offsets do not expire, unless you set a retention.
+      KAFKA_OTTLA_UNLIMITED_RETENTION_ENABLE: "true"
       # Remove this if you publish a port beyond 127.0.0.1. It turns off the warning that other hosts can connect.
       OTTLA_PUBLISHED_ON_LOOPBACK: "true"
 

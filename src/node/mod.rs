@@ -332,7 +332,7 @@ fn warn_of_exposure<'l>(
     let names =
         Vec::from_iter(given.iter().filter_map(|it| Some(it.split_once("://")?.0.to_uppercase())));
     let bound = bound.filter(|it| names.contains(&it.info().name));
-    let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
+    let open_http = http.filter(|_| !ottla_http::metrics_need_login(config));
     let exporter = open_http.and_then(Http::exporter_address);
     let http = open_http.map(Http::address);
     if let Some(line) = listeners::exposure_warning(config.has_host_flag(), bound, http, exporter) {

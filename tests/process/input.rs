@@ -80,7 +80,7 @@ fn no_topic_is_created_for_input_that_fails() {
 
 #[test]
 fn an_empty_input_creates_its_topic_which_a_later_copy_does_not_change() {
-    let tools = Tools::start(&[]);
+    let tools = Tools::start(&["log.retention.hours=168"]);
     for (words, input) in [
         ("a --json", ""),
         ("b --json", "\n"),

@@ -14,6 +14,8 @@ mod client_settings;
 #[cfg(unix)]
 mod cluster;
 mod console_schemas;
+#[cfg(unix)]
+mod defaults;
 mod every_command;
 mod filters;
 mod input;

@@ -96,7 +96,8 @@ fn a_copy_has_its_partitions_or_writes_nothing() {
 
 #[test]
 fn records_older_than_the_retention_get_a_warning_with_the_remedy() {
-    let tools = Tools::with_topic();
+    let tools = Tools::start(&["log.retention.hours=168"]);
+    tools.out("topics create t");
     let old = "{\"value\":\"v\",\"timestamp\":1600000000000}\n".repeat(2);
     let (warnings, _) = written(&tools, "t", "--json", &old);
     assert_eq!(warnings.matches("is older than").count(), 1, "{warnings}");

@@ -85,6 +85,7 @@ def serves_every_client(stack: Stack) -> None:
         # This tool connects to each broker at the address that it advertises.
         versions = stack.shell(service, "kafka-broker-api-versions --bootstrap-server localhost:9092")
         same(versions.count("Produce(0)"), len(stack.brokers), "brokers that respond")
+        expect(" retention.ms=-1 ", stack.shell(service, "ottla configs --describe --topic numbers --all"))
         for port in (9092, 19092):
             consume = ("ottla", "consume", "numbers", "--stop-at-end", "-b", f"{service}:{port}")
             read = docker("run", "--rm", "--no-healthcheck", "--network", f"{PROJECT}_default", PREBUILT, *consume)

@@ -144,6 +144,7 @@ def a_reload_equals_a_first_load(directory: Path, binary: Path) -> None:
             require("mine" not in cluster.tool("groups list") + cluster.tool("transactions list"), "a group or transaction is left")
             if not security:
                 same(Registry(cluster.registry_ports[0]).require("GET", "/subjects?deleted=true"), ["users-value"], "the subjects")
+                same(Registry(cluster.registry_ports[0]).require("GET", "/subjects/users-value/versions/1")["id"], 3, "the id after the used ones")
             expect_pulled(cluster)
             same(sum(last_start(node).count("Loading the seed") for node in cluster.nodes), 2, "the number of loads")
 

@@ -216,7 +216,7 @@ def a_reset_returns_to_the_folder(directory: Path, binary: Path) -> None:
                 added = registry.require("POST", "/subjects/users-value/versions", {"schema": '"int"'})["id"]
                 registry.require("DELETE", "/subjects/users-value/versions/1")
                 cluster.reset(options)
-                expect("retention.ms=60000", cluster.tool("topics describe events"))
+                expect("retention.ms=-1 .*:retention.ms=60000", cluster.tool("configs --describe --topic events"))
                 tool(binary, "wait", "records", "events", 1, "--after", mark, "--timeout=0", url, code=1)
                 cluster.expect_folder()
                 same(registry.require("GET", "/subjects/users-value/versions"), versions, "the versions")

@@ -351,13 +351,15 @@ def notices_stay_out_of_the_output(directory: Path) -> None:
         same(wrong, [], "tools whose notices are not on the standard error")
 
 
-def an_edited_minimum_gets_a_warning(directory: Path) -> None:
+def a_stored_minimum_beats_an_edited_one_with_a_warning(directory: Path) -> None:
     def log_of_start(broker: Broker) -> str:
         broker.log.unlink(missing_ok=True)
         return broker.start().log.read_text()
 
     with Broker(directory / "edited", settings=["min.insync.replicas=1"]) as first:
         refute("has stored", log_of_start(first.format()))
+        stored = run_tool(f"configs --alter --broker-defaults --add-config min.insync.replicas=1 --bootstrap-server {first.address}")
+        same(stored.returncode, 0, "the exit code of the change")
         first.stop()
     with Broker(first.directory, ports=first.ports, settings=["min.insync.replicas=2"]) as broker:
         commands = re.findall(r"WARN.*server.properties:\d+: min.insync.replicas=2 has no effect.* run: ottla (.*=2)", log_of_start(broker))
@@ -460,7 +462,7 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
                 counts.append(run_on_kafka3(directory / "static", [static_small_segments],
                                             {"log.segment.bytes": 10_000, "offsets.topic.segment.bytes": 10_000}))
         print("Ottla without the setting:")
-        counts.append(run_steps([notices_stay_out_of_the_output, an_edited_minimum_gets_a_warning], directory))
+        counts.append(run_steps([notices_stay_out_of_the_output, a_stored_minimum_beats_an_edited_one_with_a_warning], directory))
         if not arguments.quick:
             counts.append(run_steps([old_classes_print_as_in_kafka3], directory))
         with isolated("the broker", counts), Broker(directory / "off", settings=["ottla.hints.enable=true"]) as broker:

@@ -16,7 +16,7 @@ import threading
 import time
 from pathlib import Path
 
-from rig import add_option, certificates, software, wire
+from rig import add_option, certificates, network, software, wire
 from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
 from rig.messages import Client, Messages
@@ -36,6 +36,7 @@ from rig.security import (
     tls_context,
 )
 from rig.steps import expect, run_steps, select_steps, until
+from rig.values import same
 
 SECURITY = Security()
 JVM = ("-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
@@ -461,6 +462,27 @@ def page(port, path):
         return connection.getresponse().read().decode()
 
 
+def passwords_do_not_cross_the_network_without_https(binary: Path) -> None:
+    own, other = "10.0.0.1", "10.0.0.2"
+    credentials = base64.b64encode(f"{SECURITY.admin.user}:{SECURITY.admin.password}".encode()).decode()
+
+    def status(source: str, path: str) -> int:
+        with contextlib.closing(http.client.HTTPConnection(own, 9404, timeout=TIMEOUT, source_address=(source, 0))) as connection:
+            connection.request("GET", path, headers={"ottla-view": "1", "authorization": f"Basic {credentials}"})
+            return connection.getresponse().status
+
+    with network.loopback_only():
+        for address in (own, other):
+            software.sh(["ip", "address", "add", address, "dev", "lo"])
+        for setting, page_status, metrics_status in [("", 403, 403), ("ottla.http.ssl.enable=false", 200, 200), ("ottla.http.metrics.login.enable=true", 403, 200)]:
+            with formatted(binary, f"ottla.http.listener={own}:9404", setting) as broker:
+                broker.start()
+                until("the probe succeeds", lambda: status(other, "/ready") == 200)
+                paths = ("/", "/api/overview", "/metrics")
+                same([status(other, path) for path in paths], [page_status, page_status, metrics_status], f"the statuses with '{setting}'")
+                same([status(own, path) for path in paths], [200] * 3, "the statuses on the broker's host")
+
+
 def spellings(secret):
     """As text, hexadecimal, Base64, and as Rust prints bytes. Base64 has three forms, by where in a longer text the secret begins."""
     shifted = [base64.b64encode(secret[skip:][:(len(secret) - skip) // 3 * 3]).decode() for skip in range(3)]
@@ -532,5 +554,10 @@ def prepare(_arguments):
 def run(arguments):
     prepare(arguments)
     steps = LIKE_KAFKA if arguments.kafka else QUICK if arguments.quick else STEPS
+    if steps is STEPS:
+        if reason := network.missing():
+            print(f"skip  the step with another host: {reason}")
+        else:
+            steps = [*steps, passwords_do_not_cross_the_network_without_https]
     binary = None if arguments.kafka else arguments.binary or software.ottla()
     return run_steps(select_steps(steps, arguments.step), binary)

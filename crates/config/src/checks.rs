@@ -7,6 +7,7 @@ use super::{Config, ConfigError, Invalid, Scope, Value, keys, table};
 /// Checks combinations of settings. Returns warnings about those that are allowed but unusual.
 pub fn check(config: &Config) -> Result<Vec<String>, ConfigError> {
     check_ids(config)?;
+    check_policies(config)?;
     check_log_times(config)?;
     check_tiering(config)?;
     check_replication(config)?;
@@ -31,6 +32,18 @@ fn check_ids(config: &Config) -> Result<(), ConfigError> {
         config.get(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS).iter().any(|p| p == "classic"),
         "Disabling the 'classic' protocol is not supported.",
     )
+}
+
+/// A policy guards the cluster, so a node must not run without it.
+fn check_policies(config: &Config) -> Result<(), ConfigError> {
+    const REASON: &str = "Ottla cannot run Java classes, so it would accept what this policy rejects. \
+                          To run without the policy, remove the setting";
+    for key in [keys::CREATE_TOPIC_POLICY_CLASS_NAME, keys::ALTER_CONFIG_POLICY_CLASS_NAME] {
+        if config.get(key).is_some_and(|class| !class.trim().is_empty()) {
+            return Err(config.refuse(key.name, REASON));
+        }
+    }
+    Ok(())
 }
 
 fn check_log_times(config: &Config) -> Result<(), ConfigError> {
@@ -257,11 +270,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_policy_is_refused_and_other_java_plugins_get_a_warning() {
+        for key in ["create.topic.policy.class.name", "alter.config.policy.class.name"] {
+            let error = Config::from_overrides(&[(key, "com.example.Policy")]).unwrap_err();
+            let expected = format!("configuration {key}: Ottla cannot run Java classes");
+            assert!(error.to_string().contains(&expected), "{error}");
+            Config::from_overrides(&[(key, "")]).unwrap();
+        }
+        let config = Config::from_overrides(&[("metric.reporters", "com.example.Reporter")]);
+        assert_eq!(config.unwrap().warnings().len(), 1);
+    }
+
+    #[test]
     fn only_a_broker_with_tiering_checks_local_retention_at_the_start() {
         let on = ("remote.log.storage.system.enable", "true");
         let local = ("log.local.retention.ms", "-1");
         assert_eq!(
-            Config::from_overrides(&[on, local]).unwrap_err().to_string(),
+            Config::from_overrides(&[on, local, ("log.retention.hours", "168")])
+                .unwrap_err()
+                .to_string(),
             "Invalid value -1 for configuration local.retention.ms: Value must not be -1 as \
              retention.ms value is set as 604800000."
         );
@@ -279,7 +306,8 @@ mod tests {
 
     #[test]
     fn defaults_for_tiered_topics_are_checked_when_a_default_changes() {
-        let before = Config::from_overrides(&[("log.remote.copy.lag.ms", "604800001")]).unwrap();
+        let given = [("log.remote.copy.lag.ms", "604800001"), ("log.retention.hours", "168")];
+        let before = Config::from_overrides(&given).unwrap();
         let check = |key: &str, value: &str| {
             let after = before.with_dynamic(&[(key.into(), value.into())].into(), true);
             after.check_tiered_defaults(&before).err().map(|invalid| invalid.name)

@@ -301,6 +301,7 @@ keys! {
     OTTLA_SEED_STABLE_TIMESTAMPS_ENABLE: bool = "ottla.seed.stable.timestamps.enable",
     OTTLA_SSL_RELOAD_INTERVAL_MS: i64 = "ottla.ssl.reload.interval.ms",
     OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = "ottla.unclean.recovery.timeout.ms",
+    OTTLA_UNLIMITED_RETENTION_ENABLE: bool = "ottla.unlimited.retention.enable",
     PRINCIPAL_BUILDER_CLASS: String = "principal.builder.class",
     PROCESS_ROLES: Vec<String> = "process.roles",
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = "producer.id.expiration.check.interval.ms",

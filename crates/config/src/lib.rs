@@ -41,6 +41,7 @@ mod node;
 pub mod overridden;
 pub mod private;
 pub mod providers;
+pub mod retention;
 mod runtime;
 mod secrets;
 pub mod seed;
@@ -230,6 +231,7 @@ impl Config {
         let host_name = LazyCell::new(|| config.default_host_name(flags));
         let node = NodeConfig::read_lazily(&config, &|| String::clone(&host_name))?;
         config.node = node;
+        config.complete_retention();
         if config.container.is_some() {
             images::security::complete(&mut config, variables, root)?;
         }

@@ -1,7 +1,6 @@
 //! Finds the static settings that have no effect because the cluster has stored another value. `[P]`
 //!
-//! A dynamic setting beats the properties file, as in Kafka. That surprises users most with
-//! `min.insync.replicas`, which the first start of a cluster stores without being asked.
+//! A dynamic setting beats the properties file, as in Kafka.
 
 use ottla_types::{JavaTrim as _, Sort as _};
 

@@ -78,6 +78,9 @@ impl RuntimeConfig {
             broker.remove(advertised::KEY);
             bad.push(reason.escape_debug().to_string());
         }
+        if default.contains_key(crate::seed::DIGEST) {
+            next.keep_results_of_seed();
+        }
         next.dynamic_default = dynamic(next.table(), &default, DEFAULT, &mut bad);
         next.dynamic_broker = dynamic(next.table(), &broker, OWN, &mut bad);
         next.dynamic_listeners = [of_listeners(&default), of_listeners(&broker)];

@@ -28,7 +28,14 @@ pub const CONTENTS_PREFIX: &str = "ottla.seed.contents.";
 /// With a broker's id, the folder that this broker wants in place of the cluster's data.
 pub const VOTE_PREFIX: &str = "ottla.seed.vote.";
 
-/// A setting of topics that have got records: their `retention.ms` at that time.
+/// Below [`VOTE_PREFIX`] and with a broker's id, the highest schema ids that this broker has stored.
+pub const VOTED_SCHEMA_IDS_PREFIX: &str = "ottla.seed.vote.schema.ids.";
+
+/// The highest schema ids of all data that reloads have deleted.
+pub const RETIRED_SCHEMA_IDS: &str = "ottla.seed.retired.schema.ids";
+
+/// A setting of topics that have got records: their `retention.ms` at that time, or Kafka's default
+/// if they had no limit from the broker.
 pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";
 
 /// True for a key in the cluster's metadata that belongs to the loader. Clients neither see nor change it.
@@ -65,9 +72,11 @@ pub fn has_schemas(folder: &str) -> bool {
     !folder.is_empty() && [SCHEMAS, SUBJECTS].iter().any(|it| Path::new(folder).join(it).exists())
 }
 
+/// Returns true if a topic with these settings keeps its records whatever its `retention.ms` is.
+///
 /// A seed's records are as old as their source. `retention.ms=-1` would keep them too, but only until
 /// an application or a script declares the topic's usual settings.
-pub(crate) fn suspends_retention(own: &Overrides) -> bool {
+pub fn suspends_retention(own: &Overrides) -> bool {
     let of_load = own.get(SUSPENDED_RETENTION);
     of_load.is_some_and(|then| own.get("retention.ms").is_none_or(|now| now.trim() == &**then))
 }

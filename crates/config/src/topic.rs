@@ -202,6 +202,8 @@ impl Reader<'_> {
 mod tests {
     use super::*;
 
+    const KAFKAS_RETENTION: (&str, &str) = ("ottla.unlimited.retention.enable", "false");
+
     #[test]
     fn topic_settings_default_to_broker_settings_in_order() {
         let none = BTreeMap::new();
@@ -209,7 +211,7 @@ mod tests {
             let config = Config::from_overrides(given).unwrap();
             get::<i64>("retention.ms", own, &config).unwrap()
         };
-        assert_eq!(retention(&[], &none), 604_800_000);
+        assert_eq!(retention(&[KAFKAS_RETENTION], &none), 604_800_000);
         assert_eq!(retention(&[("log.retention.hours", "1")], &none), 3_600_000);
         let both = [("log.retention.hours", "1"), ("log.retention.minutes", "2")];
         assert_eq!(retention(&both, &none), 120_000);
@@ -226,7 +228,7 @@ mod tests {
 
     #[test]
     fn without_settings_a_log_has_its_defaults() {
-        let config = Config::from_overrides(&[]).unwrap();
+        let config = Config::from_overrides(&[KAFKAS_RETENTION]).unwrap();
         assert_eq!(log_config(&overrides(&[]), &config), LogConfig::default());
     }
 

@@ -17,6 +17,7 @@
 )]
 
 mod access;
+mod client_security;
 mod clients;
 mod exporter;
 mod exposition;
@@ -204,7 +205,13 @@ const LARGE_FORM_PATHS: [&str; 10] = [
     "/api/register-schema",
 ];
 
+const PROBES: [&str; 3] = ["/health", "/ready", "/in-sync"];
+
 const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";
+
+const NO_PASSWORDS_WITHOUT_HTTPS: &str = "This broker requires TLS, so it takes no password from \
+    another host over plain HTTP. Set ottla.http.ssl.enable=true, or set it to false if a proxy \
+    encrypts the connection.\n";
 
 const ROUTES: &str = "there are /, /health, /ready, /in-sync and /metrics\n";
 
@@ -386,10 +393,15 @@ async fn open(
     address: SocketAddr,
 ) -> Option<(Box<dyn Stream>, Option<Peer>)> {
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+    let own_ip = stream.local_addr().ok()?.ip().to_canonical();
+    let is_on_this_host = address.ip().is_loopback() || address.ip() == own_ip;
     let mut first = [0];
     stream.peek(&mut first).await.ok()?;
     let Some(tls) = tls else {
-        return Some((Box::new(stream), Some(Peer { address, certificate: None })));
+        return Some((
+            Box::new(stream),
+            Some(Peer { address, is_on_this_host, certificate: None }),
+        ));
     };
     if first != [TLS_HANDSHAKE] {
         return Some((Box::new(stream), None));
@@ -401,7 +413,7 @@ async fn open(
     let chain = stream.get_ref().1.peer_certificates();
     let certificate = chain.map(|chain| tls.principal(Some(chain))).transpose();
     let certificate = certificate.map_err(|error| failed(error.to_string())).ok()?;
-    Some((Box::new(stream), Some(Peer { address, certificate })))
+    Some((Box::new(stream), Some(Peer { address, is_on_this_host, certificate })))
 }
 
 impl HttpState {
@@ -412,6 +424,9 @@ impl HttpState {
         slot: &Weak<Mutex<Slot>>,
     ) -> Answer {
         let (request, body) = request.into_parts();
+        if peer.is_some_and(|peer| self.would_expose_password(peer, request.uri.path())) {
+            return text(StatusCode::FORBIDDEN, NO_PASSWORDS_WITHOUT_HTTPS);
+        }
         if faults::owns(request.uri.path()) {
             return match peer {
                 Some(peer) => faults::answer(self, peer, &request, body).await,
@@ -457,6 +472,23 @@ impl HttpState {
                 None => text(StatusCode::NOT_FOUND, ROUTES),
             },
         }
+    }
+
+    /// Returns true if serving this path would make a user send a password over the network in clear
+    /// text, although Kafka clients must use TLS. The page is refused too, so it cannot ask for one.
+    fn would_expose_password(&self, peer: &Peer, path: &str) -> bool {
+        let Some(broker) = self.started.get().filter(|_| !peer.is_on_this_host) else {
+            return false;
+        };
+        let config = broker.parts.config.current();
+        let takes_password = if path == "/metrics" {
+            // A user who has set the key has decided how Prometheus logs in.
+            !config.is_set(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE.name)
+                && metrics_need_login(&config)
+        } else {
+            !PROBES.contains(&path)
+        };
+        takes_password && broker.security.users.is_some() && client_security::lacks_https(&config)
     }
 
     /// Only those who may use the page can make the node keep a large form in memory.
@@ -536,9 +568,14 @@ fn is_unasked(config: &Config) -> bool {
     config.is_implied(keys::OTTLA_HTTP_LISTENER.name)
 }
 
-fn metrics_need_login(config: &Config) -> bool {
+/// Returns true if `/metrics` requires credentials.
+pub fn metrics_need_login(config: &Config) -> bool {
     let key = keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE;
-    config.get(key) || (!config.is_set(key.name) && is_unasked(config) && needs_credentials(config))
+    if config.is_set(key.name) {
+        return config.get(key);
+    }
+    client_security::all_clients_authenticate(config)
+        || (is_unasked(config) && needs_credentials(config))
 }
 
 /// The response to a probe.
@@ -551,7 +588,13 @@ fn probed(result: Result<String, String>) -> Answer {
 
 /// Asks a scraper or a browser for a password.
 fn challenge(failure: LoginFailure) -> Answer {
-    let mut answer = text(failure.status(), format!("{failure}\n"));
+    let advice = match failure {
+        LoginFailure::Impossible => {
+            " To serve metrics to anyone, set ottla.http.metrics.login.enable=false."
+        }
+        _ => "",
+    };
+    let mut answer = text(failure.status(), format!("{failure}{advice}\n"));
     let basic = HeaderValue::from_static(BASIC_CHALLENGE);
     answer.headers_mut().insert(WWW_AUTHENTICATE, basic);
     answer

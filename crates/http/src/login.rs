@@ -33,6 +33,8 @@ const MAX_ADDRESSES: usize = 4096;
 #[derive(Clone)]
 pub struct Peer {
     pub address: SocketAddr,
+    /// True if it is on this host, so that its requests cross no network.
+    pub is_on_this_host: bool,
     /// The principal of its client certificate.
     pub certificate: Option<Principal>,
 }

@@ -189,6 +189,7 @@ pub fn start(
             announced_brokers: settings.announced_brokers().unwrap_or(0),
             partition_limits: PartitionLimits::read(&settings),
             min_insync_replicas: settings.get(keys::MIN_INSYNC_REPLICAS),
+            has_explicit_minimum: settings.is_set(keys::MIN_INSYNC_REPLICAS.name),
             unclean_leader_election: settings.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
             session_timeout: settings.millis(keys::BROKER_SESSION_TIMEOUT_MS),
             max_idle_interval: settings.millis(keys::METADATA_MAX_IDLE_INTERVAL_MS),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::seed::suspends_default_retention;
 use ottla_broker::tiering::RemoteStore;
 use ottla_config::{Config, RuntimeConfig, keys, topic};
 use ottla_coordinator::transaction::TRANSACTION_TOPIC;
@@ -86,9 +85,6 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
     // No controller knows a broker's static defaults. The store would return a key that compaction has
     // deleted, and the list of objects has no keys.
     log.cleanup_policy.compact &= log.tiering.is_none() && name != METADATA_TOPIC;
-    if !overrides.contains_key("retention.ms") && suspends_default_retention(config, image) {
-        log.retention_ms = -1;
-    }
     if name == TRANSACTION_TOPIC {
         // A step could store that a transaction is complete long before its markers: `log/write_back.rs`.
         log.flush_bytes = u64::MAX;

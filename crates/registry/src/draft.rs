@@ -1,6 +1,7 @@
 //! A registry in memory, without a topic: what a seed folder says that a registry is to have.
 
 use bytes::Bytes;
+use ottla_types::{SortedMap, SortedSet};
 use parking_lot::Mutex;
 
 use crate::error::{Code, Error};
@@ -9,13 +10,20 @@ use crate::rules::{Call, Stop};
 use crate::state::{State, Version};
 use crate::subject::{DEFAULT_CONTEXT, context_of, is_context, is_valid_scope, qualify};
 use crate::tasks::Results;
-use crate::{Defaults, Level, Request, Response, Right, Rights, run_task};
+use crate::{Defaults, HighestIds, Level, Request, Response, Right, Rights, run_task};
 
 /// So many bytes of changes, or a single larger one, make a batch.
 const CHANGE_BYTES: usize = 256 << 10;
 
+const NO_IDS_LEFT: &str =
+    "the data directory has used up all schema ids. Start with an empty data directory";
+
 #[derive(Debug, Default)]
-pub struct Draft(Mutex<State>);
+pub struct Draft {
+    state: Mutex<State>,
+    /// The contexts and ids of the versions that were added with an id.
+    pinned: Mutex<SortedSet<(String, i32)>>,
+}
 
 struct AllRights;
 
@@ -29,7 +37,7 @@ impl Draft {
     /// Adds a version as JSON, as another registry has returned it. That registry has judged it, so neither
     /// its text nor its compatibility is checked.
     pub fn add_version(&self, subject: &str, number: i32, fields: &[u8]) -> Result<(), String> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let entry = decode_entry(fields).ok_or("schemaType must be AVRO, JSON or PROTOBUF")?;
         if !is_valid_scope(subject) || is_context(subject) {
             return Err(format!("{subject:?} cannot be a subject"));
@@ -47,6 +55,7 @@ impl Draft {
         if context_of(subject) != DEFAULT_CONTEXT {
             state.apply(Record::Context(context_of(subject).to_owned(), true), 0);
         }
+        self.pinned.lock().insert((context_of(subject).to_owned(), entry.id));
         state.apply(Record::Schema(subject.to_owned(), number, Some(entry)), 0);
         Ok(())
     }
@@ -69,39 +78,105 @@ impl Draft {
         // As a registry will read it, or the two would never be equal.
         let record = Record::Config(scope.to_owned(), Some(config));
         let stored = Record::decode(&record.key(), record.value().as_deref());
-        self.0.lock().apply(stored.unwrap_or(record), 0);
+        self.state.lock().apply(stored.unwrap_or(record), 0);
         Ok(())
     }
 
     /// True if a reference in `referrer` to this version can be followed.
     pub fn resolves(&self, referrer: &str, subject: &str, version: i32) -> bool {
-        self.0.lock().version(&qualify(context_of(referrer), subject), version).is_some()
+        self.state.lock().version(&qualify(context_of(referrer), subject), version).is_some()
     }
 
     /// True if the subject has a version that is not deleted.
     pub fn has_subject(&self, subject: &str) -> bool {
-        self.0.lock().latest(subject).is_some()
+        self.state.lock().latest(subject).is_some()
     }
 
     /// True if a version of the subject has this id.
     pub fn has_id(&self, subject: &str, id: i32) -> bool {
-        self.0.lock().with_id(id).any(|it| *it.subject == *subject)
+        self.state.lock().with_id(id).any(|it| *it.subject == *subject)
     }
 
     /// Of the default context, which records use unless their readers say otherwise.
     pub fn highest_id(&self) -> i32 {
-        self.0.lock().highest_id(DEFAULT_CONTEXT)
+        self.state.lock().highest_id(DEFAULT_CONTEXT)
     }
 
     /// New schemas get higher ids than this one. An import can still name a lower one.
     pub fn reserve_ids(&self, highest: i32) {
         if highest > self.highest_id() {
-            self.0.lock().apply(Record::HighestId(DEFAULT_CONTEXT.to_owned(), highest), 0);
+            self.state.lock().apply(Record::HighestId(DEFAULT_CONTEXT.to_owned(), highest), 0);
+        }
+    }
+
+    /// Returns the contexts and ids of the schemas whose ids the draft has chosen, in order.
+    fn chosen_ids(&self, state: &State) -> SortedSet<(String, i32)> {
+        let pinned = self.pinned.lock();
+        let all = versions(state).map(|it| (it.context().to_owned(), it.id));
+        all.filter(|id| !pinned.contains(id)).collect()
+    }
+
+    /// Returns the ids that the draft has chosen, in any context.
+    pub fn chosen_numbers(&self) -> SortedSet<i32> {
+        self.chosen_ids(&self.state.lock()).into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// Returns true if the draft has chosen an id that may be among the `retired` ones.
+    pub fn reuses(&self, retired: &HighestIds) -> bool {
+        let chosen = self.chosen_ids(&self.state.lock());
+        chosen.iter().any(|(context, id)| *id <= retired.of(context))
+    }
+
+    /// Fails if the schemas whose ids the draft has chosen do not fit above the `retired` ids.
+    pub fn check_room_above(&self, retired: &HighestIds) -> Result<(), String> {
+        let chosen = self.chosen_ids(&self.state.lock());
+        let count = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
+        let fits =
+            chosen.iter().all(|(context, _)| retired.of(context).checked_add(count).is_some());
+        if fits { Ok(()) } else { Err(NO_IDS_LEFT.into()) }
+    }
+
+    /// Gives the schemas whose ids the draft has chosen new ids above the `retired` ones, except those
+    /// in `kept`. `highest_taken` gets an id, and returns the id after which free ones begin.
+    pub fn renumber_above(
+        &self,
+        retired: &HighestIds,
+        kept: &SortedSet<i32>,
+        highest_taken: &dyn Fn(i32) -> i32,
+    ) -> Result<(), String> {
+        let mut state = self.state.lock();
+        let mut moved = self.chosen_ids(&state);
+        moved.retain(|(_, id)| !kept.contains(id));
+        let mut last_ids = retired.clone();
+        for version in versions(&state) {
+            if !moved.contains(&(version.context().to_owned(), version.id)) {
+                last_ids.raise(version.context(), version.id);
+            }
+        }
+        let mut new_ids = SortedMap::new();
+        for (context, id) in moved {
+            let new_id = highest_taken(last_ids.of(&context)).checked_add(1).ok_or(NO_IDS_LEFT)?;
+            last_ids.raise(&context, new_id);
+            new_ids.insert((context, id), new_id);
+        }
+        let renumbered = versions(&state).filter_map(|version| {
+            let id = *new_ids.get(&(version.context().to_owned(), version.id))?;
+            Some(version.record(Some(Entry { id, ..version.entry.clone() })))
+        });
+        Vec::from_iter(renumbered).into_iter().for_each(|record| state.apply(record, 0));
+        Ok(())
+    }
+
+    /// Makes schemas that are registered later get ids above the `retired` ones, in every context.
+    pub fn reserve_retired(&self, retired: &HighestIds) {
+        let mut state = self.state.lock();
+        for (context, id) in &retired.0 {
+            state.apply(Record::HighestId(context.clone(), *id), 0);
         }
     }
 
     pub fn subject_count(&self) -> usize {
-        self.0.lock().subjects.len()
+        self.state.lock().subjects.len()
     }
 
     /// Serves a request of the REST API.
@@ -113,7 +188,7 @@ impl Draft {
     }
 
     fn run(&self, request: &Request) -> Result<Response, Error> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let mut results = Results::default();
         let defaults = &Defaults::default();
         loop {
@@ -138,7 +213,7 @@ impl Draft {
 
     /// The keys and values for a new topic.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> + use<> {
-        missing(&self.0.lock(), &State::default()).into_iter().map(|it| (it.key(), it.value()))
+        missing(&self.state.lock(), &State::default()).into_iter().map(|it| (it.key(), it.value()))
     }
 
     /// The next batch that leads from `present` to this draft; see `Registry::restore`.
@@ -147,7 +222,7 @@ impl Draft {
         present: &State,
         is_exact: bool,
     ) -> Result<Vec<Record>, Error> {
-        let wanted = self.0.lock();
+        let wanted = self.state.lock();
         // Clients cache what an id stands for.
         if let Some(it) =
             versions(&wanted).find(|it| other_owner(present, &it.subject, it).is_some())
@@ -195,10 +270,11 @@ fn missing(wanted: &State, present: &State) -> Vec<Record> {
             records.push(version.record(Some(version.entry.clone())));
         }
     }
-    let highest = wanted.highest_id(DEFAULT_CONTEXT);
-    let is_reserved = !wanted.with_id(highest).any(|it| it.context() == DEFAULT_CONTEXT);
-    if is_reserved && highest > present.highest_id(DEFAULT_CONTEXT) {
-        records.push(Record::HighestId(DEFAULT_CONTEXT.to_owned(), highest));
+    for (context, highest) in wanted.highest_ids() {
+        let is_reserved = !wanted.with_id(highest).any(|it| it.context() == context);
+        if is_reserved && highest > present.highest_id(context) {
+            records.push(Record::HighestId(context.to_owned(), highest));
+        }
     }
     let configs =
         wanted.configs.iter().filter(|(scope, it)| present.configs.get(*scope) != Some(it));

@@ -15,6 +15,7 @@ mod content;
 mod difference;
 mod draft;
 mod error;
+mod highest_ids;
 mod record;
 mod request;
 mod rules;
@@ -35,6 +36,7 @@ use ottla_system::sys::thread::{Priority, run_with_stack};
 
 pub use self::draft::Draft;
 use self::error::{Code, Error};
+pub use self::highest_ids::HighestIds;
 pub use self::request::{Request, Response, Right, Rights};
 pub use self::rules::Defaults;
 use self::rules::{Call, Decision, Stop};

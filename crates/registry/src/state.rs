@@ -219,6 +219,11 @@ impl State {
         self.highest_ids.get(context).map_or(0, |highest| highest.seen)
     }
 
+    /// Returns each context that has assigned or reserved an id, with the highest one.
+    pub fn highest_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.highest_ids.iter().map(|(context, highest)| (context.as_str(), highest.seen))
+    }
+
     /// What must precede the removal of a version of this context, so that compaction frees no id.
     pub fn keep_highest_id(&self, context: &str) -> Option<Record> {
         let highest = self.highest_ids.get(context).filter(|it| it.kept < it.seen)?;

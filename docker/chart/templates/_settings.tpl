@@ -14,7 +14,6 @@ ottla.http.ssl.enable: true
 {{- if .Values.sasl.existingSecret }}
 sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-ottla.http.metrics.login.enable: true
 {{- end }}
 {{- end }}
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::{as_log_dir, may_write_unasked};
+use ottla_config::retention::is_unlimited_locally;
 use ottla_config::seed::has_schemas;
 use ottla_config::{Key, keys};
 use ottla_network::is_port_taken;
@@ -98,7 +99,7 @@ impl Layout {
         };
         let flag = if arguments.temporary { "--temporary" } else { "--directory" };
         as_log_dir(flag, &directory.join("node-1"))?;
-        let overrides = shared_settings(arguments, &nodes);
+        let overrides = shared_settings(arguments, &nodes, seed.is_some());
         let has_https = is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE);
         Ok(Self {
             directory,
@@ -167,7 +168,11 @@ impl Layout {
 }
 
 /// The overrides, and the switches that they leave open.
-fn shared_settings(arguments: &Arguments, nodes: &[Addresses]) -> Vec<(String, String)> {
+fn shared_settings(
+    arguments: &Arguments,
+    nodes: &[Addresses],
+    has_seed: bool,
+) -> Vec<(String, String)> {
     let mut settings = arguments.overrides.clone();
     settings.extend(arguments.seed.clone().map(|it| (keys::OTTLA_SEED_DIR.name.to_owned(), it)));
     let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
@@ -177,6 +182,10 @@ fn shared_settings(arguments: &Arguments, nodes: &[Addresses]) -> Vec<(String, S
     for (key, is_on) in [
         (keys::OTTLA_DEV_ENABLE, arguments.dev),
         (keys::OTTLA_BREAKPOINTS_ENABLE, arguments.breakpoints),
+        (
+            keys::OTTLA_UNLIMITED_RETENTION_ENABLE,
+            is_unlimited_locally(arguments.temporary, has_seed),
+        ),
         (keys::OTTLA_SEED_RELOAD_ENABLE, arguments.reseed),
         (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
         (keys::OTTLA_HTTP_HOST_CHECK_ENABLE, true),

@@ -4,10 +4,14 @@
 //! These marks are dynamic default settings of all brokers. Kafka and earlier releases keep and
 //! ignore them.
 
-use ottla_config::seed::{CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, VOTE_PREFIX};
+use ottla_config::seed::{
+    CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, RETIRED_SCHEMA_IDS, VOTE_PREFIX,
+    VOTED_SCHEMA_IDS_PREFIX,
+};
 use ottla_formats::folder::Fingerprint;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_metadata::controller::seed::stored_setting;
+use ottla_registry::HighestIds;
 use ottla_types::SortedMap;
 
 /// The size of one piece of a stored fingerprint. A setting's value can have at most 32,767 bytes.
@@ -23,11 +27,23 @@ const MIXTURE: &str = "mixture";
 /// New values for settings that change together. `None` removes a setting.
 pub type Changes = SortedMap<String, Option<String>>;
 
-/// Returns the changes that mark the beginning of a load, and forget the previous folder.
+/// Returns the changes that mark the beginning of a load, forget the previous folder, and retire the
+/// schema ids that the brokers have stored with their votes.
 pub fn begin_load(image: &ClusterImage, digest: &str) -> Changes {
     let mut changes = forget_folder(image);
+    let mut retired = retired_schema_ids(image);
+    let votes = changes.keys().filter(|key| key.starts_with(VOTED_SCHEMA_IDS_PREFIX));
+    votes.filter_map(|key| stored_setting(image, key)).for_each(|text| retired.note_text(text));
+    changes.extend(retired.to_text().map(|text| (RETIRED_SCHEMA_IDS.to_owned(), Some(text))));
     changes.insert(LOADING.to_owned(), Some(digest.to_owned()));
     changes
+}
+
+/// Returns the highest schema ids of all data that reloads have deleted.
+pub fn retired_schema_ids(image: &ClusterImage) -> HighestIds {
+    let mut retired = HighestIds::default();
+    retired.note_text(stored_setting(image, RETIRED_SCHEMA_IDS).unwrap_or_default());
+    retired
 }
 
 /// Returns the changes that store the folder's fingerprint, and remove the mark of its load.

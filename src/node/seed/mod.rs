@@ -17,6 +17,7 @@ mod marks;
 mod metadata;
 mod reload;
 mod reset;
+mod schema_ids;
 mod schemas;
 mod start;
 

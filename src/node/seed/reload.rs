@@ -11,6 +11,7 @@ use ottla_broker::BrokerParts;
 use ottla_broker::seed::SeedWriter;
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
+use ottla_config::seed::VOTED_SCHEMA_IDS_PREFIX;
 use ottla_config::topic::log_config;
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_formats::folder::{Chunk, Folder};
@@ -18,12 +19,13 @@ use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::controller::seed::{stored_setting, vote_setting};
 use ottla_metadata::controller::{CreateTopic, RehearseSeed};
 use ottla_node::topics_at_start::{until_decided, wait_for_brokers};
+use ottla_registry::HighestIds;
 use ottla_system::sys::clock::within;
 use tracing::info;
 
 use super::decisions::{LocalSeed, VoteState, vote_state};
 use super::start::LOGGER;
-use super::{fill, marks, metadata, on_thread};
+use super::{fill, marks, metadata, on_thread, schema_ids};
 
 /// The other brokers are asked again after this time, or as soon as the votes change.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,13 +58,15 @@ pub async fn decide(
         return Err("--reseed must delete topics, but delete.topic.enable is false".into());
     }
     info!(target: LOGGER, "The seed folder has changed. Checking it before replacing the data");
-    rehearse(parts, folder, topics).await.map_err(|reason| {
-        format!("{}. The cluster keeps its data", reason.trim_end_matches('.'))
-    })?;
-    cast_vote(parts, local, local.digest).await?;
+    let keeps_data =
+        |reason: String| format!("{}. The cluster keeps its data", reason.trim_end_matches('.'));
+    rehearse(parts, folder, topics).await.map_err(keeps_data)?;
+    let ids = schema_ids::in_local_replica(parts).await.map_err(keeps_data)?;
+    folder.subjects.registry.check_room_above(&ids).map_err(keeps_data)?;
+    cast_vote(parts, local, local.digest, &ids).await?;
     let Some(obstacle) = wait_for_votes(parts, local).await else { return Ok(Decision::Replace) };
     // Another broker can still begin the load until the withdrawal is in the metadata log.
-    cast_vote(parts, local, WITHDRAWN).await?;
+    cast_vote(parts, local, WITHDRAWN, &ids).await?;
     Ok(match vote_state(&parts.controller.image(), local) {
         VoteState::LoadStarted => Decision::Replace,
         _ => Decision::Keep(obstacle),
@@ -125,15 +129,23 @@ async fn rehearse(
     .await
 }
 
-/// Stores this broker's vote. Returns when this node sees the vote, or sees that the load has
-/// begun.
-async fn cast_vote(parts: &BrokerParts, local: LocalSeed<'_>, digest: &str) -> Result<(), String> {
+/// Stores this broker's vote, and the schema ids that a reload would retire. Returns when this node
+/// sees the vote, or sees that the load has begun.
+async fn cast_vote(
+    parts: &BrokerParts,
+    local: LocalSeed<'_>,
+    digest: &str,
+    ids: &HighestIds,
+) -> Result<(), String> {
     let (key, value) = vote_setting(parts.node_id, parts.incarnation_id, digest);
     let is_done = |image: &ClusterImage| {
         stored_setting(image, &key) == Some(&value)
             || vote_state(image, local) == VoteState::LoadStarted
     };
-    let changes = marks::Changes::from_iter([(key.clone(), Some(value.clone()))]);
+    let changes = marks::Changes::from_iter([
+        (key.clone(), Some(value.clone())),
+        (format!("{VOTED_SCHEMA_IDS_PREFIX}{}", parts.node_id), ids.to_text()),
+    ]);
     metadata::store_until(parts, &changes, &is_done).await
 }
 

@@ -23,7 +23,7 @@ use ottla_types::{SortedMap, SortedSet};
 use tracing::{info, warn};
 
 use super::fill::{self, LoadPlan};
-use super::{NodeSeed, marks, metadata, on_thread, read_fingerprint};
+use super::{NodeSeed, marks, metadata, on_thread, read_fingerprint, schema_ids};
 
 /// Builds the error of a failed reset, and logs it too, because the caller may have stopped
 /// waiting.
@@ -71,6 +71,7 @@ impl NodeSeed {
         kind.check(parts).await?;
         let config = parts.config.current();
         let folder = self.read(&config).await.map_err(failed)?;
+        schema_ids::avoid_retired(parts, &folder).await.map_err(failed)?;
         let mut plan = plan(parts, &folder, kind).await;
         let fingerprint =
             CachedFingerprint::fingerprint(&mut cached, &folder, &plan).await.map_err(failed)?;

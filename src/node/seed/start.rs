@@ -19,7 +19,7 @@ use tracing::{error, info};
 use super::decisions::{LoadRole, LocalSeed, StartAction, load_role, start_action, topics_at_risk};
 use super::fill::{self, LoadSummary};
 use super::reload::{self, Decision};
-use super::{marks, metadata};
+use super::{marks, metadata, schema_ids};
 
 /// The logger whose lines also appear in the short log on a terminal.
 pub const LOGGER: &str = "ottla::server";
@@ -272,6 +272,7 @@ async fn attempt(
     metadata::store(parts, &marks::begin_load(&image, local.digest))
         .await
         .map_err(StepError::Failed)?;
+    schema_ids::avoid_retired(parts, folder).await.map_err(StepError::Failed)?;
     metadata::delete_unfinished(parts).await.map_err(StepError::Failed)?;
     // The first `begin` came before the deletion. This one frees the old data on every broker.
     SeedWriter::new(parts).await.begin().await?;

@@ -86,7 +86,8 @@ fn rules_are_added_counted_and_removed_and_requests_listed() {
 
 #[test]
 fn actions_check_their_fields_and_a_reset_removes_topics_rules_and_requests() {
-    let node = Node::start(&[ON, HTTP, ("offsets.topic.num.partitions", "1")]);
+    let retention = ("log.retention.hours", "168");
+    let node = Node::start(&[ON, HTTP, retention, ("offsets.topic.num.partitions", "1")]);
     let act = |name, body| {
         send(node.http_address(), PROGRAM, &format!("POST /faults/actions/{name}"), body)
     };

@@ -6,6 +6,7 @@
 
 pub mod loaded;
 mod orders;
+mod replica;
 mod report;
 mod writer;
 
@@ -13,14 +14,15 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-use ottla_config::seed::{DIGEST, LOADING, folder};
-use ottla_config::{Config, keys};
+use ottla_config::Config;
+use ottla_config::seed::LOADING;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_system::sys::hash::HashMap;
 use ottla_types::{Offset, Timestamp, TopicId};
 use parking_lot::Mutex;
 
 pub use self::orders::{GroupOffset, SEED_TAG, respond};
+pub use self::replica::read_replica;
 pub use self::writer::SeedWriter;
 use crate::BrokerParts;
 use crate::on_demand::ActionError;
@@ -57,21 +59,6 @@ pub fn is_loading(image: &ClusterImage) -> bool {
 /// True if the loader has stored this key in the cluster's metadata.
 pub fn has_mark(image: &ClusterImage, key: &str) -> bool {
     image.settings(&ConfigResource::all_brokers()).is_some_and(|it| it.contains_key(key))
-}
-
-/// True if topics without a `retention.ms` of their own keep their records however old they are.
-///
-/// Kafka Streams gives its output the timestamps of its input, so the default of seven days would
-/// delete the results of an older seed at once. This holds for a broker that has a seed folder or
-/// whose cluster has loaded one, unless the user has set a retention for the broker.
-pub fn suspends_default_retention(config: &Config, image: &ClusterImage) -> bool {
-    let retention_keys = [
-        keys::LOG_RETENTION_MS.name,
-        keys::LOG_RETENTION_MINUTES.name,
-        keys::LOG_RETENTION_HOURS.name,
-    ];
-    let is_seeded = folder(config).is_some() || has_mark(image, DIGEST);
-    is_seeded && retention_keys.iter().all(|key| config.origin(key).is_none())
 }
 
 /// Returns the offset after the seed's records in a partition, as of the last load or reset.

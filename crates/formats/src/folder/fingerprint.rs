@@ -60,15 +60,25 @@ impl Folder {
                 add(offsets, group, format!("{name},{partition}:{text}").as_bytes());
             }
         }
-        for (key, value) in self.subjects.registry.records() {
-            let fields: Value = serde_json::from_slice(&key).unwrap_or_default();
-            let subject = fields["subject"].as_str().unwrap_or(ALL_SUBJECTS);
-            add(schemas, subject, &[key, value.unwrap_or_default()].concat());
-        }
-        for (subject, message) in &self.subjects.messages {
-            add(schemas, subject, message.as_bytes());
-        }
+        schemas.clone_from(self.schema_checksums());
         Ok(print)
+    }
+
+    /// Returns the checksum of each subject. The first call computes them, so that they can be fixed before
+    /// the schemas get ids that depend on the cluster.
+    pub(super) fn schema_checksums(&self) -> &SortedMap<String, u64> {
+        self.schema_checksums.get_or_init(|| {
+            let mut schemas = SortedMap::new();
+            for (key, value) in self.subjects.registry.records() {
+                let fields: Value = serde_json::from_slice(&key).unwrap_or_default();
+                let subject = fields["subject"].as_str().unwrap_or(ALL_SUBJECTS);
+                add(&mut schemas, subject, &[key, value.unwrap_or_default()].concat());
+            }
+            for (subject, message) in &self.subjects.messages {
+                add(&mut schemas, subject, message.as_bytes());
+            }
+            schemas
+        })
     }
 }
 

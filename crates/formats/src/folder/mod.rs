@@ -20,6 +20,7 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use ottla_config::definition::Table;
 use ottla_config::seed::{SCHEMAS, SUBJECTS};
@@ -68,6 +69,8 @@ pub struct Folder {
     pub warnings: Vec<String>,
     /// In the records that were read so far.
     used_ids: Mutex<UsedIds>,
+    /// See [`Self::schema_checksums`].
+    schema_checksums: OnceLock<SortedMap<String, u64>>,
 }
 
 impl Folder {
@@ -89,8 +92,9 @@ impl Folder {
         }
         let topics = topics::read(&path.join(TOPICS), table, &mut warnings)?;
         let subjects = Subjects::read(path, 0, &mut warnings)?;
-        let used_ids = Mutex::default();
-        let mut folder = Self { path: path.to_owned(), topics, subjects, warnings, used_ids };
+        let (used_ids, schema_checksums) = Default::default();
+        let path = path.to_owned();
+        let mut folder = Self { path, topics, subjects, warnings, used_ids, schema_checksums };
         folder.find_records()?;
         folder.read_offsets()?;
         folder.read_offset_metadata()?;

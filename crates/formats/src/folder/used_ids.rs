@@ -6,7 +6,8 @@
 use std::path::Path;
 
 use ottla_client::producer::NewRecord;
-use ottla_types::SortedMap;
+use ottla_registry::HighestIds;
+use ottla_types::{SortedMap, SortedSet};
 
 use super::{Folder, Result, SUBJECTS, Subjects, in_file, read_objects};
 use crate::reader::JsonRecord;
@@ -60,6 +61,33 @@ impl Folder {
         highest > before
     }
 
+    /// Keeps the folder's registry from assigning the `retired` ids, which clients may have cached for other
+    /// schemas. An id stays if the folder pins it: in `subjects.jsonl`, or because a record names it.
+    pub fn avoid_schema_ids(&self, retired: &HighestIds) -> Result<()> {
+        self.schema_checksums();
+        let registry = &self.subjects.registry;
+        if registry.reuses(retired) {
+            let chosen = registry.chosen_numbers();
+            let mut used = UsedIds::default();
+            let mut named = SortedSet::new();
+            for path in self.topics.values().filter_map(|topic| topic.records.as_deref()) {
+                read_lines(path, &|_| true, &mut |json| {
+                    let record = json.record();
+                    used.add(&record);
+                    let in_fields = json.schemas.iter().flatten().filter_map(|it| match it.id {
+                        SchemaId::Number(id) => Some(id),
+                        SchemaId::Guid(_) => None,
+                    });
+                    let all = ids_of(&record).map(|(_, id)| id).chain(in_fields);
+                    named.extend(all.filter(|id| chosen.contains(id)));
+                });
+            }
+            registry.renumber_above(retired, &named, &|id| used.highest_within_reach(id))?;
+        }
+        registry.reserve_retired(retired);
+        Ok(())
+    }
+
     /// Renumbers the schemas that were added to the folder without an id, if their ids clash with records.
     ///
     /// Such schemas get the next free ids. That is a clash if exported records use one of these ids, and
@@ -107,20 +135,27 @@ impl Folder {
 }
 
 /// Calls `take` for each record with an offset, which means that it was saved from a cluster. Handwritten
-/// lines are skipped, since their author may mean the ids of the folder's own schemas. Errors are ignored
-/// here, because the load reports them.
+/// lines are skipped, since their author may mean the ids of the folder's own schemas.
 fn read_saved_records(path: &Path, take: &mut dyn FnMut(&NewRecord<'_>)) {
+    // Searching for `offset` or `Offset` is much faster than parsing the line.
+    let may_be_saved = |text: &[u8]| memchr::memmem::find(text, b"ffset").is_some();
+    read_lines(path, &may_be_saved, &mut |json| {
+        if json.offset.is_some() {
+            take(&json.record());
+        }
+    });
+}
+
+/// Calls `take` for each line of a record file whose text is wanted. Errors are ignored here, because the
+/// load reports them.
+fn read_lines(path: &Path, is_wanted: &dyn Fn(&[u8]) -> bool, take: &mut dyn FnMut(&JsonRecord)) {
     // A named pipe can be read only once, and the loader needs its contents.
     if !path.is_file() {
         return;
     }
     let _ = read_objects(path, &mut |text, line| {
-        // Searching for `offset` or `Offset` is much faster than parsing the line.
-        if memchr::memmem::find(text, b"ffset").is_some() {
-            let json = JsonRecord::parse_in_folder(text, line)?;
-            if json.offset.is_some() {
-                take(&json.record());
-            }
+        if is_wanted(text) {
+            take(&JsonRecord::parse_in_folder(text, line)?);
         }
         Ok(())
     });

@@ -239,7 +239,7 @@ mod tests {
     fn only_the_requested_keys_are_returned() {
         let topic = describe(2, "t", &["retention.ms", "no.such.key"]);
         assert_eq!((topic.error_code, topic.configs.len()), (0, 1));
-        assert_eq!(topic.configs[0].value.as_deref(), Some("604800000"));
+        assert_eq!(topic.configs[0].value.as_deref(), Some("-1"));
         assert_eq!((topic.configs[0].config_type, topic.configs[0].config_source), (5, 5));
         assert!(topic.configs[0].documentation.is_some());
         assert!(describe(4, "1", &[]).configs.len() > 300);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_config::seed::is_loader_key;
+use ottla_config::seed::{is_loader_key, suspends_retention};
 use ottla_config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
 use ottla_logging::loggers::LogLevel;
 use ottla_types::{SortedMap, SortedSet};
@@ -119,7 +119,13 @@ pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
             let broker_key = key.synonyms.first().copied();
             let value = topic::value(key.name, settings, config);
             let synonyms = broker_key.map_or_else(Vec::new, |name| broker_synonyms(name, config));
-            with_own(entry(key, value.as_ref()), settings, ConfigSource::Topic, synonyms)
+            let mut entry =
+                with_own(entry(key, value.as_ref()), settings, ConfigSource::Topic, synonyms);
+            // The synonyms still have the value that the seed suspends, which an export needs.
+            if key.name == "retention.ms" && suspends_retention(settings) {
+                entry.value = Some("-1".to_owned());
+            }
+            entry
         })
         .collect()
 }
@@ -372,6 +378,18 @@ mod tests {
         assert_eq!((retention.source(), retention.synonyms.len()), (ConfigSource::Default, 0));
         assert!(entries.iter().all(|entry| entry.name != "internal.segment.bytes"));
         assert_eq!(entries.len(), 37);
+    }
+
+    #[test]
+    fn a_seeded_topic_reports_the_retention_that_applies() {
+        let config = Config::from_overrides(&[]).unwrap();
+        for (own, applied) in [("60000", "-1"), ("60001", "60001")] {
+            let own = [("retention.ms", own), ("ottla.seed.retention.ms", "60000")];
+            let entries = topic_entries(&settings(&own), &config);
+            let retention = find(&entries, "retention.ms");
+            assert_eq!(retention.value.as_deref(), Some(applied));
+            assert_eq!(chain(retention), [format!("retention.ms={} Topic", own[0].1)]);
+        }
     }
 
     #[test]

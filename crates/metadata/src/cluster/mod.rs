@@ -4,6 +4,7 @@
 //! new one, which shares all unchanged parts with the previous one. [`ClusterDelta`] has the
 //! differences. Brokers apply deltas; requests are answered from the latest image.
 
+pub mod automatic_minimum;
 mod broker;
 mod delta;
 pub mod features;
@@ -67,6 +68,9 @@ pub struct ClusterImage {
     pub topic_names: SharedMap<TopicId, Arc<str>>,
     /// Settings of resources, without defaults.
     pub configs: SharedMap<ConfigResource, Settings>,
+    /// True if a controller has stored the `min.insync.replicas` of all brokers by itself, and no user
+    /// has changed it since.
+    pub has_automatic_minimum: bool,
     /// First producer id that has not been allocated; -1 before the first allocation.
     pub next_producer_id: i64,
     /// Quotas, access control, credentials and tokens.
@@ -153,6 +157,7 @@ impl ClusterImage {
             topics: SharedMap::default(),
             topic_names: SharedMap::default(),
             configs: SharedMap::default(),
+            has_automatic_minimum: false,
             next_producer_id: -1,
             security: Security::default(),
             orders: SeenOrders::default(),

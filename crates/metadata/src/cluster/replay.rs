@@ -15,6 +15,7 @@ use ottla_protocol::messages::register_controller_record::RegisterControllerReco
 use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId, directory};
 use uuid::Uuid;
 
+use super::automatic_minimum;
 use super::isr_history::{IsrHistory, IsrStep, elects_complete_log};
 use super::records::MetadataRecord;
 use super::{
@@ -201,6 +202,9 @@ impl ClusterImage {
             ReplayError::UnknownCode("resource type", i64::from(record.resource_type))
         })?;
         let resource = ConfigResource::new(kind, &*record.resource_name);
+        if automatic_minimum::is_cluster_minimum(record) {
+            self.has_automatic_minimum = automatic_minimum::is_marked(record);
+        }
         let mut settings = self.configs.get(&resource).cloned().unwrap_or_default();
         let map = Arc::make_mut(&mut settings);
         match &record.value {

@@ -16,6 +16,7 @@ use ottla_protocol::messages::register_controller_record::{
 use ottla_protocol::messages::topic_record::TopicRecord;
 use ottla_types::{BrokerId, TopicId};
 
+use super::automatic_minimum;
 use super::records::MetadataRecord;
 use super::replay::Features;
 use super::{
@@ -82,13 +83,16 @@ impl ClusterImage {
     fn configs<E>(&self, sink: &mut impl FnMut(MetadataRecord) -> Result<(), E>) -> Result<(), E> {
         for (resource, settings) in &self.configs {
             for (key, value) in settings.iter() {
-                let record = ConfigRecord {
+                let mut record = ConfigRecord {
                     resource_type: resource.kind.code(),
                     resource_name: (&resource.name).into(),
                     name: key.into(),
                     value: Some(value.into()),
                     ..Default::default()
                 };
+                if self.has_automatic_minimum && automatic_minimum::is_cluster_minimum(&record) {
+                    automatic_minimum::mark(&mut record);
+                }
                 sink(record.into())?;
             }
         }

@@ -14,6 +14,7 @@ use ottla_types::BrokerId;
 
 use super::command::{AlterSettings, Answer, ReplaceSettings, SettingChange};
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, check_size, config_record};
+use super::stored_minimum::mark_as_automatic;
 use super::topics::invalid_name;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
@@ -182,8 +183,17 @@ impl ControllerMachine {
         // Two changes of one request can conflict, too.
         let mut all = self.image.configs.clone();
         for (resource, values) in each {
-            let values = values.map(|it| self.stored_values(resource, it));
-            let written = values.and_then(|it| self.setting_records(resource, &it, &mut all));
+            let written = values.and_then(|values| {
+                // A minimum that is stored although the client has removed it is not the user's choice.
+                let removes_minimum =
+                    values.iter().any(|(key, value)| key == MIN_INSYNC_REPLICAS && value.is_none());
+                let values = self.stored_values(resource, values);
+                let mut written = self.setting_records(resource, &values, &mut all)?;
+                if removes_minimum && self.elr_enabled() {
+                    written.iter_mut().for_each(mark_as_automatic);
+                }
+                Ok(written)
+            });
             results.push(written.map(|written| records.extend(written)));
         }
         self.clear_elr_where_needed(&mut records);

@@ -91,9 +91,7 @@ impl ControllerMachine {
             settings.is_some_and(|settings| settings.contains_key(MIN_INSYNC_REPLICAS))
         };
         let all = ConfigResource::all_brokers();
-        let value = self.options.min_insync_replicas.to_string();
-        let missing =
-            (!has_own(&all)).then(|| config_record(&all, MIN_INSYNC_REPLICAS, Some(&value)));
+        let missing = (!has_own(&all)).then(|| self.static_minimum_record());
         let of_brokers =
             self.image.configs.iter().map(|(resource, _)| resource).filter(|resource| {
                 resource.kind == ResourceType::Broker

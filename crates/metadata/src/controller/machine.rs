@@ -59,6 +59,8 @@ pub struct ControllerOptions {
     pub partition_limits: PartitionLimits,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
+    /// True if the user has set that key, and false if it has its default.
+    pub has_explicit_minimum: bool,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
     /// `broker.session.timeout.ms`.
@@ -90,6 +92,7 @@ impl Default for ControllerOptions {
             announced_brokers: 0,
             partition_limits: PartitionLimits::NONE,
             min_insync_replicas: 1,
+            has_explicit_minimum: false,
             unclean_leader_election: false,
             session_timeout: Duration::from_secs(9),
             max_idle_interval: Duration::from_millis(500),
@@ -175,7 +178,8 @@ impl ControllerMachine {
     }
 
     /// Makes this node the active controller, and returns what it must write first: the bootstrap
-    /// records of an empty log, or the end of a transaction that the previous controller left open.
+    /// records of an empty log, the end of a transaction that the previous controller left open, or an
+    /// edited `min.insync.replicas`.
     pub fn activate(
         &mut self,
         now: Now,
@@ -198,6 +202,7 @@ impl ControllerMachine {
         if stable.metadata_version() == 0 {
             records.extend(self.bootstrap_records(bootstrap));
         }
+        records.extend(self.follow_edited_minimum());
         Decision { records, ..Decision::nothing() }
     }
 
@@ -217,9 +222,7 @@ impl ControllerMachine {
             matches!(record, MetadataRecord::Config(it) if it.resource_name.is_empty() && it.name == *MIN_INSYNC_REPLICAS)
         });
         if !has_min_isr && level(features::ELR_VERSION).is_some_and(|level| level > 0) {
-            let min_isr = self.options.min_insync_replicas.to_string();
-            let resource = ConfigResource::all_brokers();
-            records.push(config_record(&resource, MIN_INSYNC_REPLICAS, Some(&min_isr)));
+            records.push(self.static_minimum_record());
         }
         let metadata_version = level(crate::cluster::METADATA_VERSION).unwrap_or(0);
         if metadata_version >= level::TRANSACTIONS {

@@ -30,6 +30,7 @@ mod serving;
 mod sessions;
 mod setting_rules;
 mod start;
+mod stored_minimum;
 #[cfg(test)]
 mod tests;
 mod tokens;

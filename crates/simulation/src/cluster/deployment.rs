@@ -292,6 +292,8 @@ impl Deployment {
             ("advertised.listeners", settings["listeners"].replace("//", &format!("//{host}"))),
             ("log.dirs", log_dirs.join(",")),
             ("metadata.log.dir", metadata_dir.clone()),
+            // These settings stand for a file, with which Kafka's retention applies.
+            ("ottla.unlimited.retention.enable", "false".to_owned()),
         ];
         let own = own.into_iter().chain((!self.is_alone()).then_some(quorum));
         settings.extend(own.map(|(key, value)| (key.to_owned(), value)));

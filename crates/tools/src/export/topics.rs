@@ -24,7 +24,7 @@ const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 /// The source of a setting in DescribeConfigs.
 const OWN: i8 = 1;
 /// Their settings are more than 1 MB in a response, and 10 MB in memory.
-const TOPICS_PER_REQUEST: usize = 1000;
+const TOPICS_PER_REQUEST: usize = 500;
 
 /// The number of partitions of each topic.
 pub type Partitions = SortedMap<String, usize>;
@@ -188,7 +188,7 @@ impl Export<'_> {
     /// A topic whose settings cannot be read has none.
     fn settings(&mut self, names: &[&String]) -> Result<Vec<Vec<Entry>>, Failure> {
         let resources = names.iter().map(|name| Resource::Topic(name.as_str().into()));
-        let results = describe_each(&mut self.client, resources.collect(), false)
+        let results = describe_each(&mut self.client, resources.collect(), true)
             .map_err(|error| self.fatal("the settings of topics", &error))?;
         let mut all = Vec::new();
         for (name, result) in names.iter().zip(results) {
@@ -209,8 +209,11 @@ fn hides_groups(topics: &[MetadataResponseTopic]) -> bool {
 /// `[P]` The error says why a topic's own setting is left out.
 fn value_to_write(entry: &Entry) -> Result<Option<String>, &'static str> {
     let key = &*entry.name;
+    // A seeded topic reports that it keeps its records, and has its own retention only as a synonym.
+    let own = entry.synonyms.iter().find(|it| it.source == OWN && &*it.name == "retention.ms");
+    let text = own.map_or(&entry.value, |it| &it.value).as_deref().unwrap_or_default();
     // Blanks separate settings, and only lists can have any.
-    let text: String = entry.value.as_deref().unwrap_or_default().split_whitespace().collect();
+    let text: String = text.split_whitespace().collect();
     let definition = table().get(Scope::Topic, key);
     let value = definition.map(|it| it.parse(&text).ok());
     if entry.config_source != OWN {

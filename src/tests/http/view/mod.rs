@@ -75,10 +75,7 @@ fn topics_groups_brokers_and_their_settings_are_shown() {
     assert_eq!(topic["partitions"][0]["end"], 3);
     let is_retention = |one: &&Value| one["name"] == "retention.ms";
     let retention = topic["settings"].as_array().unwrap().iter().find(is_retention).unwrap();
-    assert_eq!(
-        (&retention["value"], &retention["origin"]),
-        (&"604800000".into(), &"default".into())
-    );
+    assert_eq!((&retention["value"], &retention["origin"]), (&"-1".into(), &"default".into()));
     assert_eq!(data(&node, "groups?filter=group+b")["total"], 0);
     let groups = data(&node, "groups");
     assert_eq!(
@@ -353,7 +350,7 @@ fn settings_can_be_set_and_returned_to_their_default() {
     assert_eq!(set("topic", "name=orders&key=retention.ms&value=5000000000000"), "200");
     await_value("topic?name=orders", "retention.ms", "5000000000000");
     assert_eq!(set("topic", "name=orders&key=retention.ms"), "200");
-    await_value("topic?name=orders", "retention.ms", "604800000");
+    await_value("topic?name=orders", "retention.ms", "-1");
     assert_eq!(set("broker", "name=1&key=message.max.bytes&value=5000"), "200");
     await_value("broker?id=1", "message.max.bytes", "5000");
     assert_eq!(set("topic", "name=orders&key=retention.ms&value=soon"), "502");

@@ -203,11 +203,8 @@ fn members_that_read_a_hidden_topic_are_hidden_whichever_broker_coordinates() {
 #[test]
 fn with_tls_only_probes_are_open_and_guesses_are_limited() {
     let mut cluster = SecuredCluster::new();
-    let settings = [
-        ("ottla.http.ssl.enable", "true"),
-        ("ottla.http.metrics.login.enable", "true"),
-        ("listener.name.http.ssl.client.auth", "requested"),
-    ];
+    let settings =
+        [("ottla.http.ssl.enable", "true"), ("listener.name.http.ssl.client.auth", "requested")];
     cluster.add(&settings).unwrap();
     let (page, trust) = (cluster.node(1).http_address().unwrap(), cluster.authority.trust());
     assert_eq!(plain(page, "", "/health").0, 200);
@@ -222,6 +219,21 @@ fn with_tls_only_probes_are_open_and_guesses_are_limited() {
     assert_eq!(encrypted(page, &certificate, "", "/metrics"), 403);
     let mut guesses = attempts().map(|()| encrypted(page, &trust, "admin:guess", "/api/overview"));
     assert_eq!(guesses.find(|status| *status != 401), Some(429));
+}
+
+#[test]
+fn metrics_need_a_login_if_all_clients_do_unless_the_setting_says_otherwise() {
+    let open = [("ottla.http.metrics.login.enable", "false")];
+    for (settings, status) in [(&[][..], 401), (&open, 200)] {
+        let mut cluster = SecuredCluster::new();
+        cluster.add(settings).unwrap();
+        let page = cluster.node(1).http_address().unwrap();
+        assert_eq!(plain(page, "", "/metrics").0, status);
+        assert_eq!(plain(page, "admin:admin-secret", "/metrics").0, 200);
+        for probe in ["/health", "/ready", "/in-sync"] {
+            assert!(attempts().any(|()| plain(page, "", probe).0 == 200), "{probe}");
+        }
+    }
 }
 
 #[test]
