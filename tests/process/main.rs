@@ -14,11 +14,13 @@ mod client_settings;
 #[cfg(unix)]
 mod cluster;
 mod console_schemas;
+mod data_directory;
 #[cfg(unix)]
 mod defaults;
 mod every_command;
 mod filters;
 mod input;
+mod lost_transactions;
 mod records;
 mod registry;
 mod schema_projects;
@@ -52,23 +54,30 @@ impl Server {
     fn with_settings(settings: &[&str], output: Stdio, errors: Stdio) -> Self {
         let data = tempfile::tempdir().unwrap();
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let listeners = format!("listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
-        let process = Command::new(env!("CARGO_BIN_EXE_ottla"))
-            .args(["--override", &listeners, "--override"])
-            .arg(format!("log.dirs={}", data.path().display()))
-            .args(settings.iter().flat_map(|setting| ["--override", setting]))
-            .stdout(output)
-            .stderr(errors)
-            .spawn()
-            .unwrap();
+        let mut command = Self::command(address, data.path(), settings);
+        let process = command.stdout(output).stderr(errors).spawn().unwrap();
         let mut server = Self { process, address, data };
+        server.await_listener();
+        server
+    }
+
+    fn command(address: SocketAddr, data: &std::path::Path, settings: &[&str]) -> Command {
+        let listeners = format!("listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command
+            .args(["--override", &listeners, "--override"])
+            .arg(format!("log.dirs={}", data.display()))
+            .args(settings.iter().flat_map(|setting| ["--override", setting]));
+        command
+    }
+
+    fn await_listener(&mut self) {
         let begun = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            assert_eq!(server.process.try_wait().unwrap(), None, "the broker has ended");
+        while TcpStream::connect(self.address).is_err() {
+            assert_eq!(self.process.try_wait().unwrap(), None, "the broker has ended");
             assert!(begun.elapsed() < PATIENCE);
             std::thread::sleep(Duration::from_millis(5));
         }
-        server
     }
 
     /// Runs one of Kafka's tools; returns its output.

@@ -3,6 +3,7 @@
 Files are cut to what a power failure would leave of them."""
 
 import contextlib
+import json
 import re
 import shutil
 import tempfile
@@ -103,10 +104,11 @@ def lose_second_half(node: Node) -> None:
 
 
 def seem_rebooted(*nodes: Node) -> None:
-    """All nodes share this computer's boot. With another log directory, nothing shows that a node still has its page cache."""
+    """All nodes share this computer's boot. These get the note of another one."""
     for node in nodes:
-        node.flags = ["--ignore-formatted"]
-        node.configure(f"log.dirs={node.data},{node.directory / 'added'}").format()
+        note = node.data / "last-boot.json"
+        if note.exists():
+            note.write_text(json.dumps({**json.loads(note.read_text()), "bootId": "earlier"}))
 
 
 def the_last_node_back_has_lost_records(binary: str) -> None:

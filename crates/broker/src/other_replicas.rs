@@ -33,6 +33,9 @@ const LAST_EPOCHS: usize = 16;
 pub const DAMAGE_TAG: u32 = 10_001;
 /// The tagged field of a partition in ListOffsets that accepts [`end_before_torn`] for the end of a log.
 pub const TORN_TAG: u32 = 10_002;
+/// The tagged field of a partition in ListOffsets that asks whether the replica has kept its unsynced
+/// records since it was last in sync. The response has the field only if that is certain.
+pub const KEPT_TAG: u32 = 10_003;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.

@@ -364,6 +364,13 @@ impl Config {
         self.container.as_ref()
     }
 
+    /// True if only their owner may read new data directories. The volume of a container is often
+    /// used by other user ids too: those of the host, or of the next container.
+    #[doc(hidden)]
+    pub fn has_private_data(&self) -> bool {
+        self.container.is_none()
+    }
+
     /// Id, roles, addresses and directories of this node.
     pub fn node(&self) -> &NodeConfig {
         &self.node

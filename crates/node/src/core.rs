@@ -34,8 +34,8 @@ use super::parts::{moves, parts};
 use super::storage::{self, Platform};
 use super::threads::CoreRuntimes;
 use super::{
-    StartError, added_directories, lifecycle, lost_replicas, quorum, replication, topics_at_start,
-    unsupported,
+    StartError, added_directories, lifecycle, lost_replicas, lost_transactions, quorum,
+    replication, topics_at_start, unsupported,
 };
 
 /// How long a new cluster waits for brokers that have started together with this one.
@@ -186,6 +186,10 @@ impl Core {
         check_seed(&wanted, &image)?;
         unsupported::check_cluster(&wanted, &image, &*platform.disk)?;
         storage::load(store, &wanted, &image)?;
+        if !registered.is_clean {
+            lost_transactions::end(store, parts.node_id, &image, parts.clock.wall());
+        }
+        lost_replicas::boots::start(parts, &image, platform.boot_id, registered.is_clean, control);
         let marked = lost_replicas::start(parts, registered.is_clean, joined, control);
         let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;
         match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {

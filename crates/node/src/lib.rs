@@ -17,6 +17,7 @@ mod ignored_metadata;
 pub mod lifecycle;
 pub mod listeners;
 mod lost_replicas;
+mod lost_transactions;
 mod metadata_changes;
 mod parts;
 pub mod quorum;
@@ -42,6 +43,7 @@ use ottla_network::{Listener, Serving, Shared};
 use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::clock::SystemClock;
 use ottla_system::sys::descriptors;
+use ottla_system::sys::os::process;
 use ottla_system::sys::random::Random;
 use ottla_system::sys::real_disk::RealDisk;
 use tracing::info;
@@ -56,6 +58,7 @@ pub fn system_platform() -> Platform {
         disk: RealDisk::shared(),
         clock: SystemClock::shared(),
         random: Random::from_system(),
+        boot_id: process::boot_id(),
         descriptors: descriptors::raise_limit_if_low(),
         transport: Arc::new(Tcp),
         secure: SecureTransports::default(),

@@ -72,7 +72,7 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
         .unwrap_or_else(|| uuid_text(platform.random.uuid()));
     for dir in new {
         let failed = |source| StartError::Format { dir: dir.clone(), source };
-        platform.disk.create_dir_all(&dir).map_err(failed)?;
+        platform.disk.create_data_dir(&dir, config.has_private_data()).map_err(failed)?;
         let directory_id = platform.random.uuid();
         if dir == node.metadata_log_dir {
             let voters = founds.then(|| sole_voter(node, directory_id));
@@ -287,6 +287,7 @@ mod tests {
             disk: MemoryDisk::new().shared(),
             clock: ManualClock::starting_at(Timestamp(0)),
             random: Random::from_seed(1),
+            boot_id: None,
             descriptors: 100,
             transport: Arc::new(Tcp),
             secure: Default::default(),

@@ -20,6 +20,7 @@ use ottla_tiering::record::METADATA_TOPIC;
 use ottla_types::{BrokerId, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use tracing::{info, warn};
+use uuid::Uuid;
 
 use super::background::Job;
 use super::transports::SecureTransports;
@@ -47,6 +48,8 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Random numbers.
     pub random: Random,
+    /// Changes when the computer restarts; `None` if the system does not tell.
+    pub boot_id: Option<Uuid>,
     /// Maximum number of open files and connections.
     pub descriptors: usize,
     /// Connections to other nodes, without TLS and SASL.
@@ -174,7 +177,10 @@ pub fn jobs(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Vec<Job> {
     store.directories().iter().for_each(|it| it.health().report_flushes(&wanted));
     let mut jobs = vec![
         Job { wanted: Some(wanted), ..job(CLEANUP_INTERVAL, LogStore::run_flush) },
-        job(CLEANUP_INTERVAL, LogStore::run_removals),
+        job(CLEANUP_INTERVAL, |store| {
+            store.run_retention_of_emptied();
+            store.run_removals();
+        }),
         job(config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS), LogStore::run_retention),
         job(
             config.millis(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),

@@ -29,8 +29,9 @@ fn open(_: &Config) -> Result<RemoteStore, StartError> {
 fn open(config: &Config) -> Result<RemoteStore, StartError> {
     let refusal = |reason| StartError::Storage(format!("cannot use remote storage: {reason}"));
     let (prefix, plugin) = tiering::store_settings(config);
-    let settings = ottla_stores::StoreSettings::parse(tiering::url(config).as_deref(), &plugin)
+    let mut settings = ottla_stores::StoreSettings::parse(tiering::url(config).as_deref(), &plugin)
         .map_err(refusal)?;
+    settings.is_private = config.has_private_data();
     for key in settings.ignored() {
         warn!("{prefix}{} has no effect", key.escape_debug());
     }

@@ -349,6 +349,9 @@ impl Partition {
             state.log.delete_records_before(offset)?;
             state.log_start_moved();
         }
+        if offset == state.log.log_end_offset() {
+            state.log.roll_before_next_append();
+        }
         Ok(offset)
     }
 

@@ -92,6 +92,10 @@ impl Partition {
             // The log is no longer as it was when the fetch was sent.
             return Ok(state.position());
         }
+        if fetched.log_start == asked.fetch_offset {
+            // The leader has deleted all that this log has, and the response may bring newer records.
+            state.log.roll_before_next_append();
+        }
         if let Some((epoch, end)) = fetched.diverging {
             // Otherwise a repair has corrected the epoch that the leader has compared.
             if state.position().last_fetched_epoch == asked.last_fetched_epoch {

@@ -26,6 +26,7 @@ pub fn platform(disk: &MemoryDisk, clock: Arc<dyn Clock>, random: &Random) -> Pl
         disk: disk.shared(),
         clock,
         random: Random::from_seed(random.next_u64()),
+        boot_id: None,
         descriptors: 1000,
         transport: Arc::new(Tcp),
         secure: Default::default(),

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper::header::AUTHORIZATION;
@@ -20,7 +21,7 @@ use object_store::signer::{SignedUrlOptions, Signer as _};
 use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::checksums::Checksums;
+use crate::checksums::{Checksums, Signer};
 use crate::directory::Directory;
 use crate::http::{Connections, elements};
 use crate::settings::{Kind, StoreSettings, checked_endpoint};
@@ -139,7 +140,8 @@ impl Backend {
             Kind::Gcs => Self::gcs(settings, &variables, connections),
             Kind::Azure => Self::azure(settings, &variables, connections),
             Kind::Directory => {
-                Directory::open(settings.bucket.as_ref(), settings.is_from_url).map(Self::Directory)
+                Directory::open(settings.bucket.as_ref(), settings.is_from_url, settings.is_private)
+                    .map(Self::Directory)
             }
         }
     }
@@ -170,7 +172,10 @@ impl Backend {
             }
         }
         let builder = builder.with_bucket_name(&settings.bucket).with_disable_bulk_delete(true);
-        Ok(Self::S3(builder.with_http_connector(connections.clone()).build()?, connections))
+        let checksums = Checksums::new(connections.clone(), Some(Signer::S3(OnceLock::new())));
+        let bucket = builder.with_http_connector(checksums.clone()).build()?;
+        checksums.sign_for(&bucket);
+        Ok(Self::S3(bucket, connections))
     }
 
     fn gcs(
@@ -219,7 +224,7 @@ impl Backend {
         let endpoint = checked_endpoint(&endpoint).map_err(io::Error::other)?;
         let key = value(AzureConfigKey::AccessKey).map(|key| AzureAccessKey::try_new(&key));
         let key = key.transpose().map_err(|_| io::Error::other("the account key is not base64"))?;
-        let signer = key.map(|key| (AzureCredential::AccessKey(key), account.clone()));
+        let signer = key.map(|key| Signer::Azure(AzureCredential::AccessKey(key), account.clone()));
         let container = builder
             .with_endpoint(endpoint.to_owned())
             .with_container_name(&settings.bucket)

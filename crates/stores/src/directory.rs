@@ -7,6 +7,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
 use ottla_system::sys::os::files;
 use ottla_system::sys::page_cache::run_blocking;
+use ottla_system::sys::real_disk::RealDisk;
 use tokio::sync::Mutex;
 
 use crate::backend::unless_missing;
@@ -44,10 +45,10 @@ fn remove_staged(file: &Path) -> io::Result<()> {
 }
 
 impl Directory {
-    pub fn open(root: &Path, may_create: bool) -> io::Result<Self> {
+    pub fn open(root: &Path, may_create: bool, is_private: bool) -> io::Result<Self> {
         if may_create {
             let missing = root.ancestors().take_while(|it| !it.exists()).count();
-            fs::create_dir_all(root)?;
+            RealDisk::shared().create_data_dir(root, is_private)?;
             root.ancestors().take(missing).try_for_each(sync_parent)?;
         }
         let root = root.canonicalize()?;
@@ -101,7 +102,7 @@ mod tests {
     #[tokio::test]
     async fn the_empty_folder_below_a_volume_is_not_the_store() {
         let dir = tempfile::tempdir().unwrap();
-        let mut directory = Directory::open(dir.path(), false).unwrap();
+        let mut directory = Directory::open(dir.path(), false, true).unwrap();
         directory.check_root().await.unwrap();
         directory.mount_point.clone_from(&directory.root);
         assert!(directory.check_root().await.unwrap_err().to_string().contains("no longer"));

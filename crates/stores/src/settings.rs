@@ -126,6 +126,8 @@ pub struct StoreSettings {
     pub(crate) prefix: String,
     /// The directory of a URL is created if needed. As in the plugin, its `root` must exist.
     pub(crate) is_from_url: bool,
+    /// Whether only its owner may read a directory that is created for the store.
+    pub is_private: bool,
     /// With their names in `object_store`.
     pub(crate) options: SortedMap<&'static str, String>,
     /// Beginnings of the variables that would give another identity than the settings ask for.
@@ -253,6 +255,7 @@ impl StoreSettings {
             options: options.collect(),
             prefix: keys.or_from_url("key.prefix", prefix)?.unwrap_or_default(),
             is_from_url: url.is_some(),
+            is_private: true,
             unused_variables: Vec::new(),
             needed_variable: None,
             is_virtual_hosted: false,

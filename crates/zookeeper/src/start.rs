@@ -183,7 +183,7 @@ fn format(
     for (index, dir) in dirs.iter().enumerate() {
         let failed =
             |error: &dyn std::fmt::Display| format!("cannot format {}: {error}", dir.display());
-        env.disk.create_dir_all(dir).map_err(|error| failed(&error))?;
+        env.disk.create_data_dir(dir, config.has_private_data()).map_err(|error| failed(&error))?;
         volume::store(&*env.disk, std::slice::from_ref(dir), standing)?;
         let directory_id = Some(env.random.uuid());
         if index == 0 {

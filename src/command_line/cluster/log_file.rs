@@ -4,6 +4,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::PathBuf;
 
+use ottla_system::sys::os::files;
+
 /// A larger file is rotated.
 const MAX_BYTES: u64 = 16 << 20;
 
@@ -19,7 +21,7 @@ impl LogFile {
 
     /// For a new process. The first of a cluster's run starts with no lines.
     pub fn open(&self, is_first: bool) -> io::Result<File> {
-        let file = OpenOptions::new().create(true).append(true).open(&self.0)?;
+        let file = files::open_private(OpenOptions::new().append(true), &self.0)?;
         if is_first {
             file.set_len(0)?;
             // Usually there is none.
@@ -35,8 +37,9 @@ impl LogFile {
         }
         let mut file = OpenOptions::new().read(true).write(true).open(&self.0)?;
         // Closing the copy can take long, so it stays open until the end.
-        let copied = File::create(self.previous())
-            .and_then(|mut copy| io::copy(&mut file, &mut copy).map(|_| copy));
+        let copied =
+            files::open_private(OpenOptions::new().write(true).truncate(true), &self.previous())
+                .and_then(|mut copy| io::copy(&mut file, &mut copy).map(|_| copy));
         // A full disk is all the more reason.
         file.set_len(0)?;
         copied.map(drop)

@@ -171,7 +171,7 @@ impl Processes {
         }
         let (created, other_place) = match self.layout.is_temporary {
             true => (files::create_private_dir(directory), "TMPDIR"),
-            false => (fs::create_dir_all(directory), "--directory"),
+            false => (files::create_private_dir_all(directory), "--directory"),
         };
         let unwritable = |error: io::Error| {
             CommandError::Refused(format!(
@@ -184,7 +184,9 @@ impl Processes {
         let mut formatting = Vec::new();
         for id in self.ids() {
             let file = self.layout.file(id);
-            fs::write(&file, self.layout.properties(id)).map_err(unwritable)?;
+            files::open_private(fs::File::options().write(true).truncate(true), &file)
+                .and_then(|mut opened| opened.write_all(self.layout.properties(id).as_bytes()))
+                .map_err(unwritable)?;
             let mut command = self.command();
             command.args(["storage", "format", "--ignore-formatted", "-t", &cluster_id, "-c"]);
             command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());

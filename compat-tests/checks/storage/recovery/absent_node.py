@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from checks.storage.damage import contents
-from checks.storage.power import SETTINGS, TOPIC, expect_records, kill, leaders, produce, start, wait_for_replicas
+from checks.storage.power import SETTINGS, TOPIC, expect_records, kill, leaders, lose_second_half, produce, seem_rebooted, start, wait_for_replicas
 from checks.storage.recovery.scenario import create_topic, running_cluster, set_aside_paths
 from rig import wire
 from rig.cluster import Cluster
@@ -129,6 +129,21 @@ def an_absent_node_sets_aside_what_only_it_has_kept(binary: str) -> None:
         expect(rf"WARN(?=.*{TOPIC}-0).*[Ss]et aside", late.log.read_text())
 
 
+def an_absent_node_is_waited_for_after_a_power_failure_of_all(binary: str) -> None:
+    with with_partitions(binary, *SETTINGS) as cluster:
+        first, second, late = cluster.nodes
+        kill(*cluster.nodes)
+        lose_second_half(first)
+        lose_second_half(second)
+        seem_rebooted(*cluster.nodes)
+        start(first, second)
+        time.sleep(ELECTION_SECONDS)
+        if any(leader > 0 for leader, _ in leaders(cluster)):
+            raise RuntimeError(f"a partition has not waited: {leaders(cluster)}")
+        late.start()
+        expect_records(cluster, RECORDS)
+
+
 STEPS = [a_stopped_node_stays_absent_with_min_isr_1, a_stopped_node_stays_absent_with_min_isr_2, a_killed_node_stays_absent_with_min_isr_1,
          a_killed_node_stays_absent_with_min_isr_2, an_absent_node_is_waited_for_if_so_configured, an_absent_node_sets_aside_what_only_it_has_kept,
-         a_second_restart_does_not_wait_for_a_stale_replica]
+         a_second_restart_does_not_wait_for_a_stale_replica, an_absent_node_is_waited_for_after_a_power_failure_of_all]

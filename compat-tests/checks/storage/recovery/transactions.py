@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from checks.storage.power import TOPIC
 from checks.storage.recovery.scenario import scratch_directory
 from differential.play import shard, wait_for_coordinators
-from rig import wire
+from rig import software, wire
 from rig.broker import Broker
 from rig.open_transactions import SHARDS
 from rig.transaction_audit import FAULTS, Producer, audit, connect, describe, wait_for_markers
@@ -50,6 +50,13 @@ def an_open_transaction_in_a_new_topic_is_aborted(binary: str) -> None:
         producer.write("new", 1)
 
 
+def a_transaction_whose_state_is_lost_is_aborted(binary: str) -> None:
+    with before_power_failure(binary) as (broker, producer):
+        producer.write(TOPIC, 1)
+        # The kernel can store one file before another.
+        software.sh(["sync", *broker.data.glob(f"{TOPIC}-0/*.log")])
+
+
 def grow_transaction_log(address: str, transactional_id: str) -> None:
     """Writes 9 MB to the partition of `__transaction_state` with this id. A long id stands in for many other producers."""
     candidates = (f"{'x' * 30_000}{number}" for number in itertools.count())
@@ -69,4 +76,5 @@ def a_transaction_is_not_complete_without_its_marker(binary: str) -> None:
         grow_transaction_log(broker.address, producer.transactional_id)
 
 
-STEPS = [a_large_open_transaction_is_aborted, an_open_transaction_in_a_new_topic_is_aborted, a_transaction_is_not_complete_without_its_marker]
+STEPS = [a_large_open_transaction_is_aborted, an_open_transaction_in_a_new_topic_is_aborted, a_transaction_whose_state_is_lost_is_aborted,
+         a_transaction_is_not_complete_without_its_marker]

@@ -32,6 +32,9 @@ pub const NO_TIMEOUT: i32 = i32::MAX;
 /// The last epoch that a client can get. The one after it is reserved for fencing.
 const LAST_CLIENT_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
+/// The epoch that is higher than that of any client.
+pub const FENCING_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
+
 /// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionState {
@@ -384,6 +387,19 @@ impl Transaction {
         let epoch = ProducerEpoch(self.epoch.0.saturating_add(1));
         let last_epoch = ProducerEpoch::NONE;
         Self { epoch, last_epoch, ..self.prepared(false, 0, ProducerId::NONE, now) }
+    }
+
+    /// The state after a crash has taken the end of the log, so that the producer's real epoch is not
+    /// known. No client can have the new one, and the next producer gets another id. The caller writes
+    /// the markers.
+    pub fn fenced_in_all_epochs(&self, now: Timestamp) -> Self {
+        Self {
+            epoch: FENCING_EPOCH,
+            timeout_ms: self.timeout_ms,
+            state: TransactionState::CompleteAbort,
+            started: self.started,
+            ..Self::new(self.producer_id, now)
+        }
     }
 
     /// All markers are written.

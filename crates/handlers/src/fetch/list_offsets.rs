@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_broker::error_code::partition_error;
 use ottla_broker::events::Event;
 use ottla_broker::other_replicas::{
-    DAMAGE_TAG, EPOCHS_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
+    DAMAGE_TAG, EPOCHS_TAG, KEPT_TAG, TORN_TAG, damage_ends, end_before_torn, last_epochs,
 };
 use ottla_config::keys;
 use ottla_partition::waiters::Isolation;
@@ -145,6 +146,9 @@ async fn look_up(
     if asks_for(DAMAGE_TAG) {
         let data = damage_ends(&partition);
         answer.unknown_tagged_fields.push(RawTaggedField { tag: DAMAGE_TAG, data });
+    }
+    if asks_for(KEPT_TAG) && context.broker.log_store.has_kept_unsynced_records(partition.name()) {
+        answer.unknown_tagged_fields.push(RawTaggedField { tag: KEPT_TAG, data: Bytes::new() });
     }
     Ok(answer)
 }

@@ -142,7 +142,7 @@ async fn attempt<'a>(
     let mut ready = Vec::new();
     for case in cases {
         // Nobody is asked while the responses of all would not be enough.
-        match decide(&case.facts, &case.facts.active) {
+        match decide(&case.facts, &case.facts.active, &case.facts.active) {
             Action::Elect { .. } => ready.push(case),
             Action::WaitAndWarn(obstacle) => waiting.push((obstacle, case)),
             Action::Wait => {}
@@ -151,11 +151,13 @@ async fn attempt<'a>(
     let responses = ask_all(parts, image, &ready).await;
     let mut choices = Vec::new();
     for case in ready {
-        let log_of =
-            |id: &BrokerId| Some((*id, responses.get(id)?.get(&case.replica.name)?.clone()));
+        let answer_of = |id: &BrokerId| responses.get(id)?.get(&case.replica.name);
+        let log_of = |id: &BrokerId| Some((*id, answer_of(id)?.end.clone()));
         let logs: Vec<_> = case.facts.active.iter().filter_map(log_of).collect();
         let compared: Vec<_> = logs.iter().map(|(id, _)| *id).collect();
-        match decide(&case.facts, &compared) {
+        let mut intact = compared.clone();
+        intact.retain(|id| answer_of(id).is_some_and(|it| it.has_kept_unsynced));
+        match decide(&case.facts, &compared, &intact) {
             Action::Elect { without } => {
                 let is_complete = case.facts.best_is_complete(&compared);
                 choices.push(Choice {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_broker::other_replicas::{DEBUGGING_REPLICA, EPOCHS_TAG, TORN_TAG};
+use ottla_broker::other_replicas::{DEBUGGING_REPLICA, EPOCHS_TAG, KEPT_TAG, TORN_TAG};
 use ottla_broker::{BrokerParts, other_replicas};
 use ottla_network::client::{CallError, NodeClient};
 use ottla_protocol::RawTaggedField;
@@ -38,7 +38,15 @@ pub struct Question {
     pub accepts_torn: bool,
 }
 
-pub type LogEnds = SortedMap<TopicPartition, LogEnd>;
+/// What a replica responds.
+pub struct Answer {
+    pub end: LogEnd,
+    /// No power failure can have taken records since it was last in sync. Kafka and older versions of
+    /// Ottla never say so. It is no part of `end`, because it must not rank logs.
+    pub has_kept_unsynced: bool,
+}
+
+pub type LogEnds = SortedMap<TopicPartition, Answer>;
 
 /// The ends of one broker's logs, without those for which it has no answer now.
 pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {
@@ -58,7 +66,11 @@ pub fn own(parts: &BrokerParts, questions: Vec<Question>) -> LogEnds {
         let found = partition.compared_end(current).or_else(before_hole)?;
         let epoch = found.leader_epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
         let last = other_replicas::last_epochs(&partition);
-        Some((name, LogEnd { offset: found.offset, epoch, last }))
+        let has_kept_unsynced = parts.log_store.has_kept_unsynced_records(&name);
+        Some((
+            name,
+            Answer { end: LogEnd { offset: found.offset, epoch, last }, has_kept_unsynced },
+        ))
     };
     questions.into_iter().filter_map(end).collect()
 }
@@ -67,7 +79,9 @@ async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<Log
     let mut ends = list_offsets(client, questions).await?;
     // Kafka and older versions of Ottla return the partition's epoch instead of that of the log.
     let is_untold = |Question { name, epoch, .. }: &&Question| {
-        ends.get(name).is_some_and(|end| end.epoch == Some(*epoch) && end.offset > Offset::ZERO)
+        ends.get(name).is_some_and(|Answer { end, .. }| {
+            end.epoch == Some(*epoch) && end.offset > Offset::ZERO
+        })
     };
     let mut untold: Vec<_> = questions.iter().filter(is_untold).collect();
     while !untold.is_empty() {
@@ -78,11 +92,11 @@ async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<Log
         // The others may not have fitted into the response.
         untold.retain(|question| !epochs.contains_key(&question.name));
         for (name, epoch) in epochs {
-            ends.entry(name).and_modify(|end| end.epoch = Some(epoch));
+            ends.entry(name).and_modify(|answer| answer.end.epoch = Some(epoch));
         }
     }
     for Question { name, epoch: current, .. } in questions {
-        if let Some(end) = ends.get_mut(name) {
+        if let Some(Answer { end, .. }) = ends.get_mut(name) {
             // No checksum covers the epoch of a batch, and nobody has led in the current one.
             end.epoch = end.epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
         }
@@ -100,8 +114,8 @@ async fn list_offsets(
         current_leader_epoch: epoch.0,
         timestamp: LATEST,
         unknown_tagged_fields: match accepts_torn {
-            true => vec![field(EPOCHS_TAG), field(TORN_TAG)],
-            false => vec![field(EPOCHS_TAG)],
+            true => vec![field(EPOCHS_TAG), field(TORN_TAG), field(KEPT_TAG)],
+            false => vec![field(EPOCHS_TAG), field(KEPT_TAG)],
         },
         ..Default::default()
     };
@@ -122,7 +136,10 @@ async fn list_offsets(
             let name = TopicPartition::new(Arc::clone(&name), listed.partition_index);
             let field = listed.unknown_tagged_fields.iter().find(|it| it.tag == EPOCHS_TAG);
             let last = field.and_then(|it| Epochs::decode(str::from_utf8(&it.data).ok()?).ok());
-            ends.insert(name, LogEnd { offset, epoch, last: last.unwrap_or_default() });
+            let end = LogEnd { offset, epoch, last: last.unwrap_or_default() };
+            let has_kept_unsynced =
+                listed.unknown_tagged_fields.iter().any(|it| it.tag == KEPT_TAG);
+            ends.insert(name, Answer { end, has_kept_unsynced });
         }
     }
     Ok(ends)
@@ -138,7 +155,7 @@ async fn last_epochs(
     let partition = |Question { name, epoch, .. }: &&Question| FetchPartition {
         partition: name.partition,
         current_leader_epoch: epoch.0,
-        fetch_offset: ends.get(name).map_or(0, |end| end.offset.0 - 1),
+        fetch_offset: ends.get(name).map_or(0, |answer| answer.end.offset.0 - 1),
         partition_max_bytes: FETCH_BYTES,
         ..Default::default()
     };

@@ -9,6 +9,7 @@
 //! the logs of the replicas, and names the most complete one to the controller (`election.rs`).
 //! Brokers do that because they can reach each other, whereas a controller may not reach them.
 
+pub mod boots;
 mod decision;
 mod election;
 mod log_ends;

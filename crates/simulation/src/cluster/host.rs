@@ -197,6 +197,8 @@ pub struct Host {
     /// The rules under which processes use the disk, if the computer runs Windows.
     pub windows: Option<WindowsRules>,
     life: u64,
+    /// Counts the power failures.
+    boots: u128,
     has_power: bool,
     /// The disk's refusals before a fault was set in this process's life.
     refusals_before_fault: Option<u64>,
@@ -226,6 +228,7 @@ impl Host {
             disk,
             windows: None,
             life: 0,
+            boots: 0,
             has_power: true,
             refusals_before_fault: None,
             alarms: Alarms::default(),
@@ -289,6 +292,7 @@ impl Host {
                 .clone()
                 .map(|objects| RemoteStore { objects, chunk_size: 256 }),
             disk: self.disk_for_process(),
+            boot_id: Some(DirectoryId::from_u128(self.boots)),
             ..platform(&self.disk, timeline.clock.clone(), random)
         };
         let planted = self.planted;
@@ -408,6 +412,7 @@ impl Host {
         if self.has_power {
             network.disconnect(self.id, self.life);
         } else {
+            self.boots += 1;
             self.old_epochs.restore(&self.disk);
         }
     }

@@ -256,13 +256,19 @@ impl Log {
 
     // ── rolling ─────────────────────────────────────────────────────────────
 
+    /// Keeps later records out of the active segment. Call it when all records are deleted, because
+    /// a single live one would keep the others on the disk.
+    pub fn roll_before_next_append(&mut self) {
+        self.must_roll = self.active.size() > 0;
+    }
+
     /// Starts a new segment if the active one is full or old enough.
     fn roll_if_full(&mut self, outline: &Outline) -> io::Result<()> {
         self.note_topic_id()?;
         let rules = self.index_rules();
         let limit = self.config.segment_bytes;
         let full = self.active.is_full(&rules, limit, outline.len as u64, outline.last_offset);
-        if full || self.is_old(outline)? {
+        if full || self.must_roll || self.is_old(outline)? {
             self.roll(outline)?;
         }
         Ok(())
@@ -297,6 +303,7 @@ impl Log {
     /// Starts a new segment at `base`.
     pub fn roll_to(&mut self, base: Offset) -> io::Result<()> {
         let now = self.clock.wall();
+        self.must_roll = false;
         if base == self.active.base() && self.active.size() == 0 {
             // The active segment is empty and only replaced.
             self.active = Segment::create(&self.folder, base, now)?;

@@ -16,6 +16,8 @@ pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 /// Ottla's own copy of [`LOG_START_CHECKPOINT`].
 pub const LOG_START_COPY: &str = "log-start-offset-checkpoint.copy";
+/// Ottla's note of the boot that last used the directory, and of replicas that may have lost records.
+pub const LAST_BOOT: &str = "last-boot.json";
 /// For each partition: the high watermark.
 pub const HIGH_WATERMARK_CHECKPOINT: &str = "replication-offset-checkpoint";
 /// For each partition: up to where it is compacted.

@@ -212,6 +212,7 @@ impl Loader {
             last_flush: now,
             write_back: Default::default(),
             roll_jitter: 0,
+            must_roll: false,
             may_end_in_gap: false,
             epochs: self.epochs,
             producers: self.producers,

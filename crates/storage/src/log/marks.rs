@@ -225,6 +225,12 @@ impl LogMarks {
         }
     }
 
+    /// True if the log still has segments from before all of its records were deleted.
+    pub(crate) fn has_emptied_segments(&self) -> bool {
+        let start = self.log_start();
+        start > self.first_base() && (start == self.log_end() || start == self.active_base())
+    }
+
     /// True if deleted files must still be removed.
     pub fn has_removals(&self) -> bool {
         self.removals.load(Ordering::Acquire)

@@ -197,6 +197,8 @@ pub struct Log {
     write_back: write_back::Appended,
     /// How much earlier than `segment.ms` the next segment rolls.
     roll_jitter: i64,
+    /// See [`Self::roll_before_next_append`].
+    must_roll: bool,
     /// A truncation has set the end, which may thus be past the last batch.
     may_end_in_gap: bool,
     epochs: EpochFile,

@@ -19,9 +19,11 @@ pub enum PeriodicJob {
     LogStarts = 8,
     /// Write the high watermarks.
     HighWatermarks = 16,
+    /// Delete the segments of emptied logs.
+    Emptied = 32,
 }
 
-const ALL: u8 = 31;
+const ALL: u8 = 63;
 
 /// The jobs that have not run since the last change.
 #[derive(Debug)]

@@ -76,7 +76,7 @@ pub fn deletable(
     let mut reasons = Vec::new();
     let walk = Walk { segments, position };
     walk.extend(&mut reasons, DeletionReason::LogStart, |_, next| {
-        next.is_some_and(|next| next <= position.log_start)
+        next.unwrap_or(position.log_end) <= position.log_start
     });
     if !policy.delete {
         return reasons;
@@ -158,11 +158,12 @@ mod tests {
         let bytes = |retention_bytes| RetentionPolicy { retention_bytes, ..KEEP };
         let compact = RetentionPolicy { delete: false, retention_ms: 0, retention_bytes: 0 };
         let both = RetentionPolicy { retention_ms: 250, retention_bytes: 300, ..KEEP };
-        let cases: [(&str, RetentionPolicy, LogPosition, &[DeletionReason]); 15] = [
+        let cases: [(&str, RetentionPolicy, LogPosition, &[DeletionReason]); 16] = [
             ("nothing asked for", KEEP, at(0, 40), &[]),
             ("start inside the first", KEEP, at(9, 40), &[]),
             ("start at the second", KEEP, at(10, 40), &[LogStart]),
-            ("start at the end leaves the active", KEEP, at(40, 40), &[LogStart; 3]),
+            ("start at the end takes the active", KEEP, at(40, 40), &[LogStart; 4]),
+            ("start just before the end", KEEP, at(39, 40), &[LogStart; 3]),
             ("compacted only by start", compact, at(20, 40), &[LogStart; 2]),
             ("age at the bound", age(300), at(0, 40), &[Age]),
             ("age over the bound", age(299), at(0, 40), &[Age; 2]),

@@ -298,6 +298,10 @@ impl Log {
             });
         }
         let mut reasons = deletable(&summaries, &policy, &position, self.clock.wall());
+        if self.kind == LogKind::Metadata {
+            // A snapshot at the end of the log is no reason for a new segment.
+            reasons.truncate(self.closed.len());
+        }
         if offloading.is_none() {
             return Ok((reasons, false));
         }

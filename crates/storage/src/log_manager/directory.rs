@@ -20,7 +20,7 @@ use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
 
 /// Maximum size of a checkpoint file.
-const SIZE_LIMIT: usize = 256 << 20;
+pub(super) const SIZE_LIMIT: usize = 256 << 20;
 
 /// The contents of an offset checkpoint.
 pub type Offsets = SortedMap<TopicPartition, Offset>;

@@ -39,12 +39,14 @@ impl LogStore {
     /// Deletes segments as retention allows, every `log.retention.check.interval.ms`. The locks of
     /// logs are not held while the age of a segment is read from the disk.
     pub fn run_retention(&self) {
-        for name in self.names_where(|_| true) {
-            match self.run_retention_of(&name) {
-                Ok(()) => {}
-                Err(error) if error.is_out_of_use() => {}
-                Err(error) => tracing::error!(partition = %name, %error, "retention failed"),
-            }
+        self.names_where(|_| true).iter().for_each(|name| self.run_retention_or_report(name));
+    }
+
+    fn run_retention_or_report(&self, name: &TopicPartition) {
+        match self.run_retention_of(name) {
+            Ok(()) => {}
+            Err(error) if error.is_out_of_use() => {}
+            Err(error) => tracing::error!(partition = %name, %error, "retention failed"),
         }
     }
 
@@ -170,6 +172,13 @@ impl LogStore {
         for directory in self.online() {
             // An error takes the directory offline, which is reported.
             let _ = directory.attempt(|| directory.write_missing_recovery_points());
+        }
+    }
+
+    /// Deletes the segments of logs that were emptied, without waiting for the next retention check.
+    pub fn run_retention_of_emptied(&self) {
+        for name in self.changed_names(PeriodicJob::Emptied, LogMarks::has_emptied_segments) {
+            self.run_retention_or_report(&name);
         }
     }
 
@@ -381,7 +390,7 @@ impl LogStore {
     }
 
     /// Calls `act` with a log, whoever owns it. Does nothing if the owner is gone or unknown.
-    pub(super) fn with_log(&self, name: &TopicPartition, mut act: impl FnMut(&mut Log)) {
+    pub fn with_log(&self, name: &TopicPartition, mut act: impl FnMut(&mut Log)) {
         between_steps();
         let (holder, loaded) = match self.hosted.lock().get(name).map(|hosted| &hosted.owner) {
             Some(Owner::Holder(holder)) => (holder.upgrade(), None),

@@ -11,6 +11,7 @@
 //! Except for `maintenance`, the store's own locks are always the innermost ones, and are not held
 //! while an owner is asked for its log.
 
+mod boots;
 mod busy_folders;
 mod cleaning;
 mod deleting;
@@ -213,6 +214,8 @@ pub struct LogStore {
     pub(super) unusable: Mutex<HashMap<TopicPartition, Arc<LogError>>>,
     /// See [`Self::may_be_incomplete`].
     pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
+    /// See [`Self::has_kept_unsynced_records`]. It is `None` until the start has been noted.
+    boot: Mutex<Option<boots::Boot>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
     /// Locked before `deleted`.
     busy_folders: Mutex<Vec<BusyFolder>>,
@@ -264,6 +267,7 @@ impl LogStore {
             cordoned: Mutex::default(),
             unusable: Mutex::default(),
             incomplete: Mutex::default(),
+            boot: Mutex::default(),
             deleted: Mutex::default(),
             busy_folders: Mutex::default(),
             has_refused_name: AtomicBool::new(false),
@@ -320,6 +324,13 @@ impl LogStore {
     /// True if no directory has failed, so that a log that was not found does not exist.
     pub fn all_online(&self) -> bool {
         self.online().count() == self.directories.len()
+    }
+
+    /// True if all logs on the disk were loaded, and none of them knows of damage.
+    pub fn all_logs_are_readable(&self) -> bool {
+        self.all_online()
+            && self.unusable.lock().is_empty()
+            && self.names_where(LogMarks::is_damaged).is_empty()
     }
 
     /// True if loading has found signs that the log lacks records that it once had.

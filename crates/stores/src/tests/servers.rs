@@ -196,6 +196,32 @@ async fn uploads_have_checksums_the_configured_identity_and_one_connection() {
     }
 }
 
+/// A bucket with Object Lock needs the header, and S3 refuses it unless the signature covers it.
+#[tokio::test]
+async fn each_upload_to_s3_has_a_signed_md5_of_its_body() {
+    let plugin = format!("{} storage.s3.region=eu-north-1", S3.1);
+    let done = ("200 OK", "<Result><ETag>e</ETag></Result>");
+    let Served { store, mut requests } = serve((S3.0, &plugin), &[OK, BEGUN, done]).await;
+    store.put("a", "abc".into()).await.unwrap();
+    store.put_file("a", file_of(&vec![0; 6 << 20]), 6 << 20).await.unwrap();
+    let mut checksums = Vec::new();
+    while let Ok(head) = requests.try_recv() {
+        if head.starts_with("PUT") {
+            assert!(
+                head.contains("/eu-north-1/s3/aws4_request, SignedHeaders=content-md5;"),
+                "{head}"
+            );
+            assert!(!head.contains("PAYLOAD"), "{head}");
+            let checksum = head.lines().find_map(|it| it.strip_prefix("content-md5: "));
+            checksums.push(checksum.unwrap().to_owned());
+        }
+    }
+    // Those of "abc", and of 5 MiB and 1 MiB of zeros.
+    let expected =
+        ["kAFQmDzST7DWlj99KOF/cg==", "XzY+DlipXwbL6bvGYsXftg==", "ttgbNgpWctgMJ0MPORU+LA=="];
+    assert_eq!(checksums, expected);
+}
+
 #[tokio::test]
 async fn variables_complement_a_url() {
     let mut served = serve(("s3://b/p", "storage.s3.path.style.access.enabled=false"), &[OK]).await;

@@ -61,6 +61,12 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Takes an exclusive lock on a file, which is created if needed. It ends when the returned
     /// guard is dropped or the process ends. `WouldBlock` if another process keeps the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
+    /// As [`Self::create_dir_all`]. If `is_private`, only their owner can enter the directories that it
+    /// creates. Those that exist keep their permissions.
+    fn create_data_dir(&self, path: &Path, _is_private: bool) -> io::Result<()> {
+        self.create_dir_all(path)
+    }
+
     /// A disk for temporary data makes its syncs real from now on.
     fn require_syncs(&self) {}
 

@@ -87,6 +87,10 @@ impl Disk for RealDisk {
         fs::create_dir_all(path)
     }
 
+    fn create_data_dir(&self, path: &Path, is_private: bool) -> io::Result<()> {
+        if is_private { files::create_private_dir_all(path) } else { fs::create_dir_all(path) }
+    }
+
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {

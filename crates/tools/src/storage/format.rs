@@ -126,7 +126,7 @@ fn format_one(
 ) -> Result<(), Failure> {
     let (node, me) = (config.node(), BrokerId(config.node().id));
     let is_metadata = dir == node.metadata_log_dir;
-    platform.disk.create_dir_all(dir)?;
+    platform.disk.create_data_dir(dir, config.has_private_data())?;
     let as_voter = voters.filter(|_| is_metadata).and_then(|voters| voters.get(me)?.key.directory);
     if is_metadata && node.is_controller {
         bootstrap::format_metadata(&platform.disk, dir, levels, users, voters, platform.now)

@@ -1,7 +1,8 @@
 //! What a broker does about one partition without a leader. `[P]`
 //!
 //! The first row that applies decides. A replica is *missing* if its broker is not active, or does not
-//! tell where its log ends. The *limit* is `ottla.unclean.recovery.timeout.ms`.
+//! tell where its log ends. The *limit* is `ottla.unclean.recovery.timeout.ms`. A replica is *intact* if
+//! its broker has stopped cleanly or stayed in the same boot ever since the replica was last in sync.
 //!
 //! | | case | action | reason |
 //! |---|---|---|---|
@@ -13,7 +14,8 @@
 //! | 6 | this replica shows a loss | wait and warn | The missing one may have what it lacks. |
 //! | 7 | fewer than `min.insync.replicas` of those last in sync are compared and show no loss | wait and warn | A loss need not show, and only they are sure to have a second copy. |
 //! | 8 | this broker is back for less than a session timeout | wait | Nodes start one by one. |
-//! | 9 | otherwise | elect | A record is lost only if all of those replicas have lost it. |
+//! | 9 | one of those replicas is intact | elect | No power failure has taken its records, so the best log has them too. |
+//! | 10 | otherwise | wait and warn | They may all have lost power, and the missing one may have stored more. |
 //!
 //! `ranking.rs` says who is elected.
 
@@ -89,8 +91,9 @@ pub enum Action {
     },
 }
 
-/// The action if the logs of `compared` are known.
-pub fn decide(facts: &Facts<'_>, compared: &[BrokerId]) -> Action {
+/// The action if the logs of `compared` are known, and those of them in `intact` are known to be intact.
+pub fn decide(facts: &Facts<'_>, compared: &[BrokerId], intact: &[BrokerId]) -> Action {
+    debug_assert!(intact.iter().all(|id| compared.contains(id)), "{intact:?} {compared:?}");
     debug_assert!(facts.partition.leader.is_none(), "{facts:?}");
     debug_assert!(compared.iter().all(|id| facts.active.contains(id)), "{compared:?} {facts:?}");
     if facts.is_left_to_another() {
@@ -115,7 +118,8 @@ pub fn decide(facts: &Facts<'_>, compared: &[BrokerId]) -> Action {
         WaitLimit::Default { is_over } if !is_over || facts.waited < grace.max(ACTIVATION_TIME) => {
             Action::Wait
         }
-        WaitLimit::Default { .. } => elect,
+        _ if intact.iter().any(|id| facts.may_be_complete(*id, facts.min_in_sync)) => elect,
+        WaitLimit::Default { .. } => warn,
     }
 }
 
@@ -169,13 +173,14 @@ impl Facts<'_> {
     }
 
     fn are_enough(&self, compared: &[BrokerId], needed: usize) -> bool {
+        compared.iter().filter(|id| self.may_be_complete(**id, needed)).count() >= needed
+    }
+
+    fn may_be_complete(&self, id: BrokerId, min_in_sync: usize) -> bool {
         // A crash alone marks only the last leader, so another replica with a mark has shown a loss.
-        let shows_loss = |id| {
-            if id == self.node { self.own_loss == Loss::Shown } else { self.partition.is_lost(id) }
-        };
-        let may_be_complete =
-            |id: &&BrokerId| self.partition.was_last_in_sync(**id, needed) && !shows_loss(**id);
-        compared.iter().filter(may_be_complete).count() >= needed
+        let shows_loss =
+            if id == self.node { self.own_loss == Loss::Shown } else { self.partition.is_lost(id) };
+        self.partition.was_last_in_sync(id, min_in_sync) && !shows_loss
     }
 }
 

@@ -83,13 +83,13 @@ fn each_moment(facts: &Facts<'_>, check: impl Fn(&Facts<'_>)) {
 }
 
 fn elects(facts: &Facts<'_>, compared: &[BrokerId]) -> bool {
-    matches!(decide(facts, compared), Action::Elect { .. })
+    matches!(decide(facts, compared, compared), Action::Elect { .. })
 }
 
 #[test]
 fn a_replica_is_left_out_only_by_the_limit_or_if_each_commit_is_on_enough_others() {
     each_case(|facts, compared, order| {
-        let Action::Elect { without } = decide(facts, compared) else { return };
+        let Action::Elect { without } = decide(facts, compared, compared) else { return };
         assert_eq!(without.is_none(), compared.len() == 3, "{facts:?} {compared:?}");
         let has_all = |count| order[..count].iter().all(|id| compared.contains(id));
         let is_allowed = match (facts.limit, facts.own_loss) {
@@ -119,6 +119,23 @@ fn by_default_only_the_replica_that_kafka_would_elect_goes_on_and_it_does() {
 }
 
 #[test]
+fn only_the_default_election_without_a_replica_needs_an_intact_one_that_was_last_in_sync() {
+    each_case(|facts, compared, order| {
+        let if_all_are_intact = decide(facts, compared, compared);
+        let needs_one = matches!(facts.limit, WaitLimit::Default { .. })
+            && matches!(if_all_are_intact, Action::Elect { without: Some(_) });
+        for intact in subsets(compared) {
+            let action = decide(facts, compared, &intact);
+            if needs_one && !order[..facts.min_in_sync].iter().any(|id| intact.contains(id)) {
+                assert!(matches!(action, Action::WaitAndWarn(_)), "{facts:?} {intact:?}");
+            } else {
+                assert_eq!(action, if_all_are_intact, "{facts:?} {compared:?} {intact:?}");
+            }
+        }
+    });
+}
+
+#[test]
 fn the_last_leader_elects_at_once_if_all_respond_and_any_replica_after_the_limit() {
     each_case(|facts, compared, order| {
         let is_complete = compared.len() == 3 && order[0] == NODE;
@@ -131,7 +148,7 @@ fn the_last_leader_elects_at_once_if_all_respond_and_any_replica_after_the_limit
 
 #[test]
 fn a_wait_ends_by_itself_or_has_a_warning_that_names_a_missing_broker() {
-    each_case(|facts, compared, order| match decide(facts, compared) {
+    each_case(|facts, compared, order| match decide(facts, compared, compared) {
         Action::Wait => {
             let limit = WaitLimit::Default { is_over: true };
             let later = Facts { limit, waited: MINUTE, ..facts.clone() };

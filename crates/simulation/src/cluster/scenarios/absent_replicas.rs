@@ -47,6 +47,49 @@ fn two_killed_nodes_go_on_without_the_third_after_one_session_timeout() {
     }
 }
 
+/// The first two show no sign of their loss, and neither a kill nor a clean stop makes them forget it.
+#[test]
+fn after_a_power_failure_of_all_nodes_the_last_one_is_waited_for() {
+    for (rules, end) in RULES.into_iter().zip([World::kill, World::stop_cleanly].repeat(2)) {
+        let mut world = cluster(NODES, rules);
+        [(1, 5), (2, 5), (3, 10)].into_iter().for_each(|(id, kept)| world.lose_power(id, kept));
+        world.start_in_turn([1, 2]);
+        world.expect_warning_instead_of_leader(3);
+        for id in [1, 2] {
+            end(&mut world, id);
+            world.start(id);
+            world.run(Duration::from_secs(12));
+        }
+        world.expect_warning_instead_of_leader(3);
+        world.start(3);
+        world.expect_records(&[1, 2, 3], 10);
+    }
+}
+
+#[test]
+fn one_replica_that_was_only_killed_is_enough_to_go_on() {
+    for (powerless, killed) in [(1, 2), (2, 1)] {
+        let mut world = cluster(2 * NODES, (2, true));
+        [3, 2, 1].into_iter().for_each(|id| world.kill_and_await_fencing(id));
+        world.lose_power(powerless, 5);
+        world.start_in_turn([powerless, killed]);
+        world.expect_records(&[1, 2], 10);
+    }
+}
+
+#[test]
+fn a_power_failure_is_forgotten_once_the_replicas_are_in_sync() {
+    let mut world = cluster(NODES, (2, true));
+    (1..=3).for_each(|id| world.lose_power(id, 10));
+    world.start_in_turn([1, 2, 3]);
+    world.expect_records(&[1, 2, 3], 10);
+    world.run(Duration::from_secs(1));
+    world.stop_cleanly(3);
+    [1, 2].into_iter().for_each(|id| world.kill(id));
+    world.start_in_turn([1, 2]);
+    world.expect_records(&[1, 2], 10);
+}
+
 #[test]
 fn a_second_crash_during_the_wait_does_not_make_it_endless() {
     for rules in [(1, true), (2, true)] {
@@ -124,6 +167,7 @@ fn a_late_replica_sets_aside_what_it_has_to_give_up() {
         let mut world = with_three_lengths(rules);
         // It keeps all records, but does not know that they were committed.
         world.lose_power(3, 10);
+        world.set(ConfigResource::all_brokers(), TIMEOUT, "1000");
         accept_losses(&mut world);
         world.start_in_turn([1, 2]);
         world.expect_records(&[1, 2], 8);

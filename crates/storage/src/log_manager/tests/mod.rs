@@ -1,6 +1,7 @@
 //! Several logs in several directories: identity, placement, failures, deletion, clean and unclean
 //! shutdowns.
 
+mod boots;
 mod cleaning;
 mod damage_matrix;
 mod deleting;

@@ -1,8 +1,10 @@
 //! Files and directories.
 
-use std::fs::{self, DirBuilder, DirEntry, File, Metadata};
+use std::fs::{self, DirBuilder, DirEntry, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -106,6 +108,19 @@ pub fn unlock(file: &File) -> io::Result<()> {
 /// Creates a temporary directory that other users cannot read.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
+}
+
+/// Creates what is missing of a directory and its parents, so that other users cannot read them.
+pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Opens or creates a file, and makes it unreadable for other users.
+pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.create(true).mode(0o600).open(path)?;
+    // For a file that was there before. Some file systems have no permissions.
+    let _ = file.set_permissions(Permissions::from_mode(0o600));
+    Ok(file)
 }
 
 /// `Some` if this process may not write to the path.

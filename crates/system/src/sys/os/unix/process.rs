@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use rustix::process::{WaitOptions, getpid, wait};
 use tokio::signal::unix::{SignalKind, signal};
+use uuid::Uuid;
 
 /// Runs the program, after the preparations that a library must leave to its host. Only the last crate
 /// knows whether it is linked statically.
@@ -32,6 +33,26 @@ fn raise_allocator_thresholds() {
 /// The computer's name, which may not resolve.
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// What identifies this start of the operating system, if it tells.
+#[cfg(not(target_os = "macos"))]
+pub fn boot_id() -> Option<Uuid> {
+    open_proc("sys/kernel/random/boot_id").and_then(io::read_to_string).ok()?.trim().parse().ok()
+}
+
+/// What identifies this start of the operating system, if it tells.
+#[cfg(target_os = "macos")]
+#[expect(unsafe_code, reason = "no library of ours has sysctlbyname")]
+pub fn boot_id() -> Option<Uuid> {
+    let mut text = [0_u8; 64];
+    let mut len = text.len();
+    let (name, into) = (c"kern.bootsessionuuid".as_ptr(), text.as_mut_ptr().cast());
+    // SAFETY: the name ends with a zero, `into` has room for `len` bytes, and no new value is passed.
+    if unsafe { libc::sysctlbyname(name, into, &raw mut len, std::ptr::null_mut(), 0) } != 0 {
+        return None;
+    }
+    std::ffi::CStr::from_bytes_until_nul(&text).ok()?.to_str().ok()?.parse().ok()
 }
 
 /// Opens a file below Linux's `/proc`.

@@ -177,6 +177,16 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     fs::create_dir(path)
 }
 
+/// They inherit the rights of their parent, which are the user's own inside the user's profile.
+pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)
+}
+
+/// A new file inherits the rights of its folder.
+pub fn open_private(options: &mut fs::OpenOptions, path: &Path) -> io::Result<File> {
+    options.create(true).open(path)
+}
+
 /// Rights do not follow from the owner.
 pub fn other_owner(_: &Path) -> Option<OtherOwner> {
     None

@@ -26,6 +26,11 @@ pub fn host_name() -> String {
     name.map_or_else(|_| "localhost".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
+/// Windows documents no such id.
+pub fn boot_id() -> Option<uuid::Uuid> {
+    None
+}
+
 pub fn open_proc(_: &str) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())
 }
