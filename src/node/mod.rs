@@ -137,7 +137,7 @@ impl Broker {
         sasl_ssl::write_client_files(&config, generated, &advertised, registry.as_ref())?;
 
         let threads = Runtimes::one_per_core("ottla", platform.descriptors)
-            .and_then(|network| Threads::start(network, &config))
+            .and_then(Threads::start)
             .map_err(StartError::Thread)?;
         let core = Core::open(config, store, &told_controllers, platform, threads.for_core())?;
         let parts = &core.parts;

@@ -3,8 +3,11 @@
 use ottla_diagnostics::Diagnostics;
 use ottla_network::test_client::Client;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::messages::fetch_response::FetchResponse;
 use ottla_protocol::messages::heartbeat_response::HeartbeatResponse;
+use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 use ottla_protocol::messages::requests;
 use ottla_system::testing::attempts;
 use ottla_types::Timestamp;
@@ -17,6 +20,10 @@ const LONG_SESSION_MS: i32 = 600_000;
 
 /// Starts a node with short sessions and the topic `t`, on which `setting` is true.
 fn start(setting: &str) -> Rig {
+    start_with(&[(setting, "true")])
+}
+
+fn start_with(more: &[(&str, &str)]) -> Rig {
     let settings = [
         ("ottla.create.topics", "t"),
         ("ottla.hints.enable", "false"),
@@ -26,9 +33,8 @@ fn start(setting: &str) -> Rig {
         ("group.consumer.min.heartbeat.interval.ms", "10"),
         ("group.consumer.heartbeat.interval.ms", "10"),
         ("group.consumer.assignment.interval.ms", "0"),
-        (setting, "true"),
     ];
-    let rig = Rig::start_in(tempfile::tempdir().unwrap(), &settings);
+    let rig = Rig::start_in(tempfile::tempdir().unwrap(), &[&settings, more].concat());
     rig.await_coordinators();
     rig
 }
@@ -131,4 +137,100 @@ fn a_reset_knows_who_is_connected_without_hints_and_after_many_unknown_ids() {
     );
     rig.run(reset_keeping_topics(rig.parts())).unwrap();
     assert_eq!(member_count(&rig), 0);
+}
+
+const DEV: &str = "ottla.dev.enable";
+
+/// Opens a connection whose client has reported this name of its library.
+fn connect_as(rig: &Rig, software: &str) -> Client {
+    let mut client = rig.connect();
+    let request = requests::ApiVersions {
+        client_software_name: software.into(),
+        client_software_version: "2.16.1".into(),
+        ..Default::default()
+    };
+    assert_eq!(client.call::<_, ApiVersionsResponse>(3, &request).error_code, 0);
+    client
+}
+
+#[test]
+fn in_dev_mode_only_librdkafka_replaces_the_member_of_its_connection() {
+    for (setting, software, has_same_connection, is_replaced) in [
+        (DEV, "confluent-kafka-python", true, true),
+        (DEV, "librdkafka", false, false),
+        (DEV, "sarama", true, false),
+        ("ottla.faults.enable", "librdkafka", true, false),
+    ] {
+        let rig = start(setting);
+        let (mut first, mut second) = (connect_as(&rig, software), connect_as(&rig, software));
+        let old = Rig::join_classic_on(&mut first, None, LONG_SESSION_MS);
+        let mut join = requests::JoinGroup {
+            group_id: "g".into(),
+            session_timeout_ms: LONG_SESSION_MS,
+            protocol_type: "test".into(),
+            ..Default::default()
+        };
+        add(&mut join.protocols).name = "only".into();
+        let client = if has_same_connection { &mut first } else { &mut second };
+        let response: JoinGroupResponse = client.call(5, &join);
+        assert_eq!(response.error_code, ErrorCode::MemberIdRequired.code());
+        let error = rig.call(2, &old).error_code;
+        assert_eq!(error, if is_replaced { UNKNOWN_MEMBER } else { 0 }, "{setting}, {software}");
+    }
+}
+
+/// Commits an offset as an admin client does, and returns the error code.
+fn commit_from_outside(rig: &Rig) -> i16 {
+    let mut commit = requests::OffsetCommit { group_id: "g".into(), ..Default::default() };
+    let topic = add(&mut commit.topics);
+    topic.name = "t".into();
+    add(&mut topic.partitions);
+    rig.call(8, &commit).topics[0].partitions[0].error_code
+}
+
+fn delete_group(rig: &Rig) -> i16 {
+    let delete = requests::DeleteGroups { groups_names: vec!["g".into()], ..Default::default() };
+    rig.call(2, &delete).results[0].error_code
+}
+
+fn described_members(rig: &Rig) -> usize {
+    let describe = requests::DescribeGroups { groups: vec!["g".into()], ..Default::default() };
+    rig.call(5, &describe).groups[0].members.len()
+}
+
+/// Closes the connection of a member, and waits until the broker has noticed that.
+fn kill(rig: &Rig, client: Client, member: &str) {
+    drop(client);
+    assert!(attempts().any(|()| rig.parts().members.status("g", member).unwrap().closed.is_some()));
+}
+
+#[test]
+fn in_dev_mode_a_member_whose_connection_has_closed_does_not_prevent_a_change_of_its_group() {
+    for setting in [DEV, "ottla.faults.enable"] {
+        for (change, instance) in
+            [(commit_from_outside as fn(&Rig) -> i16, None), (delete_group, Some("static"))]
+        {
+            let rig = start(setting);
+            let mut client = rig.connect();
+            let member = Rig::join_classic_on(&mut client, instance, LONG_SESSION_MS).member_id;
+            assert_ne!(change(&rig), 0);
+            kill(&rig, client, &member);
+            assert_eq!(change(&rig) == 0, setting == DEV, "{setting}, {instance:?}");
+        }
+    }
+}
+
+#[test]
+fn in_dev_mode_a_description_leaves_out_a_killed_member_unless_it_is_static() {
+    for (instance, left) in [(None, 0), (Some("static"), 1)] {
+        let rig = start_with(&[(DEV, "true"), ("ottla.group.disconnect.timeout.ms", "0")]);
+        let mut client = rig.connect();
+        let member = Rig::join_classic_on(&mut client, instance, LONG_SESSION_MS).member_id;
+        let fetch = requests::Fetch { replica_id: -1, ..Default::default() };
+        client.call::<_, FetchResponse>(12, &fetch);
+        assert_eq!(described_members(&rig), 1);
+        kill(&rig, client, &member);
+        assert!(attempts().any(|()| described_members(&rig) == left));
+        assert_eq!(member_count(&rig), left);
+    }
 }

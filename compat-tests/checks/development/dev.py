@@ -22,6 +22,8 @@ from rig.steps import expect, require, run_steps, select_steps, total, until
 PATIENCE = 20
 # More than a removal takes, and less than any session timeout.
 STOPPED_SECONDS = 5
+# The default of librdkafka.
+SESSION_SECONDS = 45
 CLOSED = "its connection has closed"
 REMOVAL = f"its session (has )?expired|{CLOSED}"
 
@@ -72,6 +74,49 @@ def a_client_that_only_reconnects_stays(binary: Path, client: str) -> None:
         site.proxy.start()
         second.start().wait_for_a_record()
         expect_no_removal(site)
+
+
+def the_group_of_a_killed_consumer_can_be_reset_at_once(binary: Path, client: str) -> None:
+    if client in ("java-share", "java-streams"):
+        return
+    with desk(binary) as site:
+        site.feed()
+        consumer = site.launch(client).start().wait_for(PARTITIONS)
+        reset = f"groups reset-offsets {site.name} --topic {site.name} --to-earliest --execute"
+        expect("is inactive", site.tool(reset))
+        consumer.signal(signal.SIGKILL)
+        consumer.process.wait()
+        expect("NEW-OFFSET\\n.", site.tool(reset))
+
+
+def a_static_member_that_was_killed_does_not_prevent_a_reset(binary: Path) -> None:
+    the_group_of_a_killed_consumer_can_be_reset_at_once(binary, "librdkafka-static")
+
+
+def kafkas_own_tool_resets_the_group_of_a_killed_consumer(binary: Path) -> None:
+    """It describes the group first, and sends no commit if the group has members."""
+    with desk(binary) as site:
+        site.feed()
+        site.launch("librdkafka").start().wait_for(PARTITIONS).signal(signal.SIGKILL)
+        tool = site.broker.kafka_command("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--bootstrap-server", site.address,
+                                         "--group", site.name, "--topic", site.name, "--reset-offsets", "--to-earliest", "--execute")
+        until("the offsets are reset", lambda: re.search(rf"{site.name} +{site.name} +0 +0", software.sh(tool)), PATIENCE)
+
+
+def librdkafka_does_not_wait_for_its_own_session_after_a_sleep(binary: Path) -> None:
+    """The client's session ends during the sleep. The broker's does not, because it first reads the heartbeat that was on its way."""
+    with desk(binary) as site:
+        site.feed()
+        consumer = site.launch("librdkafka").start().wait_for(PARTITIONS)
+        site.broker.pause()
+        time.sleep(STOPPED_SECONDS)
+        consumer.signal(signal.SIGSTOP)
+        time.sleep(SESSION_SECONDS)
+        site.broker.process.send_signal(signal.SIGCONT)
+        consumer.signal(signal.SIGCONT)
+        until("the old member is replaced", lambda: "joins again under a new id" in site.broker.log.read_text(), PATIENCE)
+        consumer.lines.clear()
+        consumer.wait_for(PARTITIONS, PATIENCE)
 
 
 def a_member_that_a_rule_sends_away_stays(binary: Path) -> None:
@@ -183,10 +228,11 @@ def connect_starts_with_its_default_of_three_replicas(binary: Path) -> None:
 
 
 CLIENT_STEPS = [a_restarted_application_does_not_wait_for_its_predecessor, the_old_process_can_end_after_the_new_one_has_joined,
-                a_process_in_a_debugger_stays_until_it_is_killed, a_client_that_only_reconnects_stays]
+                a_process_in_a_debugger_stays_until_it_is_killed, a_client_that_only_reconnects_stays, the_group_of_a_killed_consumer_can_be_reset_at_once]
 STEPS = [a_topic_for_three_brokers_works_on_one, a_node_that_is_down_lowers_nothing, the_first_write_of_kafka_go_creates_its_topic,
          connect_starts_with_its_default_of_three_replicas, a_member_that_a_rule_sends_away_stays, streams_waits_for_a_late_source_topic_as_long_as_on_kafka,
-         a_connected_member_stays_beside_many_readers, a_reset_and_a_restart_need_no_hints]
+         a_connected_member_stays_beside_many_readers, a_reset_and_a_restart_need_no_hints, a_static_member_that_was_killed_does_not_prevent_a_reset,
+         kafkas_own_tool_resets_the_group_of_a_killed_consumer, librdkafka_does_not_wait_for_its_own_session_after_a_sleep]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -2,8 +2,9 @@
 
 While the data volume of the active controller's node is frozen, there must be no election, no broker may be fenced, and /health must
 answer. While one Produce writes to many partitions whose pages are not cached, on a disk that takes 10 ms for a read, all other clients
-must be answered again and again, and no member of a group may be expelled. The steps print the waits that they have seen. Those depend on
-the load of the machine, so only --max-wait judges them. The check needs root, loop devices and FUSE."""
+must be answered again and again, and no member of a group may be expelled. The same holds while 250 groups commit and each write takes
+50 ms, and while a producer with acks=0 floods a topic whose syncs take 20 ms. The steps print the waits and rates that they have seen. Those
+depend on the load of the machine, so only --max-wait and --min-commits judge them. The check needs root, loop devices, FUSE and strace."""
 
 import contextlib
 import functools
@@ -32,7 +33,11 @@ SESSION_MS = 10_000
 CONNECTIONS = 2 * (os.cpu_count() or 1)
 # A client that is held up by the slow request gets one response during it, or none.
 MIN_RESPONSES = 10
-FIND_COORDINATOR, JOIN_GROUP, HEARTBEAT, SYNC_GROUP = 10, 11, 12, 14
+GROUPS, WRITE_MS, SYNC_MS = 250, 50, 20
+# This is longer than the sessions of a member and of a broker.
+LOAD_SECONDS = 15
+TRACE = "system-calls"
+OFFSET_COMMIT, FIND_COORDINATOR, JOIN_GROUP, HEARTBEAT, SYNC_GROUP, LIST_GROUPS = 8, 10, 11, 12, 14, 16
 
 Call = Callable[[], object]
 
@@ -225,8 +230,77 @@ def a_slow_produce_to_1000_partitions_expels_no_member(arguments: Namespace, dir
     produce_to_cold_partitions(arguments, directory, 1000)
 
 
+def broker_with_slow_calls(arguments: Namespace, directory: Path, calls: str, millis: int) -> Broker:
+    """strace delays each of these system calls. Unlike the device of a slow volume, it delays the calls of several threads at once."""
+    software.need_linux("strace")
+    software.need("strace")
+    strace = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "-y", "-o", directory / TRACE, "-e", f"trace={calls}",
+              "-e", f"inject={calls}:delay_enter={millis}ms"]
+    return Broker(directory, binary=arguments.binary, prefix=strace, settings=["group.initial.rebalance.delay.ms=0"])
+
+
+def committer(broker: Broker, group: str, errors: list[int]) -> Call:
+    """The result commits an offset for a group without members, and adds its error to `errors` if it has one."""
+    offsets = wire.array([wire.text("read") + wire.array([struct.pack(">iq", 0, 1) + wire.text("")])])
+    call = caller(broker, wire.frame(OFFSET_COMMIT, 2, wire.text(group) + struct.pack(">i", -1) + wire.text("") + struct.pack(">q", -1) + offsets))
+
+    def commit() -> None:
+        if error := struct.unpack(">h", call()[-2:])[0]:
+            errors.append(error)
+
+    return commit
+
+
+def many_groups_commit_on_a_slow_disk_and_nobody_is_expelled_or_fenced(arguments: Namespace, directory: Path) -> None:
+    with broker_with_slow_calls(arguments, directory / "commits", "pwritev,pwrite64", WRITE_MS) as broker:
+        broker.format().start()
+        wire.create_topic(broker.address, "read")
+        refused_heartbeats, refused_commits = list[int](), list[int]()
+        members = [member(broker, f"idle-{number}", refused_heartbeats) for number in range(CONNECTIONS)]
+        committers = [committer(broker, f"busy-{number}", refused_commits) for number in range(GROUPS)]
+        list_groups = caller(broker, wire.frame(LIST_GROUPS, 0, b""))
+        until("all coordinators are loaded", lambda: list_groups().startswith(bytes(2)))
+        with repeated(members, pause=0.1) as heartbeats, repeated(committers, pause=0) as commits:
+            # The first write to a partition also creates its files.
+            until("each group has committed", lambda: all(commits), 120)
+            began, before = time.monotonic(), sum(map(len, commits)) - len(refused_commits)
+            for waits in heartbeats:
+                waits.clear()
+            time.sleep(LOAD_SECONDS)
+            rate = (sum(map(len, commits)) - len(refused_commits) - before) / (time.monotonic() - began)
+        was_fenced = "Fencing broker" in broker.log.read_text()
+    print(f"      {rate:.0f} commits a second; {len(refused_commits)} commits and {len(refused_heartbeats)} heartbeats were refused", flush=True)
+    problems = report(arguments, "members of other groups", heartbeats)
+    require(not was_fenced, "the broker was fenced")
+    require(not refused_heartbeats + refused_commits, f"requests were refused, with the errors {sorted({*refused_heartbeats, *refused_commits})}")
+    require(rate >= arguments.min_commits, f"only {rate:.0f} commits a second")
+    require(not problems, "; ".join(problems))
+
+
+def a_flood_without_acks_to_a_synced_topic_holds_up_no_other_topic(arguments: Namespace, directory: Path) -> None:
+    with broker_with_slow_calls(arguments, directory / "syncs", "fsync,fdatasync", SYNC_MS) as broker:
+        broker.format().start()
+        for topic in ("flooded", "synced"):
+            software.sh([arguments.binary, "topics", "create", topic, "--partitions=1", "--config=flush.messages=1", "--bootstrap-server", broker.address])
+        wire.create_topic(broker.address, "plain")
+        flood = functools.partial(wire.Connection(broker.address).send, wire.produce("flooded", {0: wire.batch([b"record"])}, acks=0) * 4)
+        synced, plain = producers(broker, "synced"), producers(broker, "plain")
+        for produce in synced + plain:
+            produce()
+        began = time.monotonic()
+        with repeated(synced) as of_synced, repeated(plain) as of_plain, repeated([flood], pause=0.001):
+            time.sleep(LOAD_SECONDS)
+        syncs = (broker.directory / TRACE).read_text().count(f"flooded-0/{0:020}.log")
+        most = (time.monotonic() - began) * 1000 / SYNC_MS + 1
+    print(f"      the flooded partition was synced {syncs} times", flush=True)
+    problems = report(arguments, "producers of another synced topic", of_synced) + report(arguments, "producers of a topic without syncs", of_plain)
+    require(0 < syncs <= most, f"one sync at a time allows between 1 and {most:.0f}")
+    require(not problems, "; ".join(problems))
+
+
 STEPS = [a_frozen_data_volume_does_not_disturb_the_quorum, health_answers_while_the_only_volume_is_frozen,
-         a_slow_produce_to_500_partitions_holds_up_no_other_client, a_slow_produce_to_1000_partitions_expels_no_member]
+         a_slow_produce_to_500_partitions_holds_up_no_other_client, a_slow_produce_to_1000_partitions_expels_no_member,
+         many_groups_commit_on_a_slow_disk_and_nobody_is_expelled_or_fenced, a_flood_without_acks_to_a_synced_topic_holds_up_no_other_topic]
 
 
 def options(parser: ArgumentParser) -> None:
@@ -234,6 +308,7 @@ def options(parser: ArgumentParser) -> None:
     add_option.step(parser, of=STEPS)
     parser.add_argument("--rounds", type=int, default=3, help="how often a cluster is frozen (default %(default)s)")
     parser.add_argument("--max-wait", type=float, metavar="SECONDS", help="fail if /health or another client waits longer; 0.2 on a quiet machine")
+    parser.add_argument("--min-commits", type=float, default=0, metavar="RATE", help="fail if the groups commit less often in a second; Kafka reaches 353")
 
 
 def run(arguments: Namespace) -> Counts:

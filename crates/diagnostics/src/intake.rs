@@ -109,15 +109,6 @@ fn is_java(connection: &ConnectionInfo) -> bool {
     connection.software.get().is_some_and(|it| it.name == "apache-kafka-java")
 }
 
-/// Its bindings put their own names in its place.
-fn is_librdkafka(connection: &ConnectionInfo) -> bool {
-    connection.software.get().is_some_and(|it| {
-        it.name.starts_with("confluent-kafka")
-            || it.name.contains("rdkafka")
-            || it.version.contains("rdkafka")
-    })
-}
-
 impl Diagnostics {
     /// `None` if another broker has the connection.
     #[inline]
@@ -187,7 +178,7 @@ impl Diagnostics {
                 let Some(session) = self.session(origin) else { return };
                 let group = cut(group).into();
                 session.begin_offset_fetch(
-                    is_librdkafka(origin.connection),
+                    origin.connection.is_librdkafka(),
                     origin.broker.faults.is_some(),
                 );
                 let image = Arc::clone(&origin.broker.image.borrow());

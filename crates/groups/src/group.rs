@@ -83,6 +83,8 @@ pub enum Expiry {
     Session,
     /// The member's connection has closed.
     Connection,
+    /// The member's client has given up its id, and joins under a new one.
+    Rejoin,
 }
 
 impl Expiry {
@@ -90,6 +92,7 @@ impl Expiry {
         match self {
             Self::Session => "its session has expired",
             Self::Connection => "its connection has closed",
+            Self::Rejoin => "its client joins again under a new id",
         }
     }
 }

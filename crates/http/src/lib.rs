@@ -24,6 +24,7 @@ mod exposition;
 mod families;
 pub mod faults;
 mod figures;
+mod first_bytes;
 mod groups;
 mod half_close;
 mod hints;
@@ -77,6 +78,8 @@ use tracing::{debug, info};
 
 pub use self::access::needs_credentials;
 use self::figures::Collector;
+use self::first_bytes::open_http;
+pub use self::first_bytes::require_http;
 use self::half_close::HiddenEnd;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
@@ -320,7 +323,8 @@ async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, po
                 sleep(extra_time).await;
             };
             let serving = async {
-                let (stream, peer) = open(node.tls.get(), stream, address).await?;
+                let (stream, peer) =
+                    open_http(node.tls.get(), stream, address, node.started.get()).await?;
                 serve(stream, routes, peer.as_ref(), &node, slot, &ports, &close).await;
                 Some(())
             };

@@ -127,6 +127,15 @@ impl ConnectionInfo {
         let (software, on_close, history, members) = Default::default();
         Self { listener, principal, peer, software, on_close, history, members }
     }
+
+    /// Returns true if the client is librdkafka, or one of its bindings, which report their own names.
+    pub fn is_librdkafka(&self) -> bool {
+        self.software.get().is_some_and(|it| {
+            it.name.starts_with("confluent-kafka")
+                || it.name.contains("rdkafka")
+                || it.version.contains("rdkafka")
+        })
+    }
 }
 
 /// Why a connection of a Kafka client was refused before the dispatcher saw its request.

@@ -58,7 +58,7 @@ impl<H: Handlers> Process for Bare<H> {
         let endpoints = listeners::with_ports(&node.advertised_listeners, &clients);
         let of_quorum = listeners::with_ports(&node.advertised_controller_listeners, &controllers);
         let admissions = Admissions::new(listeners::limits(&config, platform.descriptors));
-        let threads = Threads::start(Runtimes::start("ottla", 2).unwrap(), &config).unwrap();
+        let threads = Threads::start(Runtimes::start("ottla", 2).unwrap()).unwrap();
         let core = Core::open(config, store, &of_quorum, &platform, threads.for_core()).unwrap();
         core.parts.tls.get_or_init(|| tls);
         let parts = Arc::clone(&core.parts);
@@ -130,7 +130,8 @@ impl<P: Process> Node<P> {
         self.process().address(ListenerKind::Controller)
     }
 
-    fn process(&self) -> &P {
+    /// The running broker.
+    pub fn process(&self) -> &P {
         self.broker.as_ref().unwrap()
     }
 

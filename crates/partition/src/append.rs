@@ -8,14 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_records::append_plan::{AppendOrigin, AppendPlan, ValidateError};
 use ottla_records::validate::{AppendRules, ProducedBatch, validate};
-use ottla_storage::log::{AppendInfo, LogError, ProducerContext, VerificationGuard};
-use ottla_system::sys::tasks;
+use ottla_storage::log::{AppendError, AppendInfo, LogError, ProducerContext, VerificationGuard};
 use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use tokio::task::JoinHandle;
 
 use super::role::{PartitionState, min_in_sync};
-use super::slow_writes::{WriteBudget, WriteTime};
-use super::{Partition, PartitionError};
+use super::slow_writes::{WriteBudget, WriteTime, WriteTurn};
+use super::{Partition, PartitionError, Syncing};
 
 /// Which replicas must have records before the producer is answered: `acks` of a Produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,9 +74,6 @@ pub enum CommitError {
     #[error("too few replicas are in sync after the append")]
     NotEnoughReplicas,
 }
-
-/// A sync of a partition on another thread.
-pub type Syncing = JoinHandle<Result<(), PartitionError>>;
 
 impl PartitionState {
     fn check_may_append(&self, epoch: LeaderEpoch, acks: Acks) -> Result<(), PartitionError> {
@@ -151,6 +146,35 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let plan = validate(records, context.origin, &self.rules(), self.clock.wall());
         self.write_and_count(epoch, plan, context, acks)
+    }
+
+    /// Makes the checks of [`Self::append_in`] with [`Acks::All`], apart from those of a producer's
+    /// state, and writes nothing. [`Self::append_planned`] writes the result, alone or with others.
+    pub fn plan_append(
+        &self,
+        epoch: LeaderEpoch,
+        records: &Bytes,
+        origin: AppendOrigin,
+    ) -> Result<AppendPlan, PartitionError> {
+        self.state.lock().check_may_append(epoch, Acks::All)?;
+        let plan = validate(records, origin, &self.rules(), self.clock.wall());
+        Ok(plan.map_err(AppendError::from)?)
+    }
+
+    /// Writes batches that [`Self::plan_append`] has accepted, on the thread that `turn` stands for. If
+    /// too few replicas are in sync by now, the batches are written, but not committed yet.
+    pub async fn append_planned(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        plan: AppendPlan,
+        context: ProducerContext,
+        turn: WriteTurn,
+    ) -> Result<Appended, PartitionError> {
+        let partition = Arc::clone(self);
+        let write = move || partition.write_and_count(epoch, Ok(plan), &context, Acks::Leader);
+        let appended = turn.run(write).await?;
+        WriteBudget::default().record(&appended);
+        Ok(appended)
     }
 
     /// Appends a batch whose records another cluster has accepted, at another time and perhaps
@@ -262,14 +286,6 @@ impl Partition {
     pub fn largest_batch(&self) -> usize {
         let config = self.config.load();
         config.max_message_bytes.min(usize::try_from(config.segment_bytes).unwrap_or(usize::MAX))
-    }
-
-    /// Starts a sync of all that the leader of `epoch` has appended, on a thread that may block,
-    /// and advances the high watermark afterwards. The result is an error when the sync fails or the
-    /// leader epoch ends.
-    pub fn sync_on_thread(self: &Arc<Self>, epoch: LeaderEpoch) -> Syncing {
-        let partition = Arc::clone(self);
-        tasks::blocking(move || partition.sync(epoch))
     }
 
     /// Makes everything that was appended so far durable, as leader or follower, unless another

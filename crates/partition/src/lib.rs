@@ -66,6 +66,7 @@ pub mod replication;
 mod role;
 mod shared_read;
 mod slow_writes;
+mod syncs;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -81,7 +82,7 @@ use ottla_system::sys::clock::Clock;
 use ottla_types::{BrokerId, Offset, TopicPartition};
 use parking_lot::Mutex;
 
-pub use self::append::{Acks, Appended, CommitError, LeaderOffset, Syncing};
+pub use self::append::{Acks, Appended, CommitError, LeaderOffset};
 pub use self::read::{
     FetchingReplica, Limits, LogOffsetSnapshot, LookupError, OffsetQuestion, Position, Readable,
     Reader, until_cached,
@@ -92,7 +93,9 @@ pub use self::replicated_end::ReplicaQuery;
 pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
-pub use self::slow_writes::WriteBudget;
+pub use self::slow_writes::{WriteBudget, WriteTurn};
+use self::syncs::SyncQueue;
+pub use self::syncs::Syncing;
 use self::traffic::{Traffic, TrafficCounter};
 
 /// One partition's replica on this broker.
@@ -110,6 +113,8 @@ pub struct Partition {
     this: Weak<Self>,
     /// Held while a segment is checked, and taken before `state`.
     checking: Mutex<()>,
+    /// It is never held together with `state`.
+    syncs: Mutex<SyncQueue>,
 }
 
 /// The values of a partition's metrics.
@@ -234,6 +239,7 @@ impl Partition {
             traffic,
             this: this.clone(),
             checking,
+            syncs: Mutex::default(),
         })
     }
 

@@ -19,13 +19,15 @@
 //!
 //! A request waits for each of its appends, and a connection serves one request at a time, so the order
 //! of records and responses does not depend on where they are written.
+//!
+//! The first rule also applies to the thread of the coordinators.
 
 use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ottla_system::sys::page_cache::run_blocking;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Appended, PartitionError};
 
@@ -115,16 +117,35 @@ impl WriteBudget {
             tokio::task::yield_now().await;
             self.spent_nanos = 0;
         }
-        let appended = if are_writes_slow() {
-            let _permit = ON_POOL.with(Arc::clone).acquire_owned().await;
-            let write = prepare();
-            // The work ends without a result only if the broker stops.
-            run_blocking(move || Ok(write())).await.unwrap_or(Err(PartitionError::Gone))?
-        } else {
-            prepare()()?
-        };
+        let turn = WriteTurn::wait().await;
+        let appended = turn.run(prepare()).await?;
         self.record(&appended);
         Ok(appended)
+    }
+}
+
+/// The permission for one append: on this thread while writes are fast, and otherwise on its pool.
+#[derive(Debug)]
+pub struct WriteTurn {
+    on_pool: Option<OwnedSemaphorePermit>,
+}
+
+impl WriteTurn {
+    /// Waits until the pool has room, if the recent appends of this thread were slow.
+    pub async fn wait() -> Self {
+        if !are_writes_slow() {
+            return Self { on_pool: None };
+        }
+        Self { on_pool: ON_POOL.with(Arc::clone).acquire_owned().await.ok() }
+    }
+
+    pub(super) async fn run(
+        self,
+        write: impl FnOnce() -> Result<Appended, PartitionError> + Send + 'static,
+    ) -> Result<Appended, PartitionError> {
+        let Some(_permit) = self.on_pool else { return write() };
+        // The work ends without a result only if the broker stops.
+        run_blocking(move || Ok(write())).await.unwrap_or(Err(PartitionError::Gone))
     }
 }
 

@@ -148,6 +148,14 @@ impl AppendPlan {
         self.log_append_time = Some(time);
     }
 
+    /// Adds the batches of a plan that was made later, so that one write stores both.
+    pub fn extend(&mut self, mut later: Self) {
+        self.batches.append(&mut later.batches);
+        self.offset_count += later.offset_count;
+        self.max_timestamp = self.max_timestamp.max(later.max_timestamp);
+        self.log_append_time = later.log_append_time;
+    }
+
     /// Number of bytes to write.
     pub fn total_len(&self) -> usize {
         self.batches.iter().map(|batch| batch.header().total_len).sum()

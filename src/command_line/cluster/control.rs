@@ -83,7 +83,7 @@ impl Control {
         });
         let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
-            let Ok((stream, _)) = listener.accept().await else {
+            let Ok((stream, client)) = listener.accept().await else {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
@@ -93,6 +93,9 @@ impl Control {
                 async { Ok::<_, Infallible>(control.dispatch(request).await) }
             });
             tokio::spawn(async move {
+                let port = stream.local_addr().map_or(0, |address| address.port());
+                let opening = ottla_http::require_http(stream, client, port, None);
+                let Some(Some(stream)) = within(READ_TIMEOUT, opening).await else { return };
                 let mut server = http1::Builder::new();
                 server.keep_alive(false).max_buf_size(MAX_BODY_BYTES);
                 server.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);

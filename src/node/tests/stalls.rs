@@ -14,10 +14,14 @@ use ottla_protocol::messages::create_topics_request::{
 use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ottla_protocol::messages::offset_commit_response::OffsetCommitResponse;
 use ottla_protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::messages::requests;
 use ottla_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
@@ -305,6 +309,68 @@ async fn the_controller_and_the_heartbeats_go_on_while_the_data_directories_hang
     }
     second.stop().await;
     first.stop().await;
+}
+
+#[tokio::test]
+async fn the_controller_of_a_single_node_with_one_directory_goes_on_while_the_coordinators_hang() {
+    let node = StalledNode::start(&[("metadata.log.dir", "/data")]).await;
+    let (resume, hang) = std::sync::mpsc::channel::<()>();
+    node.broker.threads.for_core().control.spawn(async move { hang.recv() });
+    let topic_names = vec!["missing".into()];
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
+    let mut controller = Client::connect(node.broker.controller_addresses()[0]);
+    let response: DeleteTopicsResponse = controller.call(5, &request);
+    assert_eq!(response.responses[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    drop(resume);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn after_a_slow_write_the_coordinators_write_to_several_partitions_at_once() {
+    let node = StalledNode::start(&[("offsets.topic.num.partitions", "4")]).await;
+    node.create("t");
+    let find = requests::FindCoordinator { key: "d".into(), ..Default::default() };
+    wait_until(|| {
+        client(&node.broker).call::<_, FindCoordinatorResponse>(3, &find).error_code == 0
+    });
+    // These groups belong to the partitions 0 to 3.
+    for group in ["d", "e", "f", "g"] {
+        wait_until(|| committed(send_commit(&node, group)) == 0);
+    }
+    node.hold("__consumer_offsets", &[0]);
+    let slow = send_commit(&node, "d");
+    wait_until(|| node.disk.waits() == 1);
+    pause(Duration::from_millis(20));
+    node.hold("__consumer_offsets", &[1, 2]);
+    assert_eq!(committed(slow), 0);
+
+    let hung = ["e", "f"].map(|group| send_commit(&node, group));
+    wait_until(|| node.disk.waits() == 3);
+    assert_eq!(committed(send_commit(&node, "g")), 0);
+    node.hold("__consumer_offsets", &[]);
+    assert_eq!(hung.map(committed), [0, 0]);
+    node.stop().await;
+}
+
+/// Sends a commit for a group without members, and returns its connection.
+fn send_commit(node: &StalledNode, group: &str) -> Client {
+    let partitions = vec![Default::default()];
+    let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
+    let commit = requests::OffsetCommit {
+        group_id: group.into(),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let mut consumer = client(&node.broker);
+    consumer.send(8, &commit);
+    consumer
+}
+
+/// Reads the error code of a commit.
+fn committed(mut consumer: Client) -> i16 {
+    consumer.expect_correlation(1);
+    let response: OffsetCommitResponse = consumer.receive(8).unwrap();
+    response.topics[0].partitions[0].error_code
 }
 
 #[tokio::test]

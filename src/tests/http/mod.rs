@@ -329,3 +329,25 @@ fn health_is_served_and_unknown_paths_are_refused() {
     assert!(ask(&node, "POST /health").starts_with("HTTP/1.1 405 "));
     assert!(ask(&node, "nonsense").starts_with("HTTP/1.1 400 "));
 }
+
+#[test]
+fn a_kafka_client_gets_no_response_from_an_http_port_and_causes_a_hint() {
+    let node = Node::start(&[
+        ("ottla.http.listener", "127.0.0.1:0"),
+        ("ottla.schema.registry.listener", "127.0.0.1:0"),
+        ("ottla.hints.enable", "true"),
+    ]);
+    let registry = node.process().schema_registry_url().unwrap().replace("localhost", "127.0.0.1");
+    let registry = registry.trim_start_matches("http://").parse().unwrap();
+    for address in [node.http_address(), registry] {
+        let mut stream = TcpStream::connect(address).unwrap();
+        let api_versions = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
+        stream.write_all(&api_versions).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert_eq!(response, "");
+        let hints = ask(&node, "GET /hints");
+        let expected = format!("connects to port {}, which serves HTTP", address.port());
+        assert!(hints.contains(&expected), "{hints}");
+    }
+}

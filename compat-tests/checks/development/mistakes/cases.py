@@ -115,7 +115,7 @@ def controller_port(trial: Trial) -> None:
 @under("The port is that of the web UI or the schema registry", JAVA, LIBRDKAFKA, KCAT, *PYTHONS, NODE)
 def http_port(trial: Trial) -> None:
     trial.start("--schema-registry")
-    trial.fails("produce", address="localhost:8081")
+    trial.fails("produce", address="localhost:8081", hint="port 8081, which serves HTTP")
     trial.works("produce")
 
 

@@ -32,7 +32,7 @@ use tokio::sync::Notify;
 use tracing::info;
 
 use self::connection::{ConnectionGuard, ConnectionState, FetchConnections};
-pub use self::removal::{prepare_join, remove_dead_members};
+pub use self::removal::{prepare_change, prepare_describe, prepare_join, remove_dead_members};
 pub use self::status::{MemberRequest, MemberStatus, Membership};
 pub use self::verdict::OVERLAP_MS;
 use crate::BrokerParts;

@@ -1,20 +1,25 @@
-//! Removes the members that a new member would wait for in vain.
+//! Removes the members that a new member or an admin client would wait for in vain.
 //!
 //! With `--breakpoints`, members whose sessions have ended are removed before the new member joins.
-//! With `--dev`, the broker then watches the group until each of its dynamic members is either known
-//! to be alive or has been removed.
+//! With `--dev`, so is the member whose id librdkafka has given up. The broker then watches the group
+//! until each of its dynamic members is either known to be alive or has been removed.
+//!
+//! With `--dev`, a group whose members have all disconnected is also emptied before a client describes
+//! it, or changes its offsets from outside.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::group::command::{ExpireMembers, ListMembers};
-use ottla_groups::Expiry;
+use ottla_groups::{Expiry, MemberIdentity};
 use ottla_network::ConnectionInfo;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_types::Timestamp;
 
 use super::connection::ConnectionGuard;
-use super::verdict::{Evidence, Liveness, is_removed_by_join, liveness};
+use super::verdict::{
+    Evidence, Liveness, has_ended, is_disconnected, is_removed_by_join, liveness,
+};
 use super::{Entry, MemberStatus, Members};
 use crate::BrokerParts;
 
@@ -27,51 +32,119 @@ const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 pub async fn prepare_join(
     parts: &BrokerParts,
     connection: &ConnectionInfo,
+    client_id: &str,
     group: &Arc<str>,
     member: &str,
 ) {
+    let has_same_connection = |entry: &Entry| {
+        ConnectionGuard::of(connection)
+            .is_some_and(|guard| Arc::ptr_eq(&guard.state, &entry.connection))
+    };
+    // The futures are boxed so that they do not enlarge the future of every heartbeat.
     if parts.members.allows_breakpoints {
-        // The future is boxed so that it does not enlarge the future of every heartbeat.
-        Box::pin(remove_stopped(parts, connection, group, member)).await;
+        let is_stopped =
+            |entry: &Entry| is_removed_by_join(&entry.membership, has_same_connection(entry));
+        let rule = Removal { cause: Expiry::Session, entry: &is_stopped, identity: &|_| true };
+        Box::pin(remove_before_join(parts, group, member, rule)).await;
     }
     if parts.members.removes_dead() {
+        // librdkafka has one member on each connection. Other clients can share a connection.
+        if connection.is_librdkafka() {
+            // A static member is replaced by the join itself, without a rebalance.
+            let is_own = |it: &MemberIdentity| it.instance.is_none() && *it.client == *client_id;
+            let rule =
+                Removal { cause: Expiry::Rejoin, entry: &has_same_connection, identity: &is_own };
+            Box::pin(remove_before_join(parts, group, member, rule)).await;
+        }
         parts.members.watch_group(group);
     }
 }
 
-/// Removes the members that `--breakpoints` has kept, because the member `joining` is about to join.
-async fn remove_stopped(
+/// A reason to remove the members that meet both conditions.
+struct Removal<'a> {
+    cause: Expiry,
+    entry: &'a (dyn Fn(&Entry) -> bool + Sync),
+    identity: &'a (dyn Fn(&MemberIdentity) -> bool + Sync),
+}
+
+/// Removes members because the member `joining` is about to join.
+async fn remove_before_join(
     parts: &BrokerParts,
-    connection: &ConnectionInfo,
     group: &Arc<str>,
     joining: &str,
+    rule: Removal<'_>,
 ) {
     let members = &parts.members;
-    let must_go = |entry: &Entry| {
-        let has_same_connection = ConnectionGuard::of(connection)
-            .is_some_and(|guard| Arc::ptr_eq(&guard.state, &entry.connection));
-        is_removed_by_join(&entry.membership, has_same_connection)
-    };
-    if !members.table.lock().others(members.key(group, joining)).any(must_go) {
+    if !members.table.lock().others(members.key(group, joining)).any(rule.entry) {
         return;
+    }
+    // After an error, either the join fails too, or the members stay until their sessions end.
+    let mut listed = list_members(parts, group).await;
+    // A member of a consumer or streams group keeps its id when it joins again, so it is not new.
+    if listed.iter().any(|member| *member.id == *joining) {
+        return;
+    }
+    listed.retain(|member| {
+        let key = members.key(group, &member.id);
+        (rule.identity)(member) && members.table.lock().members.get(&key).is_some_and(rule.entry)
+    });
+    expel(parts, group, listed, rule.cause).await;
+}
+
+/// Empties a group whose members have all disconnected, by row 13 of `verdict.rs`. Call it before a
+/// change that needs an empty group. Returns true if members were removed.
+pub async fn prepare_change(parts: &BrokerParts, group: &Arc<str>) -> bool {
+    let is_gone =
+        |member: &MemberIdentity| is_disconnected(parts.members.status(group, &member.id));
+    parts.members.removes_dead() && Box::pin(empty_if_all(parts, group, &is_gone)).await
+}
+
+/// Empties a group whose processes have all ended, by row 14 of `verdict.rs`. Call it before a group
+/// is described, because tools do not try to change a group whose description has members.
+pub async fn prepare_describe(parts: &BrokerParts, group: &Arc<str>) {
+    let members = &parts.members;
+    let Some(timeout_ms) = members.disconnect_timeout_ms else { return };
+    let is_dead = |status: MemberStatus| has_ended(&status, parts.clock.wall(), timeout_ms);
+    let is_dead_member = |entry: &Entry| !entry.membership.has_left && is_dead(entry.status());
+    if members.table.lock().others(members.key(group, "")).any(is_dead_member) {
+        let is_gone = |member: &MemberIdentity| {
+            member.instance.is_none() && members.status(group, &member.id).is_some_and(is_dead)
+        };
+        within(SHARD_TIMEOUT, Box::pin(empty_if_all(parts, group, &is_gone))).await;
+    }
+}
+
+/// Removes all members of a group or none, because one that stays makes the others' removal useless.
+async fn empty_if_all(
+    parts: &BrokerParts,
+    group: &Arc<str>,
+    is_gone: &(dyn Fn(&MemberIdentity) -> bool + Sync),
+) -> bool {
+    let listed = list_members(parts, group).await;
+    listed.iter().all(is_gone) && expel(parts, group, listed, Expiry::Connection).await
+}
+
+/// Returns the members of a group. There are none if this broker cannot act as its coordinator.
+async fn list_members(parts: &BrokerParts, group: &Arc<str>) -> Vec<MemberIdentity> {
+    let image = Arc::clone(&parts.image.borrow());
+    let listed = parts.groups.submit(&image, group, ListMembers(group.clone())).await;
+    listed.ok().flatten().unwrap_or_default()
+}
+
+/// Removes members from their group. Returns true if there were any, and they are gone now.
+async fn expel(
+    parts: &BrokerParts,
+    group: &Arc<str>,
+    members: Vec<MemberIdentity>,
+    cause: Expiry,
+) -> bool {
+    if members.is_empty() {
+        return false;
     }
     let image = Arc::clone(&parts.image.borrow());
-    // After an error, either the join fails too, or the coordinator's next call of `Members::keeps`
-    // removes the members.
-    let Ok(Some(listed)) = parts.groups.submit(&image, group, ListMembers(group.clone())).await
-    else {
-        return;
-    };
-    let mut ids = Vec::from_iter(listed.into_iter().map(|identity| identity.id));
-    // A member of a consumer or streams group keeps its id when it joins again, so it is not new.
-    if ids.iter().any(|id| **id == *joining) {
-        return;
-    }
-    ids.retain(|id| members.table.lock().members.get(&members.key(group, id)).is_some_and(must_go));
-    if !ids.is_empty() {
-        let expire = ExpireMembers { group: group.clone(), members: ids, cause: Expiry::Session };
-        let _ = parts.groups.submit(&image, group, expire).await;
-    }
+    let members = Vec::from_iter(members.into_iter().map(|identity| identity.id));
+    let expire = ExpireMembers { group: group.clone(), members, cause };
+    parts.groups.submit(&image, group, expire).await.is_ok_and(|error| error.is_ok())
 }
 
 /// Checks the watched groups and removes their dead members. The task runs as long as the node, and
@@ -105,12 +178,8 @@ async fn check_group(
     joined: Timestamp,
     timeout_ms: i64,
 ) -> bool {
-    let image = Arc::clone(&parts.image.borrow());
     // After an error the client joins again, here or at the next coordinator.
-    let Ok(Some(members)) = parts.groups.submit(&image, group, ListMembers(group.clone())).await
-    else {
-        return true;
-    };
+    let members = list_members(parts, group).await;
     let statuses =
         Vec::from_iter(members.iter().map(|identity| parts.members.status(group, &identity.id)));
     let successor_connected = successor_connected_since(&statuses, joined);
@@ -127,16 +196,12 @@ async fn check_group(
             Liveness::Unknown => are_all_alive = false,
             Liveness::Dead => {
                 are_all_alive = false;
-                dead.push(identity.id);
+                dead.push(identity);
             }
         }
     }
-    if !dead.is_empty() {
-        let expire =
-            ExpireMembers { group: group.clone(), members: dead, cause: Expiry::Connection };
-        // The next check shows whether the removal has worked.
-        let _ = parts.groups.submit(&image, group, expire).await;
-    }
+    // The next check shows whether the removal has worked.
+    expel(parts, group, dead, Expiry::Connection).await;
     are_all_alive
 }
 

@@ -28,6 +28,16 @@
 //! In row 8, the process seems to exist if its fetch connections are open and no running member has the
 //! same client id. It also does if no member is running and another stopped member is still connected.
 //! A member that was stopped itself counts as running only after a whole session of heartbeats.
+//!
+//! With `--dev`, three kinds of request remove members before they reach the coordinator.
+//!
+//! | # | the request | removes |
+//! |---|---|---|
+//! | 12 | is a join of librdkafka under a new id | the dynamic member with the same connection and client id |
+//! | 13 | changes or deletes the offsets of a group from outside, or deletes the group | all members, if none is connected: [`is_disconnected`] |
+//! | 14 | describes a group | all members, if all are dynamic, are dead by row 5 or 6, and have no open fetch connections: [`has_ended`] |
+//!
+//! Row 13 carries out a user's order, so it needs less evidence than row 14, which any monitor can cause.
 
 use std::time::Duration;
 
@@ -95,11 +105,27 @@ pub fn liveness(evidence: Evidence) -> Liveness {
     if is_active && !was_replaced {
         return if now < overlap_end { Liveness::Unknown } else { Liveness::Alive };
     }
-    match closed {
-        None => Liveness::Unknown,
-        Some(closed) if status.has_stopped_fetching => dead_if_not_back(closed.0),
-        Some(closed) => dead_if_not_back(closed.0.max(next_heartbeat(member))),
+    expected_back(&status).map_or(Liveness::Unknown, dead_if_not_back)
+}
+
+/// Returns the time at which a running client would have reconnected, if it has closed its connection.
+fn expected_back(status: &MemberStatus) -> Option<i64> {
+    let closed = status.disconnected()?.0;
+    if status.has_stopped_fetching {
+        return Some(closed);
     }
+    Some(closed.max(next_heartbeat(&status.membership)))
+}
+
+/// Returns true if a member has closed its connection, or has not reached this coordinator, by row 13.
+pub fn is_disconnected(status: Option<MemberStatus>) -> bool {
+    status.is_none_or(|status| status.disconnected().is_some())
+}
+
+/// Returns true if the process of a member has ended, by row 14. Java closes only the member's own
+/// connection while a debugger steps through it.
+pub fn has_ended(status: &MemberStatus, now: Timestamp, timeout_ms: i64) -> bool {
+    !status.has_open_fetches && expected_back(status).is_some_and(|at| now.0 >= at + timeout_ms)
 }
 
 /// Estimates the time at which a running member would send its next heartbeat.
@@ -267,6 +293,22 @@ mod tests {
         assert_eq!(closed_at(4_000), Some((Liveness::Dead, 5_000)));
         assert_eq!(closed_at(500), Some((Liveness::Alive, 10_300)), "both have lost a connection");
         assert_eq!(closed_at(11_000), Some((Liveness::Alive, 10_300)));
+    }
+
+    #[test]
+    fn a_description_needs_more_evidence_than_a_change_of_offsets() {
+        let ended_at = |status| (0..45_000).find(|now| has_ended(&status, Timestamp(*now), 1000));
+        let killed = closed(classic(), true);
+        assert_eq!(ended_at(killed), Some(1_200));
+        assert_eq!(ended_at(closed(classic(), false)), Some(4_000));
+        let stepped = MemberStatus { has_open_fetches: true, ..closed(classic(), false) };
+        assert_eq!(ended_at(stepped), None);
+        assert!([Some(killed), Some(stepped), None].into_iter().all(is_disconnected));
+        let (connected, cut_off) =
+            (MemberStatus { closed: None, ..killed }, MemberStatus { was_cut_off: true, ..killed });
+        for status in [connected, cut_off] {
+            assert!(ended_at(status).is_none() && !is_disconnected(Some(status)));
+        }
     }
 
     #[test]

@@ -87,13 +87,13 @@ async fn prune(
     shard: &ShardHandle<ShareMachine>,
     epoch: LeaderEpoch,
     before: Offset,
-) -> Result<(), PartitionError> {
+) -> Result<(), Arc<PartitionError>> {
     let partition = shard.partition();
     if before <= partition.offsets().log_start {
         return Ok(());
     }
     // Otherwise a power failure could take the snapshots too, and with them all state.
-    let Ok(synced) = partition.sync_on_thread(epoch).await else { return Ok(()) };
-    synced?;
-    partition.delete_records(Some(before)).map(drop)
+    partition.sync_on_thread(epoch).finished().await?;
+    partition.delete_records(Some(before))?;
+    Ok(())
 }

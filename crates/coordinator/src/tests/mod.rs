@@ -1,6 +1,7 @@
 //! Shards during changes of leadership, with a disk in memory and a clock that the tests control.
 
 mod batches;
+mod buffer;
 mod modern;
 mod replay;
 mod uncommitted;
@@ -274,7 +275,7 @@ async fn committed_records_count_although_the_isr_shrinks_before_the_shard_notic
     let end = LeaderOffset { epoch: LeaderEpoch(1), offset: Offset::ZERO };
     let mut journal = ShardJournal::new(partition.clone(), end, site.clock.clone());
     let mut committed = journal.committed();
-    journal.append(&[GroupRecord::Group { group: "g".into(), value: None }]).unwrap();
+    journal.append(&[GroupRecord::Group { group: "g".into(), value: None }], false).await.unwrap();
     // The journal begins to wait.
     tokio::task::yield_now().await;
     let fetched = Position {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn with_follower(epoch: i32) -> PartitionRegistration {
+pub fn with_follower(epoch: i32) -> PartitionRegistration {
     PartitionRegistration {
         replicas: vec![ME, BrokerId(2)],
         directories: vec![DIRECTORY; 2],
@@ -52,9 +52,11 @@ async fn uncommitted_records_are_limited() {
     let end = LeaderOffset { epoch: LeaderEpoch(1), offset: Offset::ZERO };
     let mut journal = ShardJournal::new(partition, end, site.clock.clone());
     let records = [GroupRecord::Group { group: "g".repeat(32 * 1024 - 64).into(), value: None }];
-    assert_eq!((0..2000).take_while(|_| journal.append(&records).is_ok()).count(), 1024);
+    for count in 0..2000 {
+        assert_eq!(journal.append(&records, false).await.is_ok(), count < 1024);
+    }
     site.apply(1, PartitionRegistration { isr: vec![ME], partition_epoch: 2, ..with_follower(1) })
         .await;
     site.pass(SESSION).await;
-    journal.append(&records).unwrap();
+    journal.append(&records, false).await.unwrap();
 }

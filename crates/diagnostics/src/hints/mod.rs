@@ -14,6 +14,7 @@ mod addresses;
 mod breakpoint;
 mod dead_member;
 pub(crate) mod evidence;
+mod http_port;
 mod kafka3;
 mod members;
 mod names;
@@ -33,6 +34,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
 
+pub use self::http_port::{HttpPortMistake, WrongProtocol};
 pub use self::watch::run;
 use crate::recorder::observations::Observation;
 use crate::recorder::{Finding, Recorder};
@@ -72,6 +74,11 @@ impl Hints {
             }
         }
         self.recorder.make_room();
+    }
+
+    /// Reports that an HTTP port has closed the connection of a client with another protocol.
+    pub fn explain_http_port(&self, mistake: HttpPortMistake) {
+        self.add(mistake.hint());
     }
 
     /// Reports that a member has come or gone.

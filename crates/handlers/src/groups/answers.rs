@@ -32,7 +32,18 @@ impl RequestContext<'_> {
 
     /// Call it before a new member's first request is submitted.
     pub async fn prepare_join(&self, group: &Arc<str>, member: &str) {
-        members::prepare_join(self.broker, self.connection, group, member).await;
+        members::prepare_join(self.broker, self.connection, self.client_id, group, member).await;
+    }
+
+    /// Call it before a change that needs a group without members. Returns true if dev mode has
+    /// removed members that had disconnected.
+    pub async fn prepare_change(&self, group: &Arc<str>) -> bool {
+        members::prepare_change(self.broker, group).await
+    }
+
+    /// Call it before a group is described.
+    pub async fn prepare_describe(&self, group: &Arc<str>) {
+        members::prepare_describe(self.broker, group).await;
     }
 
     /// Ties a member to this connection.

@@ -47,6 +47,7 @@ async fn describe(
 ) -> Result<DescribedGroup, ApiError> {
     require_protocol(context, Kind::Consumer)?;
     let id = describable_id(context, id)?;
+    context.prepare_describe(&id).await;
     let group = context.submit_to_group(&id, DescribeConsumerGroup { group: id.clone() }).await??;
     let assigned = group.members.iter().flat_map(topics);
     check_assigned_topics(context, &mut assigned.map(|topic| &topic.topic_name))?;

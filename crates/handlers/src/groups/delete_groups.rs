@@ -41,6 +41,7 @@ async fn delete(context: &RequestContext<'_>, group: &Str) -> ErrorCode {
         return ErrorCode::GroupAuthorizationFailed;
     }
     let id: Arc<str> = Arc::from(group);
+    context.prepare_change(&id).await;
     if let Err(error) = delete_group_state(context, &id).await {
         return error;
     }

@@ -49,6 +49,7 @@ async fn describe(
         let error_code = ErrorCode::GroupAuthorizationFailed.code();
         return DescribedGroup { error_code, ..described };
     }
+    context.prepare_describe(&id).await;
     match context.submit_to_group(&id, Describe(id.clone())).await {
         Ok(Some(description)) => match limit.take(about_len(&description)) {
             Ok(()) => fill(described, description),

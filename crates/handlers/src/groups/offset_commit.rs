@@ -66,6 +66,10 @@ pub async fn handle(
         });
     }
     if offsets.is_empty() {
+        // `reset-offsets` announces itself with such a commit.
+        if may_empty_group(context, &request) {
+            context.prepare_change(&Arc::from(&request.group_id)).await;
+        }
         return response;
     }
     for ((topic, partition), error) in
@@ -78,6 +82,14 @@ pub async fn handle(
         }
     }
     response
+}
+
+/// Returns true for a commit from outside the group in dev mode. Members that have disconnected must
+/// not make it fail.
+fn may_empty_group(context: &RequestContext<'_>, request: &OffsetCommitRequest) -> bool {
+    context.broker.members.removes_dead()
+        && request.generation_id_or_member_epoch < 0
+        && request.member_id.is_empty()
 }
 
 fn translate(
@@ -107,8 +119,19 @@ async fn commit(
     let identity = identity(&request.group_id, &request.member_id, instance, generation);
     let group = identity.group.clone();
     let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
-    let command = Commit { identity, offsets, retention, version: context.api_version };
-    match context.submit_to_group(&group, command).await {
+    let mut command = Commit { identity, offsets, retention, version: context.api_version };
+    // The members are looked at only after a refusal, because consumers without a subscription also
+    // commit from outside, and often.
+    let mut retry = may_empty_group(context, request).then(|| command.clone());
+    let result = loop {
+        let result = context.submit_to_group(&group, command).await;
+        let has_members = result.as_ref().is_ok_and(|it| it.error == ErrorCode::UnknownMemberId);
+        match retry.take() {
+            Some(again) if has_members && context.prepare_change(&group).await => command = again,
+            _ => break result,
+        }
+    };
+    match result {
         Ok(errors) => errors.partitions,
         Err(error) => vec![error; count],
     }

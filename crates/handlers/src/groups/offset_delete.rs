@@ -48,6 +48,7 @@ pub async fn handle(
         }
         response.topics.push(answer);
     }
+    context.prepare_change(&group).await;
     let command = DeleteOffsets { group: group.clone(), partitions };
     match context.submit_to_group(&group, command).await {
         Ok(OffsetErrors { error: ErrorCode::None, partitions }) => fill(&mut response, partitions),

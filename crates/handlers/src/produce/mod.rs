@@ -341,8 +341,7 @@ fn refusal(context: &RequestContext<'_>, request: &ProduceRequest) -> Option<Api
 /// Waits for a sync that `flush.messages` requires.
 async fn wait_for_sync(part: &mut PartOutcome) {
     let Some(syncing) = part.syncing.take() else { return };
-    // The task ends without a result only if the broker stops.
-    if let Err(error) = syncing.await.unwrap_or(Err(PartitionError::Gone)) {
+    if let Err(error) = syncing.finished().await {
         part.fail(partition_error(&error));
     }
 }

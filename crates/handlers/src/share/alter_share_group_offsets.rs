@@ -70,6 +70,7 @@ async fn alter(
         let topic_name = named.topic_name;
         topics.push(ResponseTopic { topic_name, topic_id, partitions, ..Default::default() });
     }
+    context.prepare_change(&group).await;
     let alter = AlterShareOffsets { group: group.clone(), offsets };
     let change = context.submit_to_group(&group, alter).await??;
     let changed = state_change::run(context, group, change).await?;

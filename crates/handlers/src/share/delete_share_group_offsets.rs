@@ -50,6 +50,7 @@ async fn delete(
         named.push((name, id));
     }
     let topics = Some(named.iter().filter_map(|(_, id)| id.ok()).collect());
+    context.prepare_change(&group).await;
     let delete = DeleteShareOffsets { group: group.clone(), topics };
     let change = context.submit_to_group(&group, delete).await??;
     // The first error of each topic that had state.

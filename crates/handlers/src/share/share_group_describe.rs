@@ -46,6 +46,7 @@ async fn describe(
 ) -> Result<DescribedGroup, ApiError> {
     require_share_groups(context).map_err(|error| error.code)?;
     let id = describable_id(context, id)?;
+    context.prepare_describe(&id).await;
     let group = context.submit_to_group(&id, DescribeShareGroup { group: id.clone() }).await??;
     let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
     check_assigned_topics(context, &mut topics.map(|topic| &topic.topic_name))?;

@@ -55,6 +55,7 @@ async fn describe(
 ) -> Result<DescribedGroup, ApiError> {
     require_protocol(context, Kind::Streams)?;
     let id = describable_id(context, id)?;
+    context.prepare_describe(&id).await;
     let group = context.submit_to_group(&id, DescribeStreamsGroup { group: id.clone() }).await??;
     if !subtopologies(&group).flat_map(topics).all(|name| may_describe_topic(context, name)) {
         let text = "The described group uses topics that the client is not authorized to describe.";

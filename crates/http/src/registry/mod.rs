@@ -37,7 +37,7 @@ pub use self::password_file::PasswordFile;
 use super::access::User;
 use super::login::{Logins, Peer};
 use super::slots::Slots;
-use super::{Answer, HEAD, MAX_DATA_REQUESTS, PAUSE, Started, TIMEOUT, open, probed};
+use super::{Answer, HEAD, MAX_DATA_REQUESTS, PAUSE, Started, TIMEOUT, open_http, probed};
 
 /// The client id of a registry at the brokers.
 pub const CLIENT_ID: &str = "ottla-schema-registry";
@@ -142,7 +142,11 @@ impl Service {
         tls: Option<&Arc<ServerTls>>,
     ) -> Option<()> {
         stream.set_nodelay(true).ok()?;
-        let (stream, peer) = within(TIMEOUT, open(tls, stream, address)).await??;
+        let broker = match &self.access {
+            Access::Broker(broker) => Some(broker),
+            Access::Standalone(_) => None,
+        };
+        let (stream, peer) = within(TIMEOUT, open_http(tls, stream, address, broker)).await??;
         let peer = peer.as_ref();
         let service = service_fn(move |request| async move {
             Ok::<_, Infallible>(self.answer(request, peer).await)

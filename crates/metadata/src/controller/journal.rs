@@ -64,7 +64,11 @@ impl Journal for RaftJournal {
     type Record = MetadataRecord;
     type Error = JournalError;
 
-    fn append(&mut self, records: &[MetadataRecord]) -> Result<Appended, JournalError> {
+    async fn append(
+        &mut self,
+        records: &[MetadataRecord],
+        _has_more: bool,
+    ) -> Result<Appended, JournalError> {
         let mut values = Vec::with_capacity(records.len());
         for record in records {
             values.push(record.encode(self.metadata_version)?);

@@ -29,7 +29,7 @@ use super::tokens::{TokenSettings, Tokens};
 use super::topics::unify_collision_chars;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ClusterImage, ConfigResource, ReplayError, features};
-use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
+use crate::replicated::{Decision, Machine, Notice, Now, Refusal, Ticket};
 
 /// Maximum number of records that one request may write.
 pub const RECORDS_PER_REQUEST: usize = 10_000;
@@ -414,7 +414,11 @@ impl Machine for ControllerMachine {
             self.sessions.remove(broker);
             if self.image.broker(broker).is_some_and(|broker| !broker.fenced) {
                 let records = self.fence(broker);
-                return Decision { records, atomic: false, ..Decision::nothing() };
+                let notices = vec![Notice::News(format!(
+                    "Fencing broker {broker}, which has sent no heartbeat within \
+                     broker.session.timeout.ms"
+                ))];
+                return Decision { records, atomic: false, notices, ..Decision::nothing() };
             }
         }
         let mut records = self.balance(now);

@@ -131,7 +131,7 @@ impl Observer<ControllerMachine> for &mut MetadataPublisher {
     }
 
     fn notice(&mut self, notice: &crate::replicated::Notice) {
-        // They are about topics, and a terminal shows that logger.
+        // They are about topics and their leaders, and a terminal shows that logger.
         tracing::info!(target: "ottla::node::topic_changes", "{}", notice.text());
     }
 

@@ -148,7 +148,7 @@ impl MetadataTask {
         self.publisher.begin_epoch(epoch, self.image.offset);
         let (mut runtime, handle) =
             Runtime::new(machine, journal, &mut self.publisher, Arc::clone(clock));
-        let begun = runtime.begin(|machine, now| machine.activate(now, &self.bootstrap));
+        let begun = runtime.begin(|machine, now| machine.activate(now, &self.bootstrap)).await;
         let mut standing = raft.standing();
         let ended = match begun {
             Err(error) => Err(error),

@@ -12,7 +12,26 @@ pub trait Journal: Send {
 
     /// Appends records as one batch, of which all or none survive a crash. Does not wait until they
     /// are committed.
-    fn append(&mut self, records: &[Self::Record]) -> Result<Appended, Self::Error>;
+    ///
+    /// The journal may leave the write to [`Self::write_buffered`], so that it carries several batches.
+    /// That is worthwhile if `has_more` is true, because more commands are waiting.
+    fn append(
+        &mut self,
+        records: &[Self::Record],
+        has_more: bool,
+    ) -> impl Future<Output = Result<Appended, Self::Error>> + Send;
+
+    /// Waits until the journal has buffered batches and can write them. Nothing is lost if the future
+    /// is dropped.
+    fn ready_to_write(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// Writes the buffered batches. They can no longer be refused, so after an error that is a
+    /// [`Self::refusal`] the journal keeps them, and becomes ready to write again later.
+    fn write_buffered(&mut self) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Whether an append failed because of its records or temporarily, so that others can succeed;
     /// nothing was appended then. `None` if the journal has failed.

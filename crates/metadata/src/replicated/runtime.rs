@@ -1,4 +1,7 @@
 //! Runs a machine: one task owns it and the answers that wait.
+//!
+//! The task decides all commands that are waiting before it lets the journal write, so one write can
+//! carry the records of all of them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -123,14 +126,14 @@ where
     }
 
     /// Executes a decision before any command. Call it before [`Runtime::run`].
-    pub fn begin(
+    pub async fn begin(
         &mut self,
         decide: impl FnOnce(&mut M, Now) -> DecisionOf<M>,
     ) -> Result<(), RunError<M::Error, J::Error>> {
         self.observer.replayed(&self.machine, self.journal.next_offset());
         let now = self.now();
         let decision = decide(&mut self.machine, now);
-        self.carry_out(decision)
+        self.carry_out(decision, false).await
     }
 
     /// Starts effects when all records that the machine has replayed are committed: those that were
@@ -154,31 +157,39 @@ where
                     changed.map_err(|_| RunError::JournalClosed)?;
                     self.release();
                 }
+                () = self.journal.ready_to_write() => {
+                    if let Err(error) = self.journal.write_buffered().await
+                        && self.journal.refusal(&error).is_none()
+                    {
+                        return Err(RunError::Journal(error));
+                    }
+                }
                 taken = self.commands.recv_many(&mut batch, QUEUED_COMMANDS) => {
                     if taken == 0 {
                         return Ok(());
                     }
-                    for (command, reply) in batch.drain(..) {
-                        self.decide(command, reply)?;
+                    for (index, (command, reply)) in batch.drain(..).enumerate() {
+                        let decision = self.decide(command, reply);
+                        self.carry_out(decision, index + 1 < taken).await?;
                     }
                     // There may always be another command. These were all that came until `now`,
                     // so no session expires whose heartbeat was waiting.
-                    self.expire(now)?;
+                    self.expire(now).await?;
                     if !self.commands.is_empty() {
                         tokio::task::yield_now().await;
                     }
                 }
-                () = sleep => self.expire(self.clock.monotonic())?,
+                () = sleep => self.expire(self.clock.monotonic()).await?,
             }
         }
     }
 
     /// Does what was due at this monotonic time.
-    fn expire(&mut self, monotonic: Duration) -> Result<(), RunError<M::Error, J::Error>> {
+    async fn expire(&mut self, monotonic: Duration) -> Result<(), RunError<M::Error, J::Error>> {
         self.fail_overdue();
         if self.machine.deadline().is_some_and(|deadline| deadline <= monotonic) {
             let decision = self.machine.expire(Now { monotonic, ..self.now() });
-            self.carry_out(decision)?;
+            self.carry_out(decision, false).await?;
         }
         Ok(())
     }
@@ -207,27 +218,43 @@ where
         }
     }
 
-    fn decide(
-        &mut self,
-        command: M::Command,
-        reply: Reply<M::Answer>,
-    ) -> Result<(), RunError<M::Error, J::Error>> {
+    fn decide(&mut self, command: M::Command, reply: Reply<M::Answer>) -> DecisionOf<M> {
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
         self.open.insert(ticket, reply);
-        let decision = self.machine.decide(self.now(), ticket, command);
-        self.carry_out(decision)
+        self.machine.decide(self.now(), ticket, command)
     }
 
-    fn carry_out(&mut self, decision: DecisionOf<M>) -> Result<(), RunError<M::Error, J::Error>> {
-        let mut rest = decision.records.as_slice();
+    /// Appends the records of a decision, and parks its answers and effects. `has_more` is true if
+    /// another command is decided next.
+    async fn carry_out(
+        &mut self,
+        mut decision: DecisionOf<M>,
+        has_more: bool,
+    ) -> Result<(), RunError<M::Error, J::Error>> {
+        while !decision.records.is_empty()
+            && let Some(refusal) = self.append(&decision.records, decision.atomic, has_more).await?
+        {
+            decision = self.refused(decision, refusal);
+        }
+        self.park(decision);
+        Ok(())
+    }
+
+    /// Appends and replays the records of a decision. Returns the reason if some were refused.
+    async fn append(
+        &mut self,
+        mut rest: &[M::Record],
+        is_atomic_decision: bool,
+        has_more: bool,
+    ) -> Result<Option<Refusal>, RunError<M::Error, J::Error>> {
         let mut max_records = rest.len();
-        let mut skipped = None;
-        let mut atomic = decision.atomic;
+        let mut refused = None;
+        let mut atomic = is_atomic_decision;
         while !rest.is_empty() {
             let at_once = if atomic { rest.len() } else { self.journal.at_once(rest) };
             let (records, later) = rest.split_at(at_once.min(max_records).clamp(1, rest.len()));
-            let appended = match self.journal.append(records) {
+            let appended = match self.journal.append(records, has_more).await {
                 Ok(appended) => appended,
                 Err(error) => match self.journal.refusal(&error) {
                     Some(Refusal::Unwritable)
@@ -243,11 +270,15 @@ where
                         max_records = records.len() / 2;
                         continue;
                     }
-                    Some(Refusal::Unwritable) if !decision.atomic && M::SKIPS_UNWRITABLE => {
-                        (skipped, rest, max_records) = (Some(error), later, later.len());
+                    Some(Refusal::Unwritable) if !is_atomic_decision && M::SKIPS_UNWRITABLE => {
+                        refused = Some((Refusal::Unwritable, error));
+                        (rest, max_records) = (later, later.len());
                         continue;
                     }
-                    Some(refusal) => return self.refused(decision, refusal, &error),
+                    Some(refusal) => {
+                        refused = Some((refusal, error));
+                        break;
+                    }
                     None => return Err(RunError::Journal(error)),
                 },
             };
@@ -261,21 +292,13 @@ where
             self.observer.replayed(&self.machine, self.journal.next_offset());
             rest = later;
         }
-        if let Some(error) = skipped {
-            return self.refused(decision, Refusal::Unwritable, &error);
-        }
-        self.park(decision);
-        Ok(())
+        let Some((refusal, error)) = refused else { return Ok(None) };
+        warn!("Cannot append records of a state machine: {error}");
+        Ok(Some(refusal))
     }
 
-    /// Executes what the machine returns for a decision that could not be appended.
-    fn refused(
-        &mut self,
-        decision: DecisionOf<M>,
-        refusal: Refusal,
-        error: &J::Error,
-    ) -> Result<(), RunError<M::Error, J::Error>> {
-        warn!("Cannot append records of a state machine: {error}");
+    /// Returns what the machine does instead of a decision that could not be appended.
+    fn refused(&mut self, decision: DecisionOf<M>, refusal: Refusal) -> DecisionOf<M> {
         let tickets: Vec<Ticket> = decision.answers.iter().map(|(ticket, _)| *ticket).collect();
         let now = self.now();
         let instead = self.machine.refused(now, decision, refusal);
@@ -284,7 +307,7 @@ where
                 self.open.remove(&ticket);
             }
         }
-        self.carry_out(instead)
+        instead
     }
 
     fn park(&mut self, decision: DecisionOf<M>) {
@@ -435,7 +458,7 @@ mod tests {
         type Record = i64;
         type Error = Infallible;
 
-        fn append(&mut self, records: &[i64]) -> Result<Appended, Infallible> {
+        async fn append(&mut self, records: &[i64], _: bool) -> Result<Appended, Infallible> {
             let first_offset = self.end;
             self.end += i64::try_from(records.len()).unwrap();
             Ok(Appended { first_offset, last_offset: self.end + -1 })

@@ -555,11 +555,57 @@ async fn a_slow_flush_does_not_block_the_partition() {
     let Appended { required, syncing, .. } = append(&partition, 1);
     assert_eq!(partition.offsets().high_watermark, Offset(0));
     let committed = partition.committed(required);
-    assert!(!first.is_finished());
     disk.resume();
-    first.await.unwrap().unwrap();
-    syncing.unwrap().await.unwrap().unwrap();
+    first.finished().await.unwrap();
+    syncing.unwrap().finished().await.unwrap();
     committed.await.unwrap();
+}
+
+#[test]
+fn appends_that_do_not_wait_for_their_sync_share_one_and_leave_the_pool_to_others() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().max_blocking_threads(2).build().unwrap();
+    let disk = MemoryDisk::new();
+    let config = LogConfig { flush_messages: 1, ..LogConfig::default() };
+    let partition = partition_on(&disk, config);
+    partition.lead_or_follow(&leadership(1, 5, &[1], &[1])).unwrap();
+    runtime.block_on(async {
+        append(&partition, 1).syncing.unwrap().finished().await.unwrap();
+        let syncs_before = disk.syncs();
+        disk.stall_syncs();
+        append(&partition, 1);
+        while disk.waits() == 0 {
+            tokio::task::yield_now().await;
+        }
+        let last = (0..100).map(|_| append(&partition, 1)).reduce(|_, last| last).unwrap();
+        let other_work = ottla_system::sys::tasks::blocking(|| ());
+        let has_run = ottla_system::sys::clock::within(Duration::from_secs(30), other_work).await;
+        disk.resume();
+        assert!(has_run.is_some(), "the syncs have taken all threads of the pool");
+        last.syncing.unwrap().finished().await.unwrap();
+        assert_eq!(partition.offsets().high_watermark, Offset(102));
+        assert_eq!(disk.syncs() - syncs_before, 2);
+    });
+}
+
+#[test]
+fn a_pending_sync_fails_with_its_leader_epoch_and_that_of_the_next_epoch_runs() {
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+    let config = LogConfig { flush_messages: 1, ..LogConfig::default() };
+    let partition = partition_on(&MemoryDisk::new(), config);
+    partition.lead_or_follow(&leadership(1, 5, &[1], &[1])).unwrap();
+    runtime.unwrap().block_on(async {
+        let (resume, busy) = std::sync::mpsc::channel::<()>();
+        ottla_system::sys::tasks::blocking(move || busy.recv());
+        let old = append(&partition, 1).syncing.unwrap();
+        partition.lead_or_follow(&leadership(1, 6, &[1], &[1])).unwrap();
+        let new = append(&partition, 1).syncing.unwrap();
+        let late = partition.sync_on_thread(LeaderEpoch(5));
+        drop(resume);
+        assert!(old.finished().await.is_err() && late.finished().await.is_err());
+        new.finished().await.unwrap();
+        assert_eq!(partition.offsets().high_watermark, Offset(2));
+    });
 }
 
 #[tokio::test]
@@ -574,14 +620,14 @@ async fn flush_messages_syncs_before_the_response() {
     let third = append(&partition, 1);
     assert!(!third.committed);
     assert_eq!(partition.offsets().high_watermark, Offset(2));
-    third.syncing.unwrap().await.unwrap().unwrap();
+    third.syncing.unwrap().finished().await.unwrap();
     assert_eq!(partition.offsets().high_watermark, Offset(3));
     assert_eq!(recovery_point(), Offset(3));
     // The write succeeds, and the sync fails.
     disk.break_with(Fault::full(1));
     let failed = append(&partition, 3);
     assert!(!failed.committed);
-    assert!(failed.syncing.unwrap().await.unwrap().is_err());
+    assert!(failed.syncing.unwrap().finished().await.is_err());
     let offsets = partition.offsets();
     assert_eq!((offsets.log_end, offsets.high_watermark), (Offset(6), Offset(3)));
     assert_eq!(recovery_point(), Offset(3));

@@ -223,6 +223,7 @@ fn plan_resets<'g>(
     let lookups = &SharedLookups::new(client, &expected)?;
     for (group, described) in groups.iter().copied().zip(described) {
         let offsets = plans.entry(group).or_default();
+        let described = groups_reset::describe_for_reset(client, reset.options, group, described);
         if !groups_reset::is_inactive(group, described, console)? {
             continue;
         }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ottla_client::groups::{Group, GroupType, committed};
+use ottla_client::groups::{Group, GroupType, commit, committed, describe_as};
 use ottla_client::leaders::without_leader;
 use ottla_client::offsets::{EARLIEST, LATEST};
 use ottla_client::{Client, ClientError};
@@ -152,6 +152,25 @@ impl ResetOptions {
         }
         Ok(writeln!(console.out)?)
     }
+}
+
+/// Returns the description on which a reset decides. If the reset will be executed and the group has
+/// members, it first sends a commit without offsets. Kafka ignores that, and a broker in dev mode takes
+/// it as the order to remove members that have disconnected.
+pub fn describe_for_reset(
+    client: &mut Client,
+    options: &ResetOptions,
+    name: &str,
+    described: Result<Group, ClientError>,
+) -> Result<Group, ClientError> {
+    let group = described?;
+    if !options.execute
+        || group.members.is_empty()
+        || commit(client, name, &Offsets::new()).is_err()
+    {
+        return Ok(group);
+    }
+    describe_as(client, name, group.kind)
 }
 
 /// True if the group has no members, or does not exist. Otherwise prints why it cannot be reset.

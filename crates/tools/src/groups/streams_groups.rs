@@ -215,6 +215,7 @@ pub fn reset_offsets(
     let mut plans = Plans::new();
     for group in &groups {
         let described = describe_as(client, group, GroupType::Streams);
+        let described = groups_reset::describe_for_reset(client, reset.options, group, described);
         let (exists, offsets) = (described.is_ok(), plans.entry(group).or_default());
         if !groups_reset::is_inactive(group, described, console)? {
             continue;

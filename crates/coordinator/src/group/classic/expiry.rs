@@ -77,6 +77,7 @@ impl ClassicGroup {
         let cause = match expiry {
             Expiry::Session => Cause::SessionExpired,
             Expiry::Connection => Cause::Disconnected,
+            Expiry::Rejoin => Cause::GaveUpId,
         };
         for id in ids {
             self.dismiss(id, cause.of(id), out);

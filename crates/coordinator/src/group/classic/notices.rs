@@ -24,6 +24,7 @@ pub enum Cause {
     Left,
     SessionExpired,
     Disconnected,
+    GaveUpId,
     DidNotJoin,
     DidNotSync,
     GroupFull,
@@ -49,6 +50,7 @@ impl Cause {
             Self::Left => "left",
             Self::SessionExpired => "sent no heartbeat before its session expired",
             Self::Disconnected => "is gone: its connection has closed",
+            Self::GaveUpId => "is gone: its client joins again under a new id",
             Self::DidNotJoin => "did not join within the rebalance timeout",
             Self::DidNotSync => "did not sync within the rebalance timeout",
             Self::GroupFull => "exceeded the maximum size of the group",
@@ -108,7 +110,9 @@ impl ClassicGroup {
             }
             Cause::Left => ChangeCause::Left,
             Cause::DidNotJoin | Cause::DidNotSync => ChangeCause::TooSlow,
-            Cause::SessionExpired | Cause::Disconnected => ChangeCause::SessionExpired,
+            Cause::SessionExpired | Cause::Disconnected | Cause::GaveUpId => {
+                ChangeCause::SessionExpired
+            }
             _ => return,
         };
         let client_id = member.get(..member.len().saturating_sub(ID_SUFFIX_LEN)).unwrap_or(member);

@@ -348,7 +348,7 @@ impl Journal for OneRecord {
     type Record = TransactionRecord;
     type Error = io::Error;
 
-    fn append(&mut self, records: &[TransactionRecord]) -> io::Result<Appended> {
+    async fn append(&mut self, records: &[TransactionRecord], _: bool) -> io::Result<Appended> {
         if records.len() > 1 || self.next_offset() > Offset::ZERO {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -381,8 +381,8 @@ impl Observer<TransactionMachine> for mpsc::Sender<Markers> {
     }
 }
 
-#[test]
-fn a_timeout_gets_its_markers_although_the_next_one_cannot_be_written() {
+#[tokio::test]
+async fn a_timeout_gets_its_markers_although_the_next_one_cannot_be_written() {
     let mut rig = Rig::new(2);
     for (id, producer) in [("a", "1000/0"), ("b", "1001/0")] {
         rig.step(&format!("init id={id} timeout=1000"));
@@ -392,7 +392,7 @@ fn a_timeout_gets_its_markers_although_the_next_one_cannot_be_written() {
     let (observer, started) = mpsc::channel();
     let clock = ManualClock::starting_at(Timestamp(60_000));
     let (mut runtime, _handle) = Runtime::new(rig.machine, journal, observer, clock);
-    runtime.begin(|machine, now| machine.expire(now)).unwrap();
+    runtime.begin(|machine, now| machine.expire(now)).await.unwrap();
     let started: Vec<_> = started.try_iter().map(|markers| markers.transactional_id).collect();
     assert_eq!(started, [Arc::<str>::from("a")]);
 }
