@@ -1,4 +1,7 @@
 //! The output of a tool, and what differs there between Kafka's spelling and ours.
+//!
+//! Beside its result, one of Ottla's own commands can speak in two ways. A [note](Console::note)
+//! never means that the result is doubtful. A [gap](Console::gap) does, and ends in exit code 1.
 
 use std::io::{self, IsTerminal as _, Write};
 
@@ -28,6 +31,22 @@ impl Console<'_> {
     /// Kafka's spelling never counts, because scripts often have a terminal from `docker exec -t`.
     pub fn is_interactive(&self) -> bool {
         self.spelling == Spelling::Ottla && io::stdout().is_terminal()
+    }
+
+    /// Prints something that is good to know, although the result is right and complete.
+    pub fn note(&mut self, text: &str) {
+        let _ = writeln!(self.err, "{text}");
+    }
+
+    /// Reports that the result is incomplete or doubtful, and lets the work go on. One of Ottla's own
+    /// commands then exits with 1. Kafka's tools only warn, because they keep Kafka's exit codes.
+    pub fn gap(&mut self, text: &str) {
+        self.has_failed = true;
+        let label = match self.spelling {
+            Spelling::Kafka => "Warning",
+            Spelling::Ottla => "Error",
+        };
+        self.note(&format!("{label}: {text}"));
     }
 
     /// Tells a person about a change for which Kafka's tool prints nothing.
