@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use ottla_config::flags::Flags;
 use ottla_config::{Scope, UpdateMode, Value, explanation, ignored, table};
 
@@ -14,7 +14,6 @@ const ARGUMENT: &str = "The setting or environment variable to explain. With --p
 #[derive(Debug, Args)]
 #[command(override_usage = "ottla config --print [OPTIONS] [FILE]\n       ottla config <KEY>")]
 #[command(mut_arg("file", |it| it.required_unless_present("print").help(ARGUMENT)))]
-#[command(group(ArgGroup::new("sources").args(["port", "host", "data_dir", "overrides"]).multiple(true).requires("print")))]
 pub struct Arguments {
     /// Print every setting with its value and where it was set.
     #[arg(long)]
@@ -24,9 +23,15 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    match &arguments.settings.file {
-        Some(key) if !arguments.print => explain(&key.to_string_lossy(), out),
-        _ => print_all(arguments.settings, out),
+    let Arguments { print, mut settings } = arguments;
+    match settings.file.take_if(|_| !print) {
+        Some(_) if settings.are_given() => Err(CommandError::Usage(
+            "a broker's options have no effect on the explanation of a setting. To see their \
+             effect, use `ottla config --print`"
+                .to_owned(),
+        )),
+        Some(key) => explain(&key.to_string_lossy(), out),
+        None => print_all(settings, out),
     }
 }
 

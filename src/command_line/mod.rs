@@ -13,6 +13,7 @@ mod fixture;
 mod guidance;
 mod healthcheck;
 mod hints;
+mod overrides;
 mod overview;
 mod registry;
 mod run;
@@ -26,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use ottla_config::flags::Flags;
 use ottla_config::private::parse_host;
 use ottla_config::{Config, Sources};
@@ -44,8 +45,10 @@ struct Arguments {
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (Kafka 4.4.0)");
 
+const RESEED_NEEDS_SEED: &str = "--reseed has no effect without --seed FOLDER";
+
 /// Where settings come from.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 struct Settings {
     /// Properties file. KAFKA_... environment variables override its settings.
     file: Option<PathBuf>,
@@ -80,7 +83,7 @@ struct Settings {
     overrides: Vec<(String, String)>,
 }
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 struct AddedListeners {
     /// Add a SASL_SSL listener for this user, usually on port 9094.
     // The settings check its form, since clap's error would quote the password.
@@ -136,6 +139,11 @@ impl Settings {
         Flags { skips_lookup: true, ..self.flags() }.load(&self.sources())
     }
 
+    /// Returns true if the command line has a properties file or any of a broker's options.
+    fn are_given(&self) -> bool {
+        *self != Self::default()
+    }
+
     fn sources(&self) -> Sources {
         Sources::from_process(self.file.clone(), self.overrides.clone())
     }
@@ -188,8 +196,9 @@ pub fn run(
         let _ = writeln!(err, "{hint}");
         return Action::Exit(2);
     }
-    let arguments = match Arguments::try_parse_from(arguments) {
-        Ok(arguments) => arguments,
+    let matches = Arguments::command().try_get_matches_from(arguments);
+    let (arguments, matches) = match matches.and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it))) {
+        Ok(parsed) => parsed,
         Err(mut refusal) => {
             let argument = refusal.get(ContextKind::InvalidArg).map(ToString::to_string);
             if refusal.kind() == ErrorKind::ValueValidation
@@ -206,7 +215,10 @@ pub fn run(
             return Action::Exit(u8::try_from(refusal.exit_code()).unwrap_or(2));
         }
     };
-    execute(arguments, out, err)
+    match overrides::check(&matches) {
+        Ok(()) => execute(arguments, out, err),
+        Err(error) => exit(Err(error), err),
+    }
 }
 
 fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write) -> Action {
@@ -233,6 +245,10 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
             Err(error) => Err(error),
         },
     };
+    exit(done, err)
+}
+
+fn exit(done: Result<u8, CommandError>, err: &mut dyn Write) -> Action {
     match done {
         Ok(code) => Action::Exit(code),
         Err(error) => {
@@ -282,6 +298,15 @@ enum CommandError {
     /// The arguments do not fit together, in a way that clap cannot check.
     #[error("error: {0}")]
     Usage(String),
+}
+
+impl From<ottla_tools::Failure> for CommandError {
+    fn from(failure: ottla_tools::Failure) -> Self {
+        match failure {
+            ottla_tools::Failure::Usage(reason) => Self::Usage(reason),
+            failure => Self::Refused(failure.to_string()),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde_json::json;
 use tracing::Level;
 
 use super::fixture::{self, Fixture};
-use super::{Action, CommandError, Settings};
+use super::{Action, CommandError, RESEED_NEEDS_SEED, Settings};
 use crate::node::{Broker, local};
 use crate::server;
 
@@ -41,6 +41,9 @@ pub fn run(
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
     let Arguments { settings, temporary, verbose, fixture, print_usage } = arguments;
+    if !fixture.ignores_variables() {
+        refuse_overridden_flags(settings, *temporary)?;
+    }
     let fixed_address = fixture.fixed_address(settings.port)?;
     let directory = temporary.then(local::temporary_directory).transpose()?;
     let ignored = fixture.ignored_variables(&settings.overrides, err);
@@ -51,6 +54,9 @@ pub fn run(
     let is_of_library =
         fixture.json && fixture.stop_with_stdin && *temporary && flags.port == Some(0);
     let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;
+    if settings.reseed && config.get(keys::OTTLA_SEED_DIR).is_none_or(|it| it.is_empty()) {
+        return Err(CommandError::Usage(RESEED_NEEDS_SEED.to_owned()));
+    }
     // Scripts wait for Kafka's lines, also where `docker run -t` has given them a terminal.
     let is_for_script = config.has_file() || config.container().is_some() || fixture.json;
     ottla_logging::shorten_on_terminal(!is_for_script && !verbose);
@@ -76,6 +82,22 @@ pub fn run(
         Err(_) if tracing::enabled!(target: "ottla::server", Level::ERROR) => Ok(Action::Exit(1)),
         // The caller's RUST_LOG must not hide the reason.
         Err(reason) => Err(CommandError::Refused(reason)),
+    }
+}
+
+/// A test library passes these flags as defaults. Anyone else means them.
+fn refuse_overridden_flags(settings: &Settings, is_temporary: bool) -> Result<(), CommandError> {
+    let flags = [
+        ("--port", settings.port.is_some(), keys::LISTENERS.name),
+        ("--temporary", is_temporary, keys::LOG_DIRS.name),
+        ("--temporary", is_temporary, keys::LOG_DIR.name),
+    ];
+    let is_overridden = |key: &str| settings.overrides.iter().any(|(given, _)| given == key);
+    match flags.into_iter().find(|(_, is_given, key)| *is_given && is_overridden(key)) {
+        Some((flag, _, key)) => Err(CommandError::Usage(format!(
+            "{flag} cannot be used with {key} (--override); remove one of them"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -94,7 +94,7 @@ fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError>
         }
         [Some(url), file] => {
             let (registry, warnings) =
-                ottla_tools::registry_from_file(&url, file.as_deref().map(Path::new))
+                ottla_tools::registry_of_node(&url, file.as_deref().map(Path::new))
                     .map_err(invalid)?;
             warnings.iter().for_each(|warning| warn!("{}: {warning}", file_key.name));
             Ok(Some(registry))

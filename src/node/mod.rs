@@ -20,6 +20,7 @@ pub mod registry;
 pub mod sasl_ssl;
 #[cfg_attr(not(feature = "seed"), path = "seed/absent.rs")]
 mod seed;
+pub(crate) mod services;
 mod shared_listener;
 pub mod test_broker;
 #[cfg(test)]
@@ -142,6 +143,7 @@ impl Broker {
         let core = Core::open(config, store, &told_controllers, platform, threads.for_core())?;
         let parts = &core.parts;
         parts.tls.get_or_init(|| tls);
+        services::announce(parts, http.as_ref(), registry.as_ref());
         zookeeper.start(&core);
         let settings = parts.config.current();
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));

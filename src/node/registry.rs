@@ -16,13 +16,12 @@ use super::{Broker, Seeding, StartError, listeners};
 
 /// A socket that does not listen yet.
 pub fn bind_port(host: &str, port: u16, is_private: bool) -> Result<Listener, StartError> {
+    bind_socket(host, port, SocketSettings { is_private, ..SocketSettings::default() })
+}
+
+fn bind_socket(host: &str, port: u16, settings: SocketSettings) -> Result<Listener, StartError> {
     let info = ListenerInfo { name: REGISTRY_LISTENER.to_owned(), kind: ListenerKind::Broker };
-    Ok(Listener::bind(
-        info,
-        host,
-        port,
-        SocketSettings { backlog: 1024, is_private, ..SocketSettings::default() },
-    )?)
+    Ok(Listener::bind(info, host, port, SocketSettings { backlog: 1024, ..settings })?)
 }
 
 /// Takes the port before the node joins its cluster. Requests wait there until it has.
@@ -35,9 +34,20 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
     }
     let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
     let HostPort(host, port) = HostPort::parse(&address).ok_or_else(malformed)?;
-    let listener = bind_port(host, port, config.is_private(REGISTRY_LISTENER))?;
-    listener.listen()?;
-    Ok(Some(listener))
+    // A container's port is published under a fixed number.
+    let can_move = config.has_default_registry() && config.container().is_none();
+    let listen = |host, port| {
+        let is_private = config.is_private(REGISTRY_LISTENER);
+        let settings = SocketSettings { is_private, is_optional: can_move, ..Default::default() };
+        let listener = bind_socket(host, port, settings)?;
+        listener.listen()?;
+        Ok(Some(listener))
+    };
+    match listen(host, port) {
+        // A port that is free on 127.0.0.1 need not be free on ::1.
+        Err(_) if can_move => listen(if host == "localhost" { "127.0.0.1" } else { host }, 0),
+        result => result,
+    }
 }
 
 impl Broker {

@@ -55,6 +55,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::authorizer::Authorizer;
+pub use ottla_client::services::SERVICES_TAG;
 pub use self::broadcast::Broadcast;
 pub use self::down_conversions::DownConversions;
 use self::events::Observer;
@@ -91,6 +92,8 @@ pub struct BrokerParts {
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     /// The keys of the listeners; a simulated node has none.
     pub tls: OnceLock<Arc<tls::Tls>>,
+    /// Where commands find the node's HTTP servers; a simulated node has none.
+    pub services: OnceLock<ottla_client::services::Announcement>,
     /// The partitions that have a replica here.
     pub partitions: Arc<PartitionTable>,
     /// Fetch the partitions that other brokers lead.

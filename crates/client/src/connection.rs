@@ -40,7 +40,7 @@ impl Connection {
     }
 
     /// Returns the address of the server, before the address map is applied.
-    pub(super) fn address(&self) -> &Address {
+    pub fn address(&self) -> &Address {
         self.link.address()
     }
 

@@ -58,15 +58,19 @@ impl Connector {
     pub fn open(&self) -> Opening {
         let opening = self.clone().open_with(self.settings.security.clone());
         let expected_broker = self.route.expected_broker(&self.address, &self.settings);
-        if !self.is_advertised() && expected_broker.is_none() {
+        if self.settings.local.is_some() {
             return opening;
         }
         let this = self.clone();
         Box::pin(async move {
-            let opened = opening
-                .await
-                .inspect_err(|_| this.route.warn_of_unreachable(&this.address, &this.settings));
+            let opened = opening.await.inspect_err(|_| match this.is_advertised() {
+                true => this.route.advise_on_unreachable(&this.address, &this.settings),
+                false => this.route.note_failure(),
+            });
             let (mut channel, mut exchange) = opened?;
+            if this.route.configured_servers.contains(&this.address) {
+                this.route.note_entrance(&this.target());
+            }
             // Controllers do not serve Metadata.
             if this.is_advertised() && !this.settings.controllers {
                 let id = this.cluster_id(&mut channel, &mut exchange).await?;
@@ -116,13 +120,17 @@ impl Connector {
         })
     }
 
-    /// False if the user has named the address, or the client runs in a node.
+    /// False if the connection goes to a bootstrap server, or the client runs in a node.
     fn is_advertised(&self) -> bool {
-        self.settings.local.is_none() && !self.route.configured_servers.contains(&self.address)
+        let is_mapped = self.settings.address_map.contains_key(&self.address);
+        self.settings.local.is_none()
+            && !self.route.configured_servers.contains(&self.address)
+            && (is_mapped || self.route.entrance_for(&self.address).is_none())
     }
 
-    fn target(&self) -> &Address {
-        self.settings.address_map.get(&self.address).unwrap_or(&self.address)
+    fn target(&self) -> Address {
+        let mapped = self.settings.address_map.get(&self.address).cloned();
+        mapped.or_else(|| self.route.entrance_for(&self.address)).unwrap_or_else(|| self.address.clone())
     }
 
     async fn cluster_id(
@@ -163,7 +171,7 @@ impl Connector {
                 "Broker {id} advertises {}, which is mapped to {}, but another broker responds there. \
                  {SEPARATE_TUNNELS}",
                 address_text(&self.address),
-                address_text(self.target())
+                address_text(&self.target())
             )));
         }
         Ok(())
@@ -196,7 +204,7 @@ impl Connector {
             Some(expected) if expected != id => Err(ClientError::OtherCluster(format!(
                 "Cluster {expected:?} advertises {}, but the broker at {} belongs to another cluster, {id:?}. {}",
                 address_text(&self.address),
-                address_text(self.target()),
+                address_text(&self.target()),
                 tunnel_advice(&self.address)
             ))),
             _ => {
@@ -224,12 +232,12 @@ impl Connector {
 
     async fn connect(&self, security: &Security) -> Result<Framed, ClientError> {
         let (host, port) = self.target();
-        let mut connecting = pin!(connect(host, *port, self.timeout));
+        let mut connecting = pin!(connect(&host, port, self.timeout));
         let socket = match within(ADVICE_DELAY, &mut connecting).await {
             Some(socket) => socket,
             None => {
                 if self.is_advertised() {
-                    self.route.warn_of_unreachable(&self.address, &self.settings);
+                    self.route.advise_on_unreachable(&self.address, &self.settings);
                 }
                 connecting.await
             }
@@ -286,6 +294,7 @@ impl Connector {
     pub fn explain_disconnect(&self, error: ClientError) -> Opening {
         let this = self.clone();
         Box::pin(async move {
+            this.route.note_failure();
             if this.settings.security.login.is_none()
                 && this.settings.local.is_none()
                 && let Ok((mut channel, mut exchange)) = this.open().await
@@ -318,7 +327,7 @@ impl Connector {
     }
 
     fn unreachable(&self, source: io::Error) -> ClientError {
-        let (host, port) = self.target().clone();
+        let (host, port) = self.target();
         ClientError::Unreachable { host, port, source }
     }
 

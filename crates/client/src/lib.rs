@@ -32,6 +32,7 @@ mod route;
 mod runtime;
 pub mod sample;
 pub mod scram;
+pub mod services;
 mod session;
 pub mod share_consumer;
 pub mod share_groups;
@@ -71,6 +72,7 @@ pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
 use self::link::{decode, encode_up_to};
 use self::metadata::Metadata;
+pub use self::route::is_loopback_host;
 use self::route::{Route, SEPARATE_TUNNELS};
 use self::runtime::Runtime;
 
@@ -246,6 +248,11 @@ impl Client {
         Self { no_broker_advice: Some(advice), ..self }
     }
 
+    /// Sets a note that is reported once, if the first connection to the cluster fails.
+    pub fn set_failure_note(&self, note: Option<String>) {
+        self.route.failure_note.replace(note);
+    }
+
     /// Reports that a broker cannot be reached. The client will retry for `patience`, if it is known.
     fn report_unreachable(&mut self, error: &ClientError, patience: Option<Duration>) {
         self.report(&error.to_string());
@@ -374,7 +381,7 @@ impl Client {
             (node.broker_id, (node.host.to_string(), u16::try_from(node.port).unwrap_or(0)))
         };
         self.brokers = nodes.map(address).collect();
-        self.route.brokers.replace(self.brokers.clone());
+        self.route.note_brokers(self.brokers.clone());
         self.controller = cluster.controller_id;
         Ok(cluster)
     }

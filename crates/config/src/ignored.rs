@@ -65,6 +65,23 @@ pub fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
+/// Describes the first key after `--override` that no version of Kafka or Ottla has.
+pub fn unknown_override(config: &Config) -> Option<String> {
+    let (key, ..) = config.others().find(|(key, text, origin)| {
+        *origin == super::sources::OVERRIDE
+            && !kafka3::is_removed(Scope::Broker, key)
+            && of_key(config, key, text) == Some(unknown(Scope::Broker, key))
+    })?;
+    let names = table().of(Scope::Broker).map(|definition| definition.name);
+    let advice = match nearest::nearest(key, names) {
+        Some(meant) => format!("Did you mean {meant}?"),
+        None => "`ottla config --print` lists all settings.".to_owned(),
+    };
+    // The rest of a key whose `=` was mistyped may be a secret.
+    let key = key.split([':', ' ']).next().unwrap_or(key).escape_debug();
+    Some(format!("--override: the broker has no setting {key}. {advice}"))
+}
+
 /// Why a setting in the metadata log has no effect; `None` if it has one.
 pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option<String> {
     if scope == Scope::Topic

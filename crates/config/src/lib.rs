@@ -149,6 +149,7 @@ pub struct Config {
     without_file: bool,
     /// The names of the listeners that serve only this computer and its containers.
     private_listeners: Vec<String>,
+    has_default_registry: bool,
     /// See [`flags::TEMPORARY_CLUSTER`].
     temporary_cluster: Option<String>,
     container: Option<Container>,
@@ -212,6 +213,7 @@ impl Config {
             warnings: gathered.warnings,
             without_file: !has_file,
             private_listeners,
+            has_default_registry,
             temporary_cluster: variables.get(flags::TEMPORARY_CLUSTER).map(str::to_owned),
             container,
             cluster_id: sources.cluster_id().map(str::to_owned),
@@ -350,6 +352,12 @@ impl Config {
         let NodeConfig { is_broker, is_controller, voters, bootstrap_servers, .. } = &self.node;
         (*is_broker && *is_controller && !self.shares_listener())
             .then(|| voters.len().max(bootstrap_servers.len()))
+    }
+
+    /// True if the user has asked for a schema registry, but has not chosen its port.
+    #[doc(hidden)]
+    pub fn has_default_registry(&self) -> bool {
+        self.has_default_registry
     }
 
     /// True if a properties file was given.

@@ -178,6 +178,7 @@ enum Routes {
 struct HttpState {
     started: OnceLock<Arc<Started>>,
     tls: OnceLock<Arc<ServerTls>>,
+    instance: OnceLock<String>,
     logins: Logins,
     broker_login: BrokerLogin,
     collector: Collector,
@@ -274,6 +275,11 @@ impl Http {
     pub fn set_tls(&self, tls: Arc<ServerTls>) {
         let _ = self.node.tls.set(tls);
         info!("Metrics and the web UI require TLS: https://{}", self.address);
+    }
+
+    /// Sets the id by which commands recognize the server that the broker announces.
+    pub fn set_instance(&self, instance: String) {
+        let _ = self.node.instance.set(instance);
     }
 
     /// Ends the page's requests to this broker, before its logs are closed.
@@ -462,6 +468,8 @@ impl HttpState {
             ("/ready", _) => probed(self.ready().await.map(|_| "ready".to_owned())),
             // GET /in-sync: Succeeds while the node is ready and is an in-sync replica of all its partitions.
             ("/in-sync", _) => probed(self.in_sync(peer).await),
+            // GET /instance: Returns a random id, by which commands confirm that this port belongs to their broker.
+            ("/instance", _) if let Some(id) = self.instance.get() => text(StatusCode::OK, id.clone()),
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             // GET /metrics: Returns metrics in the Prometheus format.
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,

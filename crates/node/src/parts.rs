@@ -100,6 +100,7 @@ pub fn parts(
         down_conversions: Default::default(),
         quotas: Quotas::new(&config),
         telemetry: Default::default(),
+        services: Default::default(),
         faults: FaultState::of(&config, diagnostics.recorder.clone()),
         is_observed: diagnostics.is_on(),
         observer: diagnostics,

@@ -27,9 +27,9 @@ mod spelling;
 mod storage;
 mod syntax;
 pub mod table;
+pub mod target;
 mod text_file;
 mod topics;
-mod variables;
 mod zookeeper;
 
 use std::ffi::OsString;
@@ -48,10 +48,11 @@ use self::client_config::ClientConfig;
 use self::client_config::property::{Property, Source};
 use self::console::{Console, Spelling};
 use self::records::console_schemas::{self, AVRO, JSON, PROTOBUF};
-pub use self::schemas::connection::registry_from_file;
+pub use self::schemas::connection::registry_of_node;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
 use self::syntax::{Entry, Given, Syntax, entry, run};
+use self::target::{Arguments, CONFIG_VARIABLE, SERVERS_VARIABLE};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
@@ -97,7 +98,7 @@ const NATIVE_TOOLS: &[Entry] = &[
     entry::<records::consume::Options>("consume"),
     entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),
-    entry::<schemas::command::Options>("schemas"),
+    entry::<schemas::command::Options>("schemas").with_command(schemas::connection::with_broker_option),
     entry::<cluster::status::Options>("status"),
 ];
 
@@ -108,26 +109,25 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     let name = name.unwrap_or(program);
     if let Some(tool) = name.strip_prefix("kafka-").and_then(kafka_tool) {
         // Under Kafka's names, tools require their servers as the originals do.
-        let arguments = with_defaults(tool, arguments.get(1..)?, false);
-        return Some(run(tool, program, arguments, out, err));
+        return Some(run_kafka_tool(tool, program, arguments.get(1..)?, false, out, err));
     }
     let name = arguments.get(1)?.to_str()?;
     let called = format!("{program} {name}");
     let arguments = arguments.get(2..)?;
     if let Some(tool) = NATIVE_TOOLS.iter().find(|tool| tool.name == name) {
-        return Some(run(tool, &called, arguments.to_vec(), out, err));
+        return Some(run(tool, &called, arguments.to_vec(), true, out, err));
     }
     let with_verbs = everyday::find(name);
     if let Some(command) = with_verbs
         && !everyday::is_for_kafka(command, arguments)
     {
-        return Some(run(command, &called, arguments.to_vec(), out, err));
+        return Some(run(command, &called, arguments.to_vec(), true, out, err));
     }
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command =
         arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
     let tool = kafka_tool(name).filter(|_| name != "cluster" || has_command)?;
-    let code = run(tool, &called, with_defaults(tool, arguments, !arguments.is_empty()), out, err);
+    let code = run_kafka_tool(tool, &called, arguments, !arguments.is_empty(), out, err);
     if let Some(command) = with_verbs.filter(|_| code != 0)
         && let Some(advice) = everyday::misplaced_verb(command, arguments)
     {
@@ -141,20 +141,26 @@ fn kafka_tool(name: &str) -> Option<&'static Entry> {
     TOOLS.iter().find(|tool| tool.name == name)
 }
 
-/// Adds the options for which variables or the default servers stand in.
-fn with_defaults(tool: &Entry, arguments: &[OsString], has_default_servers: bool) -> Vec<OsString> {
-    let command = tool.options();
-    let mut arguments = match zookeeper::TOOLS.contains(&tool.name) {
+/// Runs one of Kafka's tools. Its servers are optional if it has a default, or a variable stands in.
+fn run_kafka_tool(
+    tool: &Entry,
+    called: &str,
+    arguments: &[OsString],
+    has_default_servers: bool,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> u8 {
+    let arguments = match zookeeper::TOOLS.contains(&tool.name) {
         true => zookeeper::rewrite(arguments),
         false => arguments.to_vec(),
     };
-    if variables::has_config() {
-        spelling::add_default_config(&command, &mut arguments);
-    }
-    if has_default_servers || variables::has_servers() || variables::has_config() {
-        spelling::add_default_servers(&command, &mut arguments);
-    }
-    arguments
+    let has_variable = [SERVERS_VARIABLE, CONFIG_VARIABLE].into_iter().any(|it| variable(it).is_some());
+    run(tool, called, arguments, has_default_servers || has_variable, out, err)
+}
+
+/// Returns the value of a variable as text.
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
 /// The names of Kafka's tools, from which packages make links.
@@ -173,15 +179,15 @@ pub fn commands() -> impl Iterator<Item = Command> {
 trait Tool: Parser {
     /// How its arguments are read.
     const SYNTAX: Syntax = Syntax::Options("");
-    /// True if the tool calls only a schema registry, and never a broker.
-    const IS_ONLY_FOR_REGISTRY: bool = false;
+    /// These options of Kafka's tool are accepted for the sake of scripts, and get a warning.
+    const WITHOUT_EFFECT: &[&str] = &[];
 
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure>;
 }
 
-/// Why a tool exits with code 1.
+/// Why a tool fails.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+pub enum Failure {
     /// Invalid options: the help is printed after the message.
     #[error("{0}")]
     Usage(String),
@@ -227,23 +233,30 @@ struct Connect {
 /// Settings of a client, from a file and from options.
 type Properties = Vec<Property>;
 
+/// Reads a properties file of one of Kafka's tools that has other things than client settings.
 fn read_properties(path: &Path) -> Result<Properties, Failure> {
-    match path == Path::new(variables::UNNAMED_CONFIG) {
-        true => variables::config(),
-        false => Ok(parse_properties(&text_file::read_properties_text(path)?, Source::NamedFile)),
-    }
+    let text = text_file::read_properties_text(path)?;
+    Ok(parse_properties(&text, Source::NamedFile, Spelling::Kafka))
 }
 
 /// At once, because it explains why a file is not found.
-fn warn_of_paths(text: &str) {
-    for (line, warning) in ottla_system::properties::path_warnings(text) {
-        let _ = writeln!(io::stderr(), "Warning: line {line}: {warning}");
+fn report_paths(text: &str, spelling: Spelling) {
+    for (line, problem) in ottla_system::properties::path_warnings(text) {
+        let _ = writeln!(io::stderr(), "{}: line {line}: {problem}", label(spelling));
     }
 }
 
-fn parse_properties(text: &str, source: Source) -> Properties {
+/// Returns the word before a remark about the settings that does not make the result doubtful.
+fn label(spelling: Spelling) -> &'static str {
+    match spelling {
+        Spelling::Kafka => "Warning",
+        Spelling::Ottla => "Note",
+    }
+}
+
+fn parse_properties(text: &str, source: Source, spelling: Spelling) -> Properties {
     let text = &client_config::librdkafka::escape_backslashes(text);
-    warn_of_paths(text);
+    report_paths(text, spelling);
     let entries = ottla_system::properties::parse(text).into_iter();
     entries.map(|entry| Property { key: entry.key, value: entry.value, source }).collect()
 }
@@ -260,17 +273,6 @@ fn pairs(texts: &[String]) -> Properties {
 /// Adds a setting if its option has a value. It replaces earlier ones.
 fn set(properties: &mut Properties, key: &str, value: Option<impl ToString>) {
     properties.extend(value.map(|value| Property::new(key, value.to_string())));
-}
-
-/// Adds the addresses of `--map-address` to those of the settings.
-fn with_mapped(mut properties: Properties, addresses: &[String]) -> Properties {
-    if !addresses.is_empty() {
-        let key = client_config::ADDRESS_MAP;
-        let known = lookup(&properties, key).unwrap_or_default().split_terminator(',');
-        let all = Vec::from_iter(known.chain(addresses.iter().map(String::as_str))).join(",");
-        set(&mut properties, key, Some(all));
-    }
-    properties
 }
 
 /// Prints a warning for each property that is not among these.
@@ -292,30 +294,24 @@ fn end_if_signalled(stop: &AtomicUsize) -> io::Result<()> {
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
-    let applies = |property: &Property| !property.is_ignored() && !variables::overrides(property);
-    let last = properties.iter().rfind(|property| property.key == key && applies(property));
+    let last = properties.iter().rfind(|it| it.key == key && it.source != Source::Withheld);
     last.map(|property| property.value.java_trim())
 }
 
 impl Connect {
-    /// The file of `--command-config`, unless the variable stands in for it.
-    fn named_file(&self) -> Option<&Path> {
-        self.command_config.as_deref().filter(|path| *path != Path::new(variables::UNNAMED_CONFIG))
+    fn arguments(&self) -> Arguments {
+        let file = self.command_config.as_deref();
+        let arguments = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file);
+        Arguments { map_address: self.map_address.clone(), ..arguments }
     }
 
     /// A client for the cluster, which connects with its first call.
     fn client(&self, client_id: &str) -> Result<Client, Failure> {
-        let servers = self.bootstrap_server.as_deref().unwrap_or_default();
-        self.client_of(Servers::Brokers(servers), client_id)
-    }
-
-    fn client_of(&self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
-        client(servers, client_id, &self.properties()?)
+        client(client_id, &self.properties()?)
     }
 
     fn properties(&self) -> Result<Properties, Failure> {
-        let file = self.command_config.as_deref().map(read_properties).transpose()?;
-        Ok(with_mapped(file.unwrap_or_default(), &self.map_address))
+        self.arguments().properties()
     }
 }
 
@@ -331,10 +327,10 @@ struct ConnectToAny {
 
 impl ConnectToAny {
     /// Returns an error if neither brokers nor controllers are given, with this text, or if both are.
-    fn require_one(&self, missing: &str) -> Result<(), Failure> {
-        match (&self.brokers.bootstrap_server, &self.bootstrap_controller) {
-            (None, None) => Err(Failure::Usage(missing.to_owned())),
-            (Some(_), Some(_)) => Err(Failure::Usage(
+    fn require_one(&self, given: &Given<'_>, missing: &str) -> Result<(), Failure> {
+        match (given.has("bootstrap-server"), &self.bootstrap_controller) {
+            (false, None) => Err(Failure::Usage(missing.to_owned())),
+            (true, Some(_)) => Err(Failure::Usage(
                 "argument --bootstrap-controller: not allowed with argument --bootstrap-server"
                     .to_owned(),
             )),
@@ -344,38 +340,28 @@ impl ConnectToAny {
 
     /// A client for the cluster, which connects with its first call.
     fn client(&self, client_id: &str) -> Result<Client, Failure> {
-        match &self.bootstrap_controller {
-            Some(servers) => self.brokers.client_of(Servers::Controllers(servers), client_id),
-            None => self.brokers.client(client_id),
-        }
+        let controllers = self.bootstrap_controller.clone();
+        client(client_id, &Arguments { controllers, ..self.brokers.arguments() }.properties()?)
     }
 }
 
-/// Addresses to connect to, separated by commas.
-#[derive(Clone, Copy, Debug)]
-enum Servers<'s> {
-    Brokers(&'s str),
-    Controllers(&'s str),
+/// Returns a client for one of Kafka's tools. The properties come from a target.
+fn client(client_id: &str, properties: &Properties) -> Result<Client, Failure> {
+    ClientConfig::new(properties).client(client_id)
 }
 
-fn client(
-    servers: Servers<'_>,
-    client_id: &str,
-    properties: &Properties,
-) -> Result<Client, Failure> {
-    ClientConfig::new(properties).client(servers, client_id)
-}
-
-/// TLS and SASL from client settings, in increasing precedence: `defaults`, a file, and options.
+/// Returns TLS and SASL for a listener of the node on this computer, from a file and from options.
 pub fn client_security(
-    defaults: Vec<(String, String)>,
     file: Option<&Path>,
     options: &[String],
-) -> Result<(SecurityProtocol, Security), String> {
-    let file = file.map(read_properties).transpose().map_err(|error| error.to_string())?;
-    let defaults = defaults.into_iter().map(|(key, value)| Property::new(key, value)).collect();
-    let properties = [defaults, file.unwrap_or_default(), pairs(options)].concat();
-    ClientConfig::new(&properties).security().map_err(|error| error.to_string())
+) -> Result<(SecurityProtocol, Security), Failure> {
+    let text = file.map(text_file::read_properties_text).transpose()?.unwrap_or_default();
+    let (file, typed) = (parse_properties(&text, Source::NamedFile, Spelling::Ottla), pairs(options));
+    client_config::keys::check_file(&file)?;
+    client_config::keys::check_typed(&typed)?;
+    // No certificate is made for the local address of a listener.
+    let local = vec![Property::new("ssl.endpoint.identification.algorithm", "")];
+    ClientConfig::new(&[local, file, typed].concat()).security()
 }
 
 /// All settings of a client, and warnings. `env` has the variables with Java's options.
@@ -385,10 +371,12 @@ pub fn client_settings(
     servers: &str,
     client_id: &str,
 ) -> Result<(ottla_client::ClientSettings, Vec<String>), String> {
-    let properties = properties.iter().map(|(key, value)| Property::new(key, value)).collect();
-    let mut config = ClientConfig::new(&properties);
+    let properties = properties.iter().map(|(key, value)| Property::new(key, value));
+    let servers = Property::new(target::SERVERS_SETTING, servers);
+    let mut config = ClientConfig::new(&properties.chain([servers]).collect());
     config.env = env.to_vec();
-    config.settings(Servers::Brokers(servers), client_id).map_err(|error| error.to_string())
+    let settings = config.settings(client_id).map_err(|error| error.to_string())?;
+    Ok((settings, config.into_warnings()))
 }
 
 /// The numbers in a list with commas.

@@ -8,9 +8,6 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command};
 
-use crate::client_config::UNNAMED_SERVERS;
-use crate::variables::UNNAMED_CONFIG;
-
 /// Names of options before Kafka 4.0, for tools that do not use them for something else.
 const OLD_NAMES: [(&str, &str); 4] = [
     ("broker-list", "bootstrap-server"),
@@ -146,52 +143,6 @@ pub fn of_commands(command: &Command, arguments: Vec<OsString>) -> Vec<OsString>
     arguments.into_iter().map(renamed).collect()
 }
 
-/// Adds `--bootstrap-server` with the value for the default, if the tool has this option and the
-/// arguments name no servers.
-pub fn add_default_servers(command: &Command, arguments: &mut Vec<OsString>) {
-    let names_servers = |arg: &Arg| arg.get_long().is_some_and(|it| it.starts_with("bootstrap-"));
-    add_default(command, ("bootstrap-server", UNNAMED_SERVERS), names_servers, arguments);
-}
-
-/// The same for `--command-config`. Its old names differ, and `--config` has other meanings, too.
-pub fn add_default_config(command: &Command, arguments: &mut Vec<OsString>) {
-    let names_file = |arg: &Arg| {
-        arg.get_long() == Some("command-config")
-            || arg
-                .get_help()
-                .is_some_and(|it| it.to_string().starts_with("Old name of --command-config"))
-    };
-    add_default(command, ("command-config", UNNAMED_CONFIG), names_file, arguments);
-}
-
-fn add_default(
-    command: &Command,
-    (name, value): (&str, &str),
-    replaces: fn(&Arg) -> bool,
-    arguments: &mut Vec<OsString>,
-) {
-    let texts: Vec<_> = arguments.iter().map(|it| it.to_string_lossy().into_owned()).collect();
-    let inner = texts.first().and_then(|name| command.find_subcommand(name));
-    let is_inner = option(command, name).is_none();
-    let Some(owner) = (if is_inner { inner } else { Some(command) }) else { return };
-    let is_given = |text: &String| {
-        let is_short =
-            |arg: &&Arg| arg.get_short().is_some_and(|it| text.starts_with(&format!("-{it}")));
-        let arg = named_in(owner, text).map(|(arg, _)| arg);
-        // In a tool with commands, clap reads the short options by its own rules.
-        let is_read_by_clap = command.has_subcommands();
-        let arg =
-            arg.or_else(|| owner.get_arguments().find(|arg| is_read_by_clap && is_short(arg)));
-        arg.is_some_and(replaces)
-    };
-    let is_positional = owner.get_positionals().next().is_some()
-        && texts.first().is_some_and(|first| !first.starts_with('-'));
-    if option(owner, name).is_some() && !(is_positional || texts.iter().any(is_given)) {
-        let argument = format!("--{name}={value}");
-        arguments.insert(usize::from(is_inner), argument.into());
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_system::testing::fuzz::fuzz;
@@ -231,47 +182,6 @@ mod tests {
         let renamed =
             of_commands(&tool("verifiable-producer"), words("--broker-list=a:1 --topic t"));
         assert_eq!(renamed, words("--bootstrap-server=a:1 --topic t"));
-    }
-
-    #[test]
-    fn the_default_servers_are_added_where_none_are_named() {
-        for (name, line, place) in [
-            ("topics", "--list", Some(0)),
-            ("features", "describe", Some(0)),
-            ("cluster", "cluster-id", Some(1)),
-            ("log-dirs", "--describe --broker-list 1", Some(0)),
-            ("topics", "--list -bootstrap-server a:1", None),
-            ("topics", "--describe --topic -bad", Some(0)),
-            ("configs", "--describe -b a:1", None),
-            ("features", "-b a:1 describe", None),
-            ("console-producer", "--broker-list=a:1", None),
-            ("features", "--bootstrap-controller a:1 describe", None),
-            ("cluster", "cluster-id -C a:1", None),
-            ("e2e-latency", "a:1 topic 5 1 10", None),
-            ("storage", "random-uuid", None),
-        ] {
-            let mut arguments = words(line);
-            add_default_servers(&tool(name), &mut arguments);
-            let is_added = |it: &OsString| it.to_string_lossy().ends_with(UNNAMED_SERVERS);
-            assert_eq!(arguments.iter().position(is_added), place, "{name} {line}");
-        }
-    }
-
-    #[test]
-    fn the_file_of_the_variable_is_added_where_none_is_named() {
-        for (name, line, is_added) in [
-            ("topics", "--create --config a=b", true),
-            ("cluster", "cluster-id", true),
-            ("topics", "--list --command-c a", false),
-            ("cluster", "cluster-id --config a", false),
-            ("cluster", "cluster-id -c a", false),
-            ("console-producer", "--producer.config=a", false),
-            ("dump-log", "--files a", false),
-        ] {
-            let mut arguments = words(line);
-            add_default_config(&tool(name), &mut arguments);
-            assert_eq!(arguments != words(line), is_added, "{name} {line}");
-        }
     }
 
     #[test]

@@ -16,10 +16,11 @@ use ottla_types::KAFKA_VERSION;
 use crate::client_config::unless_secret;
 use crate::console::Escaping;
 use crate::progress::Messages;
-use crate::{Console, Failure, Spelling, Tool, spelling};
+use crate::target::CONFIG_VARIABLE;
+use crate::{Console, Failure, Spelling, Tool, spelling, variable};
 
-/// What the help of an option begins with if it is only there for Kafka's scripts.
-const WITHOUT_EFFECT: &str = "Accepted, without effect";
+/// The id of `--bootstrap-server`.
+const SERVERS: &str = "bootstrap_server";
 
 /// The syntax of a tool.
 pub enum Syntax {
@@ -40,17 +41,36 @@ pub struct Given<'m> {
     pub matches: &'m ArgMatches,
     /// All arguments, separated by spaces.
     pub arguments: &'m str,
+    /// True if a variable or the default stands in for `--bootstrap-server`.
+    has_default_servers: bool,
+}
+
+/// The parts of a [`Given`] that are known before the arguments are parsed.
+#[derive(Clone, Copy)]
+struct Line<'t> {
+    text: &'t str,
+    has_default_servers: bool,
+}
+
+impl<'t> Line<'t> {
+    fn with(self, matches: &'t ArgMatches) -> Given<'t> {
+        Given { matches, arguments: self.text, has_default_servers: self.has_default_servers }
+    }
 }
 
 impl Given<'_> {
+    /// Returns true if the option was given. Servers that need not be named count as given.
     pub fn has(&self, flag: &str) -> bool {
         let id = flag.replace(['-', '.'], "_");
+        let has_controllers = || matches!(self.matches.try_get_raw("bootstrap_controller"), Ok(Some(_)));
         self.matches.value_source(&id) == Some(ValueSource::CommandLine)
+            || id == SERVERS && self.has_default_servers && !has_controllers()
     }
 
     /// Returns an error if one of these options is missing.
     pub fn require(&self, flags: &[&str]) -> Result<(), Failure> {
-        match flags.iter().find(|flag| !self.has(flag)) {
+        let has_stand_in = |flag: &str| flag == "command-config" && variable(CONFIG_VARIABLE).is_some();
+        match flags.iter().find(|flag| !self.has(flag) && !has_stand_in(flag)) {
             Some(flag) => Err(Failure::Usage(format!("Missing required argument \"[{flag}]\""))),
             None => Ok(()),
         }
@@ -68,14 +88,9 @@ impl Given<'_> {
 }
 
 /// Prints a warning for each option that was given and has no effect.
-fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write) {
-    for arg in command.get_arguments() {
-        if arg.get_help().is_some_and(|help| help.to_string().starts_with(WITHOUT_EFFECT))
-            && matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
-        {
-            let _ =
-                writeln!(err, "Warning: --{} has no effect.", arg.get_long().unwrap_or_default());
-        }
+fn warn_of_options(tool: &Entry, given: &Given<'_>, err: &mut dyn Write) {
+    for flag in tool.without_effect.iter().filter(|flag| given.has(flag)) {
+        let _ = writeln!(err, "Warning: --{flag} has no effect.");
     }
 }
 
@@ -95,10 +110,16 @@ pub struct Entry {
     pub name: &'static str,
     pub command: fn() -> Command,
     syntax: Syntax,
+    without_effect: &'static [&'static str],
     start: Start,
 }
 
 impl Entry {
+    /// Returns the tool with other options than its type describes.
+    pub const fn with_command(self, command: fn() -> Command) -> Self {
+        Self { command, ..self }
+    }
+
     /// Returns the tool's options, in which `-b` stands for `--bootstrap-server`.
     pub fn options(&self) -> Command {
         let command = with_short_bootstrap_server((self.command)().name(self.name));
@@ -120,6 +141,16 @@ fn with_short_bootstrap_server(command: Command) -> Command {
     command.mut_subcommands(with_short_bootstrap_server)
 }
 
+/// Lets a tool do without `--bootstrap-server`, although Kafka's parser requires that option or another.
+fn with_optional_servers(mut command: Command) -> Command {
+    let groups = command.get_groups().filter(|group| group.get_args().any(|id| id == SERVERS));
+    for group in Vec::from_iter(groups.map(|group| group.get_id().clone())) {
+        command = command.mut_group(group, |group| group.required(false));
+    }
+    let command = command.mut_args(|arg| if arg.get_id() == SERVERS { arg.required(false) } else { arg });
+    command.mut_subcommands(with_optional_servers)
+}
+
 /// Returns `--help` and `--version` as Kafka's tools without commands have them.
 fn help_and_version() -> [Arg; 2] {
     ["help", "version"].map(|name| Arg::new(name).long(name).action(ArgAction::SetTrue))
@@ -130,10 +161,8 @@ pub const fn entry<T: Tool>(name: &'static str) -> Entry {
         name,
         command: T::command,
         syntax: T::SYNTAX,
-        start: |given, console| {
-            crate::enclosing_run::record_target(given.matches, T::IS_ONLY_FOR_REGISTRY);
-            Ok(T::from_arg_matches(given.matches)?.run(given, console))
-        },
+        without_effect: T::WITHOUT_EFFECT,
+        start: |given, console| Ok(T::from_arg_matches(given.matches)?.run(given, console)),
     }
 }
 
@@ -142,6 +171,7 @@ pub fn run(
     tool: &Entry,
     called: &str,
     arguments: Vec<OsString>,
+    has_default_servers: bool,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
@@ -161,14 +191,15 @@ pub fn run(
         .infer_long_args(spelling == Spelling::Kafka)
         .disable_version_flag(true);
     let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
-    let text = text.join(" ");
+    let line = Line { text: &text.join(" "), has_default_servers };
+    let command = if has_default_servers { with_optional_servers(command) } else { command };
     let (help, done) = match tool.syntax {
         Syntax::Native | Syntax::Verbs => {
-            (String::new(), run_native(tool, command, arguments, &text, console))
+            (String::new(), run_native(tool, command, arguments, line, console))
         }
-        Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, console),
+        Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, line, console),
         Syntax::Commands(name) | Syntax::TerseCommands(name) => {
-            run_commands(tool, command, name, arguments, &text, console)
+            run_commands(tool, command, name, arguments, line, console)
         }
     };
     let _ = match done {
@@ -199,12 +230,12 @@ fn run_native(
     tool: &Entry,
     command: Command,
     arguments: Vec<OsString>,
-    text: &str,
+    line: Line<'_>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let done = command
         .try_get_matches_from(arguments)
-        .and_then(|matches| (tool.start)(&Given { matches: &matches, arguments: text }, console));
+        .and_then(|matches| (tool.start)(&line.with(&matches), console));
     let mut error = match done {
         Ok(done) => return done,
         Err(help) if !help.use_stderr() => return Ok(write!(console.out, "{}", help.render())?),
@@ -235,7 +266,7 @@ fn run_options(
     command: Command,
     prefix: &str,
     arguments: Vec<OsString>,
-    text: &str,
+    line: Line<'_>,
     console: &mut Console<'_>,
 ) -> Done {
     // An option without a value can be repeated.
@@ -250,8 +281,10 @@ fn run_options(
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
     let refused =
         |error: &clap::Error| Failure::Message(format!("{prefix}{}", invalid_option(error)));
-    let line = spelling::of_options(&command, arguments);
-    let (ignored, arguments) = (line.ignored(), line.arguments);
+    let rewritten = spelling::of_options(&command, arguments);
+    let (ignored, arguments) = (rewritten.ignored(), rewritten.arguments);
+    let has_servers = line.has_default_servers && command.get_arguments().any(|it| it.get_id() == SERVERS);
+    let is_empty = line.text.is_empty() && !has_servers;
     let done = match command.try_get_matches_from_mut(&arguments) {
         // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
         _ if arguments.iter().any(|it| it == "-h") => {
@@ -260,11 +293,11 @@ fn run_options(
         Ok(matches) if matches.get_flag("version") => {
             writeln!(console.out, "{KAFKA_VERSION}").map_err(Failure::from)
         }
-        Ok(matches) if text.is_empty() || matches.get_flag("help") => Err(Failure::Usage(about)),
+        Ok(matches) if is_empty || matches.get_flag("help") => Err(Failure::Usage(about)),
         Ok(matches) => {
             warn_of_ignored(&ignored, console.err);
-            warn_of_options(&command, &matches, console.err);
-            let given = Given { matches: &matches, arguments: text };
+            let given = line.with(&matches);
+            warn_of_options(tool, &given, console.err);
             (tool.start)(&given, console).unwrap_or_else(|error| Err(refused(&error)))
         }
         Err(error) => Err(refused(&error)),
@@ -277,7 +310,7 @@ fn run_commands(
     command: Command,
     name: &'static str,
     arguments: Vec<OsString>,
-    text: &str,
+    line: Line<'_>,
     console: &mut Console<'_>,
 ) -> Done {
     let mut command = command.name(name).disable_help_subcommand(true).args_override_self(true);
@@ -288,8 +321,8 @@ fn run_commands(
     let refused = |error: &clap::Error| Failure::Usage(invalid_argument(&(tool.command)(), error));
     let done = match command.clone().try_get_matches_from(arguments) {
         Ok(matches) => {
-            warn_of_options(&command, &matches, console.err);
-            let given = Given { matches: &matches, arguments: text };
+            let given = line.with(&matches);
+            warn_of_options(tool, &given, console.err);
             (tool.start)(&given, console).unwrap_or_else(|error| Err(refused(&error)))
         }
         Err(error) if !error.use_stderr() => {

@@ -111,6 +111,9 @@ impl Control {
                 Ok(redirect) => return redirect,
                 Err(refusal) => Err(refusal),
             },
+            ("GET", ottla_client::services::INSTANCE_PATH) => {
+                return Response::new(self.processes.layout.instance.clone().into());
+            }
             ("GET", "/hints") => pages::hints(&self.processes, &request.into_parts().0).await,
             (_, path) if ottla_http::report::owns(path) => {
                 self.report(request.into_parts().0).await

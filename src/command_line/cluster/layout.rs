@@ -42,6 +42,10 @@ pub struct Layout {
     pub nodes: Vec<Addresses>,
     /// The control address, if failures on demand are enabled.
     pub control: Option<TcpListener>,
+    /// Commands recognize the control address by this id.
+    pub instance: String,
+    /// The nodes announce this address as their HTTP listener.
+    pub control_address: Option<std::net::SocketAddr>,
     overrides: Vec<(String, String)>,
     has_https: bool,
     /// That of the first node.
@@ -53,6 +57,7 @@ impl Layout {
     pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
         let mut fixed_address = arguments.fixture.fixed_address(Some(arguments.port))?;
         let seed = seed_folder(arguments)?;
+        refuse_ignored(arguments, seed.is_some())?;
         let control = bind_control(arguments)?;
         let needs_http = arguments.fixture.json || control.is_some();
         // The metrics of a secured cluster would be open to all users of this host.
@@ -105,7 +110,9 @@ impl Layout {
             directory,
             is_temporary: arguments.temporary,
             nodes,
+            control_address: control.as_ref().map(TcpListener::local_addr).transpose()?,
             control,
+            instance: crate::node::services::new_instance(),
             overrides,
             has_https,
             docker_port: arguments.docker_port,
@@ -223,9 +230,11 @@ fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> O
     let set = given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name);
     // Each node would otherwise take port 8081 for it.
     let is_implied = set.is_none() && seed.is_some_and(has_schemas);
-    let usual = (arguments.schema_registry || is_implied).then(|| usual.to_owned());
-    let first = set.filter(|it| !it.is_empty()).cloned().or(usual)?;
-    Some(nth_address(first, index))
+    if let Some(first) = set.filter(|it| !it.is_empty()) {
+        return Some(nth_address(first.clone(), index));
+    }
+    let usual = (arguments.schema_registry || is_implied).then(|| nth_address(usual.to_owned(), index))?;
+    Some(if arguments.port != 0 && is_taken(&usual) { "127.0.0.1:0".to_owned() } else { usual })
 }
 
 /// The nodes get it in their files, over which a variable would win without a word.
@@ -242,6 +251,18 @@ fn seed_folder(arguments: &Arguments) -> Result<Option<String>, CommandError> {
         )));
     }
     Ok(first)
+}
+
+fn refuse_ignored(arguments: &Arguments, has_seed: bool) -> Result<(), CommandError> {
+    let http = keys::OTTLA_HTTP_LISTENER.name;
+    if arguments.http_port.is_some() && given(arguments, http).is_some() {
+        let reason = format!("--http-port cannot be used with {http} (--override); remove one of them");
+        return Err(CommandError::Usage(reason));
+    }
+    if arguments.reseed && !has_seed {
+        return Err(CommandError::Usage(crate::command_line::RESEED_NEEDS_SEED.to_owned()));
+    }
+    Ok(())
 }
 
 fn nth_address(first: String, index: u16) -> String {

@@ -111,6 +111,10 @@ impl Processes {
         if self.layout.is_temporary {
             command.env(TEMPORARY_CLUSTER, &self.layout.directory);
         }
+        if let Some(address) = self.layout.control_address {
+            let control = format!("{address} {}", self.layout.instance);
+            command.env(crate::node::services::CONTROL_VARIABLE, control);
+        }
         command
     }
 

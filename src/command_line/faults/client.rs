@@ -12,11 +12,10 @@ use hyper::{Method, Request, StatusCode, Uri};
 use ottla_network::{HttpClient, HttpError};
 use ottla_security::tls::ClientTls;
 use ottla_system::sys::clock::within;
-use ottla_tools::client_security;
+use ottla_tools::Failure;
+use ottla_tools::target::{Arguments, Service};
 use serde_json::Value;
 
-const DEFAULT_URL: &str = "http://localhost:9404";
-const URL_VARIABLE: &str = "OTTLA_FAULTS_URL";
 const PASSWORD_VARIABLE: &str = "OTTLA_FAULTS_PASSWORD";
 const TOKEN_VARIABLE: &str = "OTTLA_FAULTS_TOKEN";
 
@@ -26,15 +25,20 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Common options")]
 pub struct Connect {
-    /// HOST:PORT of the broker's HTTP listener, or the control address of `ottla cluster`. Defaults
-    /// to `$OTTLA_FAULTS_URL`, or localhost:9404. For TLS, start with `https://`.
+    /// The broker, which is asked for its HTTP listener. Defaults to `$OTTLA_BOOTSTRAP_SERVER`, or
+    /// localhost:9092.
+    #[arg(short, long, global = true, value_name = "HOST:PORT,...")]
+    bootstrap_server: Option<String>,
+    /// HOST:PORT of the broker's HTTP listener, or the control address of `ottla cluster`, instead
+    /// of -b. Defaults to `$OTTLA_FAULTS_URL`. For TLS, start with `https://`.
     #[arg(long, global = true, value_name = "URL")]
     url: Option<String>,
     /// Authenticate as this user, with the password in `$OTTLA_FAULTS_PASSWORD`. Fault injection
     /// needs a super user. Without --user, the token in `$OTTLA_FAULTS_TOKEN` is sent if it is set.
     #[arg(long, global = true, value_name = "NAME")]
     user: Option<String>,
-    /// Read the `ssl.*` client settings for HTTPS from this properties file.
+    /// Read the client settings for the broker, and the `ssl.*` settings for HTTPS, from this
+    /// properties file. Defaults to `$OTTLA_COMMAND_CONFIG`, unless the URL is given.
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// Give up after this many seconds.
@@ -53,6 +57,18 @@ pub enum CallError {
     Unreachable(String, String),
     #[error("{1}")]
     Refused(StatusCode, String),
+    /// The address of the HTTP listener is not known.
+    #[error("{0}")]
+    NoTarget(String),
+}
+
+impl From<Failure> for CallError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Usage(reason) => Self::Usage(format!("error: {reason}")),
+            failure => Self::NoTarget(failure.to_string()),
+        }
+    }
 }
 
 pub struct Client {
@@ -83,18 +99,28 @@ fn parse_url(text: &str) -> Option<(bool, String, u16)> {
 impl Client {
     pub fn new(connect: &Connect) -> Result<Self, CallError> {
         let usage = |text: &str| CallError::Usage(text.to_owned());
+        let timeout = Duration::from_secs(connect.timeout.into());
+        let arguments = Arguments {
+            service: Service::Http,
+            servers: connect.bootstrap_server.clone(),
+            file: connect.command_config.clone(),
+            http: connect.url.clone(),
+            ..Arguments::default()
+        };
+        let target = arguments.target()?;
+        // The Kafka client has a runtime of its own, which cannot run inside the caller's.
+        let url = std::thread::scope(|scope| scope.spawn(|| target.http_url(timeout)).join());
+        let url = url.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         // An empty variable does not stand for the default: a script must not reset another broker.
-        let url = connect.url.clone().or_else(|| variable(URL_VARIABLE));
-        let (has_tls, host, port) = parse_url(url.as_deref().unwrap_or(DEFAULT_URL))
+        let (has_tls, host, port) = parse_url(&url)
             .ok_or_else(|| usage("The URL is not of the form [http:// or https://]HOST:PORT."))?;
-        let file = connect.command_config.as_deref();
-        let tls = match (has_tls, file) {
-            (true, _) => {
-                let security = client_security(Vec::new(), file, &["security.protocol=SSL".into()]);
-                security.map_err(CallError::Usage)?.1.tls
-            }
-            (false, Some(_)) => return Err(usage("--command-config needs a URL with https://.")),
-            (false, None) => None,
+        let tls = if has_tls {
+            let security = target.security(&[("security.protocol", "SSL")]);
+            security.map_err(|error| usage(&error.to_string()))?.1.tls
+        } else if connect.command_config.is_some() && target.names_http() {
+            return Err(usage("--command-config needs a URL with https://."));
+        } else {
+            None
         };
         let authorization = match &connect.user {
             Some(user) => {
@@ -104,7 +130,6 @@ impl Client {
             }
             None => variable(TOKEN_VARIABLE).map(|token| format!("Bearer {}", token.trim())),
         };
-        let timeout = Duration::from_secs(connect.timeout.into());
         Ok(Self { host, port, tls, authorization, timeout })
     }
 

@@ -30,6 +30,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequest;
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_system::sys::clock::{SystemClock, sleep, within};
 use ottla_tools::client_security;
+use ottla_tools::target::{self, SERVERS_VARIABLE};
 use ottla_types::HostPort;
 
 use self::watch::{Marks, PAUSE, START_PAUSE, Wait};
@@ -44,12 +45,13 @@ const MAX_BODY_BYTES: usize = 4096;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Connect to this address instead of the first listener in the settings.
+    /// Connect to this address instead of the first listener in the settings. Without a file, a
+    /// broker's options and --in-sync, it defaults to `$OTTLA_BOOTSTRAP_SERVER`.
     #[arg(short, long, value_name = "HOST:PORT", value_parser = host_and_port)]
-    bootstrap_server: Option<Address>,
+    bootstrap_server: Option<String>,
     /// Succeed only if the node is also an in-sync replica of all its partitions. Requires
     /// ottla.http.listener.
-    #[arg(long, conflicts_with = "bootstrap_server")]
+    #[arg(long, conflicts_with_all = ["bootstrap_server", "command_config", "command_property"])]
     in_sync: bool,
     /// Report the broker as unhealthy if it does not respond within this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
@@ -73,9 +75,9 @@ pub struct Arguments {
 /// A host, or an address without brackets, and a port.
 type Address = (String, u16);
 
-fn host_and_port(text: &str) -> Result<Address, String> {
+fn host_and_port(text: &str) -> Result<String, String> {
     match HostPort::parse(text) {
-        Some(HostPort(host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
+        Some(HostPort(host, port)) if !host.is_empty() && port != 0 => Ok(text.to_owned()),
         _ => Err("not of the form HOST:PORT".into()),
     }
 }
@@ -106,8 +108,20 @@ pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError
 /// Probes once, and then again until it has the result to wait for, or `--watch` is over.
 fn check_for(arguments: Arguments, wait: Wait) -> Result<String, CommandError> {
     let Arguments { timeout, watch, .. } = arguments;
-    let (first, of_login) = targets(arguments)?;
-    let check = || check_once(first.clone(), of_login.clone(), timeout);
+    let (alternatives, of_login) = match named_servers(&arguments)? {
+        Some(servers) => (servers, None),
+        None => own_node(arguments).map(|(first, of_login)| (vec![first], of_login))?,
+    };
+    let check = async || {
+        let mut result = Err(CommandError::Refused("No bootstrap server is given".to_owned()));
+        for check in &alternatives {
+            result = check_once(check.clone(), of_login.clone(), timeout).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let mut result = check().await;
@@ -130,8 +144,8 @@ fn check_for(arguments: Arguments, wait: Wait) -> Result<String, CommandError> {
 }
 
 async fn check_once(
-    (address, probe): Target,
-    of_login: Option<Target>,
+    (address, probe): Check,
+    of_login: Option<Check>,
     seconds: u16,
 ) -> Result<String, CommandError> {
     let check = async {
@@ -152,24 +166,40 @@ async fn check_once(
 }
 
 /// Where and how to ask.
-type Target = (Address, Probe);
+type Check = (Address, Probe);
+
+/// Returns a check for each server that `-b` or the variable names, or `None` if the command is about
+/// the node that its settings describe. The image's own check always is: the variable in a container is
+/// meant for other commands.
+fn named_servers(arguments: &Arguments) -> Result<Option<Vec<Check>>, CommandError> {
+    let Arguments { bootstrap_server, settings, in_sync, watch, ready_port, .. } = arguments;
+    if bootstrap_server.is_some() && settings.are_given() {
+        return Err(CommandError::Usage(
+            "a broker's file and options have no effect with -b. Leave out one of them".to_owned(),
+        ));
+    }
+    let is_own_node = settings.are_given() || *in_sync || watch.is_some() || ready_port.is_some();
+    if bootstrap_server.is_none() && (is_own_node || std::env::var_os(SERVERS_VARIABLE).is_none()) {
+        return Ok(None);
+    }
+    let target = target::Arguments {
+        servers: bootstrap_server.clone(),
+        file: arguments.command_config.clone(),
+        settings: arguments.command_property.clone(),
+        ..target::Arguments::default()
+    };
+    let target = target.target()?;
+    let probe = Probe::Metadata(target.security(&[])?.1, None);
+    Ok(Some(target.addresses()?.into_iter().map(|address| (address, probe.clone())).collect()))
+}
 
 /// The probe of whether the node serves, and that of its login if the first does not cover it.
-fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandError> {
+fn own_node(arguments: Arguments) -> Result<(Check, Option<Check>), CommandError> {
     if let Some(port) = arguments.ready_port {
         return Ok(((("localhost".to_owned(), port), Probe::Http("/ready")), None));
     }
-    let Arguments { bootstrap_server, command_config, command_property, settings, in_sync, .. } =
-        arguments;
-    // No certificate is made for the local address of a listener.
-    let local = ("ssl.endpoint.identification.algorithm".to_owned(), String::new());
-    let defaults = Vec::from_iter(bootstrap_server.is_none().then_some(local));
-    let (protocol, security) =
-        client_security(defaults, command_config.as_deref(), &command_property)
-            .map_err(CommandError::Refused)?;
-    if let Some(address) = bootstrap_server {
-        return Ok(((address, Probe::Metadata(security, None)), None));
-    }
+    let Arguments { command_config, command_property, settings, in_sync, .. } = arguments;
+    let (protocol, security) = client_security(command_config.as_deref(), &command_property)?;
     let registry = super::registry::Settings::load(&settings.sources()).ok();
     // A broker can get the variables of the registry beside it, from a shared file.
     let is_broker = ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_PROCESS_ROLES"]
@@ -188,24 +218,24 @@ fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandErro
                     .to_owned(),
             )
         };
-        return Ok((http_target(&config, "/in-sync").ok_or_else(missing)?, None));
+        return Ok((http_check(&config, "/in-sync").ok_or_else(missing)?, None));
     }
-    let first = target(&config, protocol, security)?;
-    let of_login = if matches!(first.1, Probe::Http(_)) { None } else { login_target(&config) };
+    let first = listener_check(&config, protocol, security)?;
+    let of_login = if matches!(first.1, Probe::Http(_)) { None } else { login_check(&config) };
     Ok((first, of_login))
 }
 
-fn target(
+fn listener_check(
     config: &Config,
     protocol: SecurityProtocol,
     security: Security,
-) -> Result<Target, CommandError> {
+) -> Result<Check, CommandError> {
     let node = config.node();
     if let Some(listener) = node.listeners.iter().find(|it| it.protocol == protocol) {
         return Ok((address_of(listener)?, Probe::Metadata(security, Some(node.id))));
     }
     let has_no_settings = protocol == SecurityProtocol::Plaintext;
-    if has_no_settings && let Some(target) = http_target(config, "/ready") {
+    if has_no_settings && let Some(target) = http_check(config, "/ready") {
         return Ok(target);
     }
     let Some(listener) = between_brokers(config).filter(|_| has_no_settings) else {
@@ -220,13 +250,13 @@ fn target(
 }
 
 /// `None` if nodes do not log in to each other, or this user cannot read the node's credentials.
-fn login_target(config: &Config) -> Option<Target> {
+fn login_check(config: &Config) -> Option<Check> {
     let (node, listener) = (config.node(), between_brokers(config)?);
     let of_controllers =
         node.controller_listener_names.first().and_then(|it| node.protocols.get(it));
     let is_secured = |protocol: &SecurityProtocol| *protocol != SecurityProtocol::Plaintext;
     if (is_secured(&listener.protocol) || of_controllers.is_some_and(is_secured))
-        && let Some(target) = http_target(config, "/ready")
+        && let Some(target) = http_check(config, "/ready")
     {
         return Some(target);
     }
@@ -235,7 +265,7 @@ fn login_target(config: &Config) -> Option<Target> {
     Some((address, Probe::Login(Box::new(both), node.id)))
 }
 
-fn http_target(config: &Config, path: &'static str) -> Option<Target> {
+fn http_check(config: &Config, path: &'static str) -> Option<Check> {
     let http = config.get(keys::OTTLA_HTTP_LISTENER)?;
     let HostPort(host, port) = HostPort::parse(&http).filter(|HostPort(_, port)| *port != 0)?;
     Some(((local_host(host), port), Probe::Http(path)))

@@ -37,6 +37,8 @@ pub struct Arguments {
 
 /// Serves until a signal ends it.
 pub fn run(Arguments { file, host, overrides }: Arguments) -> Result<u8, CommandError> {
+    // Beside a file, an override is part of a setup that was written for Confluent's registry.
+    let typed = Vec::from_iter(overrides.iter().filter(|_| file.is_none()).map(|it| it.0.clone()));
     let settings = Settings::load(&Sources::from_process(file, overrides));
     let settings = settings.and_then(|it| it.with_host(host)).map_err(CommandError::Refused)?;
     let _log = ottla_logging::init()?;
@@ -45,7 +47,9 @@ pub fn run(Arguments { file, host, overrides }: Arguments) -> Result<u8, Command
     let result = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let server = tokio::select! {
-            server = start(settings) => server.map_err(|it| CommandError::Refused(it.to_string()))?,
+            server = start(settings, &typed) => server.map_err(|error| {
+                error.downcast().map_or_else(|it| CommandError::Refused(it.to_string()), |it| *it)
+            })?,
             _ = signals.wait() => return Ok(0),
         };
         let signal = signals.wait().await;
@@ -58,7 +62,7 @@ pub fn run(Arguments { file, host, overrides }: Arguments) -> Result<u8, Command
     result
 }
 
-async fn start(settings: Settings) -> Result<Server, Box<dyn std::error::Error>> {
+async fn start(settings: Settings, typed: &[String]) -> Result<Server, Box<dyn std::error::Error>> {
     // First, because they explain why a file is not found.
     for (line, warning) in &settings.path_warnings {
         warn!("Schema registry: line {line}: {warning}");
@@ -84,7 +88,12 @@ async fn start(settings: Settings) -> Result<Server, Box<dyn std::error::Error>>
         urls.push(format!("{}://{address}", if has_tls { "https" } else { "http" }));
         ports.push((listener, tls));
     }
-    for warning in warnings.into_iter().chain(settings.unread()) {
+    if let Some(key) = settings.unread().find(|key| typed.contains(key)) {
+        let reason = format!("--override: the setting {key} would have no effect on the registry");
+        return Err(CommandError::Usage(reason).into());
+    }
+    warnings.extend(settings.unread().map(|key| format!("the setting {key} has no effect.")));
+    for warning in warnings {
         warn!("Schema registry: {warning}");
     }
     let registry = Arc::new(Registry::start(client, topic, defaults, SystemClock::shared())?);

@@ -130,11 +130,11 @@ impl Settings {
             .map_err(|_| format!("Invalid value {text} for configuration {key}"))
     }
 
-    /// Warnings; call it last. Values are left out, since they may be passwords.
-    pub fn unread(&self) -> Vec<String> {
+    /// Returns the keys that have no effect. Call it last.
+    pub fn unread(&self) -> impl Iterator<Item = String> + use<> {
         let read = self.read.borrow();
         let keys = self.values.keys().filter(|it| !read.contains(*it) && client_key(it).is_none());
-        keys.map(|key| format!("the setting {key} has no effect.")).collect()
+        Vec::from_iter(keys.cloned()).into_iter()
     }
 
     /// With warnings.

@@ -54,6 +54,7 @@ pub fn for_command(
     let broker = TemporaryBroker {
         servers: servers.join(","),
         registry: ready.schema_registry.clone(),
+        http: http.map(str::to_owned),
         has_custom_security: options.has_custom_security(),
     };
     all.push(broker.variable()?);

@@ -456,8 +456,19 @@ impl<T> Producer<T> {
             Err(error) if error.may_pass() || error.code() == Some(ErrorCode::RequestTimedOut) => {
                 self.session.refresh_metadata();
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(idempotence_refused(error)),
         }
         Ok(())
     }
+}
+
+/// A cluster can allow plain writes, and still hand out no producer id.
+fn idempotence_refused(error: ClientError) -> ClientError {
+    let ClientError::Refused(refusal) = &error else { return error };
+    let text = format!(
+        "The cluster refuses idempotent writes: {error} They need the permission Write on a topic, or \
+         IdempotentWrite on the cluster. To risk duplicates instead, pass --command-property \
+         enable.idempotence=false."
+    );
+    ClientError::refused(refusal.code, text)
 }

@@ -1,5 +1,6 @@
 //! Calls of a registry's REST API.
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES, MAX_SCHEMA_BYTES};
@@ -77,9 +78,12 @@ pub(super) type RawResponse = Result<(u16, Vec<u8>), String>;
 /// Sends a method, a path with its query, and a body.
 type SendRequest<'t> = dyn Fn(&str, &str, &[u8]) -> RawResponse + 't;
 
+/// Returns a registry, or why there is none.
+pub type FindRegistry = Box<dyn FnOnce() -> Result<RemoteRegistry, String>>;
+
 enum Transport<'t> {
     Function(Box<SendRequest<'t>>),
-    Remote { registry: Box<RemoteRegistry>, timeout: Duration },
+    Remote { registry: Box<LazyCell<Result<RemoteRegistry, String>, FindRegistry>>, timeout: Duration },
 }
 
 type MayRead<'t> = dyn Fn(&str) -> bool + 't;
@@ -106,11 +110,22 @@ impl<'t> RegistryClient<'t> {
 
     /// `timeout` is for each call.
     pub fn remote(registry: RemoteRegistry, timeout: Duration) -> Self {
-        Self { transport: Transport::Remote { registry: registry.into(), timeout }, may_read: None }
+        Self::found_later(Box::new(|| Ok(registry)), timeout)
+    }
+
+    /// Returns a client that looks for its registry at the first call. If it finds none, all calls fail.
+    pub fn found_later(find: FindRegistry, timeout: Duration) -> Self {
+        let registry = Box::new(LazyCell::new(find));
+        Self { transport: Transport::Remote { registry, timeout }, may_read: None }
+    }
+
+    /// Returns false if [`Self::found_later`] finds no registry.
+    pub fn is_found(&self) -> bool {
+        !matches!(&self.transport, Transport::Remote { registry, .. } if registry.is_err())
     }
 
     pub fn is_apicurio(&self) -> bool {
-        matches!(&self.transport, Transport::Remote { registry, .. } if registry.is_apicurio())
+        matches!(&self.transport, Transport::Remote { registry, .. } if LazyCell::force(registry).as_ref().is_ok_and(RemoteRegistry::is_apicurio))
     }
 
     /// Hides other subjects and their schemas, for a user whom the registry does not know.
@@ -350,9 +365,10 @@ impl<'t> RegistryClient<'t> {
         debug_assert!(self.may_read.is_none(), "these responses are not filtered");
         let responses = match &self.transport {
             Transport::Function(send) => paths.iter().map(|path| send("GET", path, &[])).collect(),
-            Transport::Remote { registry, timeout } => {
-                registry.get_each(paths, *timeout, is_stopping)
-            }
+            Transport::Remote { registry, timeout } => match LazyCell::force(registry) {
+                Ok(registry) => registry.get_each(paths, *timeout, is_stopping),
+                Err(reason) => vec![Err(reason.clone()); paths.len()],
+            },
         };
         responses.into_iter().map(body_of).collect()
     }
@@ -365,7 +381,10 @@ impl<'t> RegistryClient<'t> {
     fn call(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, RegistryError> {
         body_of(match &self.transport {
             Transport::Function(send) => send(method, path, body),
-            Transport::Remote { registry, timeout } => registry.send(method, path, body, *timeout),
+            Transport::Remote { registry, timeout } => match LazyCell::force(registry) {
+                Ok(registry) => registry.send(method, path, body, *timeout),
+                Err(reason) => Err(reason.clone()),
+            },
         })
     }
 }

@@ -1,7 +1,7 @@
 //! DescribeCluster: the id of the cluster and its brokers or controllers (KIP-700).
 
 use ottla_broker::reset::keep_topics::{RESET_TAG, respond_to_reset};
-use ottla_broker::seed;
+use ottla_broker::{SERVICES_TAG, seed};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_protocol::apis::ListenerKind;
 use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
@@ -55,7 +55,12 @@ pub async fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
-    response.unknown_tagged_fields.extend(for_other_node(context, &request).await);
+    let field = if request.unknown_tagged_fields.iter().any(|field| field.tag == SERVICES_TAG) {
+        context.broker.services.get().map(|services| services.to_field())
+    } else {
+        for_other_node(context, &request).await
+    };
+    response.unknown_tagged_fields.extend(field);
     response
 }
 

@@ -164,6 +164,12 @@ impl Service {
                 self.registry.wait_until_loaded(Duration::ZERO).map(|()| "ready".into()),
             );
         }
+        if request.uri.path() == ottla_client::services::INSTANCE_PATH
+            && let Access::Broker(broker) = &self.access
+            && let Some(own) = broker.parts.services.get().and_then(|it| it.registry.as_ref())
+        {
+            return probed(Ok(own.instance.clone()));
+        }
         let media_type = headers::response_type(&request.headers);
         let response = match (peer, media_type) {
             (None, _) => Response::error(403, "Use https; only /ready does not"),

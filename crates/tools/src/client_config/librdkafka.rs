@@ -63,6 +63,7 @@ const VALUES: [(&str, &str, &str); 7] = [
 ];
 
 /// A `Translated` is the value that librdkafka's settings give to one Java key.
+#[derive(Clone)]
 pub struct Translated {
     /// The value is in the form that Java's clients expect.
     pub value: String,
@@ -239,7 +240,7 @@ mod tests {
 
     fn config(file: &str) -> ClientConfig {
         // Unlike the settings in a file, those of a command always get a warning if they are unused.
-        ClientConfig::new(&crate::parse_properties(file, Source::Command))
+        ClientConfig::new(&crate::parse_properties(file, Source::Command, crate::Spelling::Kafka))
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Kafka's client settings, as the tools read them from files and options.
 //!
-//! Each key that is read has an effect. `unused.rs` decides which of the other keys get a warning,
-//! and `risks.rs` warns about settings in a file that can spoil the result of a command.
+//! Each key that is read has an effect, and `unused.rs` decides what happens to the others. The addresses
+//! among the settings are those that the command's target has chosen.
 
+pub mod keys;
 pub mod librdkafka;
 mod msk;
 pub mod property;
-pub mod risks;
 mod spring;
 mod unused;
 
@@ -36,13 +36,10 @@ use ottla_types::{HostPort, JavaTrim as _, SortedMap, SortedSet};
 use self::librdkafka::Translated;
 use self::property::{Property, Source};
 use crate::progress::Messages;
-use crate::{Failure, NO_BROKER_ADVICE, Properties, Servers, variables, zookeeper};
+use crate::target::{CONFIG_VARIABLE, CONTROLLERS_SETTING, REGISTRY_SETTING, SERVERS_SETTING};
+use crate::{Failure, NO_BROKER_ADVICE, Properties, Spelling, label, zookeeper};
 
-/// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
-/// stand for the default, because a script with an unset variable must not reach another cluster.
-pub const UNNAMED_SERVERS: &str = "(default)";
-pub const DEFAULT_SERVERS: &str = "localhost:9092";
-const DEFAULT_PORT: u16 = 9092;
+pub const DEFAULT_PORT: u16 = 9092;
 /// The setting behind `--map-address`.
 pub const ADDRESS_MAP: &str = "ottla.address.map";
 
@@ -61,6 +58,7 @@ const NOT_FOR_SHARE_GROUPS: [&str; 10] = [
 ];
 
 /// Settings, and which of them were read.
+#[derive(Clone)]
 pub struct ClientConfig {
     /// With the values of config providers.
     properties: BTreeMap<String, String>,
@@ -68,8 +66,8 @@ pub struct ClientConfig {
     translated: SortedMap<String, Translated>,
     /// This says where each key of `properties` comes from.
     sources: SortedMap<String, Source>,
-    /// These keys were given, but are left out of `properties`; see [`Property::is_ignored`].
-    ignored: Vec<String>,
+    /// These addresses are left out of `properties`; see [`Source::Withheld`].
+    withheld: Vec<Property>,
     /// These are the URLs in a file's `schema.registry.url`, even if something overrides them.
     pub registry_of_file: Option<String>,
     /// True if the command has set up a connection to a schema registry.
@@ -77,7 +75,10 @@ pub struct ClientConfig {
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
+    /// These remarks leave the result right. They are notes in Ottla's own commands.
     pub warnings: Vec<String>,
+    /// These settings cannot be followed. Ottla's own commands refuse them, and others only warn.
+    pub unusable: Vec<String>,
     /// The variables, for Java's options.
     pub env: Vec<(String, String)>,
 }
@@ -108,23 +109,22 @@ impl ClientConfig {
     pub fn new(given: &Properties) -> Self {
         let mut properties = BTreeMap::new();
         let mut sources = SortedMap::new();
-        let mut ignored = Vec::new();
+        let mut withheld = Vec::new();
         for property in given {
-            if property.is_ignored() {
-                ignored.push(property.key.clone());
-            } else if !variables::overrides(property) {
+            if property.source == Source::Withheld {
+                withheld.push(property.clone());
+            } else {
                 properties.insert(property.key.clone(), property.value.clone());
                 sources.insert(property.key.clone(), property.source);
             }
         }
         let env = Sources::from_process(None, Vec::new()).env;
-        let registry_of_file = registry_of_file(given, &properties, &env);
+        let is_of_file = |it: &&Property| it.source.file().is_some() || it.source == Source::Withheld;
+        let urls = given.iter().filter(is_of_file).rfind(|it| it.key == REGISTRY_SETTING);
+        let registry_of_file = urls.map(|it| it.value.clone()).filter(|it| !it.java_trim().is_empty());
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
         let mut translated = librdkafka::translate(&mut properties);
-        // Variables win over librdkafka's keys, as Java's keys do.
-        if variables::has_servers() {
-            translated.remove("bootstrap.servers");
-        }
+        // A variable wins over librdkafka's keys, as Java's keys do.
         if java_options::property(&env, "java.security.auth.login.config").is_some() {
             translated.remove(librdkafka::JAAS);
         }
@@ -132,12 +132,13 @@ impl ClientConfig {
             properties,
             translated,
             sources,
-            ignored,
+            withheld,
             registry_of_file,
             calls_registry: false,
             unresolved,
             read: RefCell::default(),
             warnings: Vec::new(),
+            unusable: Vec::new(),
             env,
         }
     }
@@ -151,8 +152,42 @@ impl ClientConfig {
         self.properties.get(key).map(|value| value.java_trim())
     }
 
-    fn source(&self, key: &str) -> Source {
+    /// Returns where a setting comes from.
+    pub fn source(&self, key: &str) -> Source {
         self.sources.get(key).copied().unwrap_or(Source::Command)
+    }
+
+    /// Returns true if any setting comes from there.
+    pub fn has_source(&self, source: Source) -> bool {
+        self.sources.values().any(|it| *it == source)
+    }
+
+    /// Returns the address with this key that is kept from the command.
+    pub fn withheld(&self, key: &str) -> Option<&str> {
+        self.withheld.iter().find(|it| it.key == key).map(|it| it.value.as_str())
+    }
+
+    /// Returns the bootstrap servers for a message.
+    pub fn servers_text(&self) -> String {
+        ottla_formats::escape::visible(unless_secret(self.servers().0))
+    }
+
+    /// Returns the bootstrap servers, and true if they are controllers.
+    fn servers(&self) -> (&str, bool) {
+        match self.source(CONTROLLERS_SETTING) {
+            Source::Option => (self.text(CONTROLLERS_SETTING).unwrap_or_default(), true),
+            _ => (self.text(SERVERS_SETTING).unwrap_or_default(), false),
+        }
+    }
+
+    /// Returns why the command has no credentials, if it leaves out the file of the variable.
+    pub fn withheld_file_note(&self) -> Option<String> {
+        let servers = ottla_formats::escape::visible(unless_secret(self.withheld(SERVERS_SETTING)?));
+        Some(format!(
+            "The file of {CONFIG_VARIABLE} is not used, because its credentials are for {servers}. \
+             To use it for {}, pass it with --command-config.",
+            self.servers_text()
+        ))
     }
 
     /// Removes the settings that come from a file and whose key matches. If there were any, it
@@ -160,7 +195,7 @@ impl ClientConfig {
     pub fn remove_from_file(&mut self, matches: fn(&str) -> bool) -> Option<&'static str> {
         let mut file = None;
         for (key, source) in self.sources.iter() {
-            if *source != Source::Command && matches(key) && self.properties.remove(key).is_some() {
+            if source.file().is_some() && matches(key) && self.properties.remove(key).is_some() {
                 file = source.file();
             }
         }
@@ -380,6 +415,7 @@ impl ClientConfig {
 
     fn assignors(&mut self) -> Vec<Assignor> {
         let classes = self.text("partition.assignment.strategy").unwrap_or_default().to_owned();
+        let is_typed = self.source("partition.assignment.strategy") == Source::Typed;
         let mut assignors = Vec::new();
         for class in classes.split(',').map(simple_name).filter(|class| !class.is_empty()) {
             match class.to_ascii_lowercase().as_str() {
@@ -388,6 +424,7 @@ impl ClientConfig {
                 "cooperativestickyassignor" | "cooperative-sticky" => {
                     assignors.push(Assignor::CooperativeSticky)
                 }
+                _ if is_typed => self.unusable.push(format!("the assignor {class} is not built in.")),
                 _ => self.warnings.push(format!("{class} is not built in, and has no effect.")),
             }
         }
@@ -412,14 +449,22 @@ impl ClientConfig {
     }
 
     /// For a tool that calls no broker. If the settings also describe the way to one, they are shared
-    /// with other tools, and that part gets no warnings.
+    /// with other tools, and that part gets no notes.
     pub fn skip_connection(&self) {
-        if self.text("bootstrap.servers").is_some() | self.text("security.protocol").is_some() {
+        let names_servers = matches!(self.source(SERVERS_SETTING), Source::Typed | Source::NamedFile | Source::VariableFile);
+        self.text(SERVERS_SETTING);
+        if names_servers | self.text("security.protocol").is_some() {
             let is_for_broker = |key: &&String| {
                 key.starts_with("ssl.") || key.starts_with("sasl.") || *key == ADDRESS_MAP
             };
             self.read.borrow_mut().extend(self.properties.keys().filter(is_for_broker).cloned());
         }
+    }
+
+    /// For a registry whose URL is not known yet, and may or may not need TLS.
+    pub fn skip_registry_tls(&self) {
+        let keys = self.properties.keys().filter(|key| key.starts_with("schema.registry.ssl."));
+        self.read.borrow_mut().extend(keys.cloned());
     }
 
     /// Reads the key stores and credentials that `security.protocol` calls for.
@@ -477,23 +522,14 @@ impl ClientConfig {
         Ok(map)
     }
 
-    fn connection(&self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
-        // As in Kafka, the option replaces the setting.
-        let configured = self.text("bootstrap.servers");
-        let implied;
-        let (servers, controllers) = match servers {
-            Servers::Brokers(UNNAMED_SERVERS) => {
-                implied = match configured {
-                    Some(servers) => with_default_ports(servers),
-                    None => with_default_ports(
-                        variables::servers()?.as_deref().unwrap_or(DEFAULT_SERVERS),
-                    ),
-                };
-                (implied.as_str(), false)
-            }
-            Servers::Brokers(servers) => (servers, false),
-            Servers::Controllers(servers) => (servers, true),
+    /// Returns the settings of a client of the target's brokers.
+    pub fn connection(&self, id: &str) -> Result<ClientSettings, Failure> {
+        let (servers, controllers) = self.servers();
+        let found = match servers.strip_prefix(zookeeper::PREFIX) {
+            Some(address) => Some(zookeeper::find_brokers(address, self.security()?.0)?),
+            None => None,
         };
+        let servers = found.as_deref().unwrap_or(servers);
         let (_, security) = self.security_for(servers)?;
         let request_timeout = self.millis("request.timeout.ms", Duration::from_secs(30))?;
         Ok(ClientSettings {
@@ -508,20 +544,9 @@ impl ClientConfig {
         })
     }
 
-    /// The settings of a client, and the warnings.
-    pub fn settings(
-        mut self,
-        servers: Servers<'_>,
-        client_id: &str,
-    ) -> Result<(ClientSettings, Vec<String>), Failure> {
-        let found = match servers {
-            Servers::Brokers(text) if let Some(address) = text.strip_prefix(zookeeper::PREFIX) => {
-                Some(zookeeper::find_brokers(address, self.security()?.0)?)
-            }
-            _ => None,
-        };
-        let settings =
-            self.connection(found.as_deref().map_or(servers, Servers::Brokers), client_id)?;
+    /// Returns the settings of a client, and collects the remarks about its TLS and SASL.
+    pub fn settings(&mut self, client_id: &str) -> Result<ClientSettings, Failure> {
+        let settings = self.connection(client_id)?;
         let java = java_options::properties(&self.env);
         if let Some(tls) = &settings.security.tls {
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
@@ -531,34 +556,28 @@ impl ClientConfig {
             let values = self.properties.values().map(String::as_str);
             self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
-        Ok((settings, self.into_warnings()))
+        Ok(settings)
     }
 
-    /// A client, which connects with its first call. Prints the warnings.
-    pub fn client(self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
-        let (settings, warnings) = self.settings(servers, client_id)?;
+    /// Returns a client for one of Kafka's tools, which connects with its first call. Prints the warnings.
+    pub fn client(self, client_id: &str) -> Result<Client, Failure> {
+        self.client_for(Spelling::Kafka, client_id)
+    }
+
+    /// Does the same for either spelling. Ottla's own commands print notes, or refuse their settings.
+    pub fn client_for(mut self, spelling: Spelling, client_id: &str) -> Result<Client, Failure> {
+        let settings = self.settings(client_id)?;
+        let failure_note = self.withheld_file_note();
+        let remarks = match spelling {
+            Spelling::Kafka => self.into_warnings(),
+            Spelling::Ottla => self.into_notes()?,
+        };
         let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
-        warnings.iter().for_each(|warning| report(&format!("Warning: {warning}")));
-        Ok(Client::new(settings, SystemClock::shared(), Box::new(report))
-            .with_no_broker_advice(NO_BROKER_ADVICE))
+        remarks.iter().for_each(|remark| report(&format!("{}: {remark}", label(spelling))));
+        let client = Client::new(settings, SystemClock::shared(), Box::new(report));
+        client.set_failure_note(failure_note);
+        Ok(client.with_no_broker_advice(NO_BROKER_ADVICE))
     }
-}
-
-/// Returns the value of `schema.registry.url` in a file, with config providers applied.
-fn registry_of_file(
-    given: &Properties,
-    properties: &BTreeMap<String, String>,
-    env: &[(String, String)],
-) -> Option<String> {
-    const KEY: &str = variables::REGISTRY_SETTING;
-    let is_url = |property: &&Property| property.key == KEY && property.source != Source::Command;
-    let urls = given.iter().rfind(is_url)?.value.clone();
-    let mut settings = properties.clone();
-    settings.retain(|key, _| key.starts_with("config.providers"));
-    settings.insert(KEY.to_owned(), urls);
-    // If a provider fails, the reference stays in the text, and matches no server.
-    let _ = resolve_properties(&mut settings, env);
-    settings.remove(KEY).filter(|urls| !urls.java_trim().is_empty())
 }
 
 /// Parses a boolean in any of the spellings that Java or librdkafka accepts.
@@ -634,34 +653,25 @@ mod tests {
         crate::pairs(&Vec::from_iter(text.split_whitespace().map(str::to_owned)))
     }
 
-    fn servers(option: &str, settings: &str) -> Result<Vec<Address>, Failure> {
-        let properties = properties(settings);
-        let settings = ClientConfig::new(&properties).connection(Servers::Brokers(option), "");
-        settings.map(|settings| settings.bootstrap_servers)
-    }
-
     #[test]
-    fn servers_come_from_the_option_the_settings_or_the_default() {
+    fn a_list_of_servers_can_have_names_of_listeners_and_spaces() {
         let address = |host: &str, port| (host.to_owned(), port);
         assert_eq!(
-            servers("PLAINTEXT://host:9092, [::1]:1 b:2", "bootstrap.servers=c:3").unwrap(),
+            addresses("PLAINTEXT://host:9092, [::1]:1 b:2").unwrap(),
             [address("host", 9092), address("::1", 1), address("b", 2)]
         );
-        assert_eq!(servers(UNNAMED_SERVERS, "bootstrap.servers=c:3").unwrap(), [address("c", 3)]);
-        assert_eq!(servers(UNNAMED_SERVERS, "").unwrap(), [address("localhost", 9092)]);
-        assert!(servers("", "").unwrap().is_empty());
-        assert!(servers("PLAINTEXT://host", "").is_err());
+        assert!(addresses("").unwrap().is_empty());
+        assert!(addresses("PLAINTEXT://host").is_err());
     }
 
     #[test]
     fn a_host_without_a_port_gets_kafkas_port() {
-        let found = servers(UNNAMED_SERVERS, "metadata.broker.list=a,SSL://b,c:1,[::1],10.0.0.1");
+        let found = addresses(&with_default_ports("a,SSL://b,c:1,[::1],10.0.0.1"));
         let expected = [("a", 9092), ("b", 9092), ("c", 1), ("::1", 9092), ("10.0.0.1", 9092)];
         assert_eq!(found.unwrap(), expected.map(|(host, port)| (host.to_owned(), port)));
         for wrong in ["9092", "a 9092", "a:", "user@a", "a/b"] {
             assert!(addresses(&with_default_ports(wrong)).is_err(), "{wrong}");
         }
-        assert_eq!(with_default_ports(UNNAMED_SERVERS), UNNAMED_SERVERS);
         assert_eq!(with_default_ports(""), "");
     }
 

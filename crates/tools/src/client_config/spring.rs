@@ -5,7 +5,7 @@
 const PREFIXES: [&str; 2] = ["spring.kafka.", "spring.cloud.stream.kafka.binder."];
 const CLIENTS: [&str; 4] = ["producer.", "consumer.", "admin.", "streams."];
 
-/// Returns a sentence to add to the warning about an unused key, if the key is one of Spring's.
+/// Returns a sentence to add to the message about an unused key, if the key is one of Spring's.
 pub fn advice(key: &str) -> Option<String> {
     if key == "spring" {
         return Some(
@@ -13,6 +13,17 @@ pub fn advice(key: &str) -> Option<String> {
              bootstrap.servers=HOST:PORT."
                 .to_owned(),
         );
+    }
+    let name = kafka_name(key)?;
+    let path =
+        if name.ends_with(".location") { ", with a path without file: or classpath:" } else { "" };
+    Some(format!("In place of Spring's key, write {name}{path}."))
+}
+
+/// Returns Kafka's name for one of Spring's keys. The first line of Spring's YAML stands for the address.
+pub fn kafka_name(key: &str) -> Option<String> {
+    if key == "spring" {
+        return Some("bootstrap.servers".to_owned());
     }
     let rest = PREFIXES.iter().find_map(|it| key.strip_prefix(it))?;
     let rest = CLIENTS.iter().find_map(|it| rest.strip_prefix(it)).unwrap_or(rest);
@@ -29,9 +40,7 @@ pub fn advice(key: &str) -> Option<String> {
             _ => return None,
         },
     };
-    let path =
-        if name.ends_with(".location") { ", with a path without file: or classpath:" } else { "" };
-    Some(format!("In place of Spring's key, write {name}{path}."))
+    Some(name)
 }
 
 #[cfg(test)]

@@ -1,43 +1,24 @@
-//! Decides which of the settings that a command has not read deserve a warning.
+//! Decides what happens to the settings that a command has not read.
 //!
 //! An application's file has many settings that no command needs, such as `session.timeout.ms` for
-//! `ottla topics list`. Warning about those on every command would teach users to ignore warnings.
-//! So an unused setting gets a warning only if the user typed it, if no Kafka client knows its key,
+//! `ottla topics list`. Mentioning those on every command would teach users to ignore the output.
+//! So an unused setting is mentioned only if the user typed it, if no Kafka client knows its key,
 //! or if it concerns security.
 
 use super::property::Source;
-use super::{ClientConfig, is_for_registry, spring, unless_secret};
-use crate::variables;
-
-/// Kafka Streams and Kafka Connect put these prefixes before the keys for one of their clients.
-const CLIENT_PREFIXES: [&str; 6] =
-    ["admin.", "consumer.", "global.consumer.", "main.consumer.", "producer.", "restore.consumer."];
-
-/// Returns true if some Kafka client knows the key, and the key does not concern security.
-fn is_harmless(key: &str) -> bool {
-    let key = CLIENT_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix)).unwrap_or(key);
-    let lines = include_str!("known_keys.txt").lines().filter(|line| !line.starts_with('#'));
-    lines.flat_map(str::split_whitespace).any(|known| known == key)
-}
+use super::{ClientConfig, is_for_registry, keys, simple_name, spring};
+use crate::Failure;
+use crate::target::REGISTRY_SETTING;
 
 impl ClientConfig {
-    /// Returns all warnings, including those about settings that were not read.
+    /// Returns all warnings, including those about settings that were not read. This is for Kafka's
+    /// tools and for servers, which go on as the originals do.
     pub fn into_warnings(mut self) -> Vec<String> {
-        let read = self.read.take();
-        for key in &self.ignored {
-            if read.contains(key) && !self.properties.contains_key(key) {
-                self.warnings.push(format!(
-                    "{key} in the file of {} is ignored, so that this command does not disturb your \
-                     application's group.",
-                    variables::CONFIG
-                ));
-            }
-        }
-        let unread = self.properties.keys().filter(|key| !read.contains(*key));
-        for key in Vec::from_iter(unread.filter(|key| self.deserves_warning(key))) {
+        let unread = self.unread();
+        self.warnings.append(&mut self.unusable);
+        for key in unread {
             // Values are left out, since they may be passwords.
-            // So is the rest of a key whose `=` was mistyped.
-            let key = unless_secret(key.split([':', ' ', '"']).next().unwrap_or(key));
+            let key = keys::shown(&key);
             self.warnings.push(match spring::advice(key) {
                 Some(advice) => format!("the setting {key} has no effect. {advice}"),
                 None => format!("the setting {key} has no effect."),
@@ -46,7 +27,46 @@ impl ClientConfig {
         self.warnings
     }
 
-    fn deserves_warning(&self, unread_key: &str) -> bool {
+    /// Returns the notes for one of Ottla's own commands. Fails if the command would go without a
+    /// setting that changes its result or protects it.
+    pub fn into_notes(self) -> Result<Vec<String>, Failure> {
+        if let Some(problem) = self.unusable.first() {
+            return Err(Failure::Usage(problem.clone()));
+        }
+        let mut typed = self.unread().into_iter().filter(|key| self.source(key) == Source::Typed);
+        if let Some(key) = typed.find(|key| self.is_essential(key)) {
+            let advice = match keys::is_about_security(&key) && !is_for_registry(&key) {
+                true => "Check security.protocol, and use the prefix schema.registry. for a registry's TLS",
+                false => "Leave it out",
+            };
+            return Err(Failure::Usage(format!("-X {key} would have no effect on this command. {advice}")));
+        }
+        Ok(self.into_warnings())
+    }
+
+    /// Returns true if ignoring this setting is more than a matter of tuning.
+    fn is_essential(&self, key: &str) -> bool {
+        let value = self.properties.get(key).map_or("", |value| value.trim());
+        match key {
+            "enable.ssl.certificate.verification" => super::boolean(value) != Some(true),
+            "transactional.id" | "interceptor.classes" | "plugin.library.paths" => !value.is_empty(),
+            "bootstrap.controllers" | "topic.blacklist" | "use.schema.id" => true,
+            // The commands read and write bytes, which is what these classes do.
+            _ if key.ends_with("serializer") => {
+                !["String", "ByteArray"].iter().any(|name| simple_name(value).starts_with(name))
+            }
+            _ => keys::is_about_security(key) && (self.calls_registry || !is_for_registry(key)),
+        }
+    }
+
+    /// Returns the keys that were not read, and deserve a mention.
+    fn unread(&self) -> Vec<String> {
+        let read = self.read.borrow();
+        let unread = self.properties.keys().filter(|key| !read.contains(*key));
+        unread.filter(|key| self.deserves_mention(key)).cloned().collect()
+    }
+
+    fn deserves_mention(&self, unread_key: &str) -> bool {
         // `add-controller` takes the file of a node, where that node's keys do have an effect.
         if self.properties.contains_key("process.roles")
             && ottla_config::ignored::is_known(unread_key)
@@ -54,25 +74,15 @@ impl ClientConfig {
             return false;
         }
         // Settings that name a registry are shared with the commands that call it.
-        let names_registry = self.registry_of_file.is_some()
-            || self.properties.contains_key(variables::REGISTRY_SETTING);
+        let names_registry =
+            self.registry_of_file.is_some() || self.properties.contains_key(REGISTRY_SETTING);
         if names_registry && !self.calls_registry && is_for_registry(unread_key) {
             return false;
         }
-        self.source(unread_key) == Source::Command || !is_harmless(unread_key)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_key_about_security_is_harmless() {
-        let words = ["ssl", "sasl", "security", "auth", "https", "password", "secret", "proxy"];
-        let lines = include_str!("known_keys.txt").lines().filter(|line| !line.starts_with('#'));
-        for key in lines.flat_map(str::split_whitespace) {
-            assert!(is_harmless(key) && !words.iter().any(|word| key.contains(word)), "{key}");
+        match self.source(unread_key) {
+            Source::Command | Source::Typed => true,
+            Source::NamedFile | Source::VariableFile => !keys::is_harmless(unread_key),
+            Source::Option | Source::Variable | Source::Default | Source::Withheld => false,
         }
     }
 }

@@ -7,7 +7,7 @@ use ottla_protocol::apis::{Api, ListenerKind};
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_types::SortedMap;
 
-use crate::{Connect, Console, Failure, Given, Servers, Tool, client, set};
+use crate::{Connect, Console, Failure, Given, Tool, client, set};
 
 /// The request timeout of Kafka's tool, which is short enough for a health check.
 const TIMEOUT_MS: u32 = 5000;
@@ -25,8 +25,7 @@ impl Tool for Options {
         let mut properties = Vec::new();
         set(&mut properties, "request.timeout.ms", Some(TIMEOUT_MS));
         properties.extend(self.connect.properties()?);
-        let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
-        let mut client = client(Servers::Brokers(servers), "admin-1", &properties)?;
+        let mut client = client("admin-1", &properties)?;
         let brokers = client.retry(|client| {
             let brokers = client.metadata(Some(&[]))?.brokers;
             // A cluster whose brokers are all fenced is not healthy.

@@ -325,13 +325,13 @@ impl Options {
         if let Some((_, kind)) = repeated {
             return Err(Failure::Message(format!("Duplicate entity type(s) specified: {kind}")));
         }
-        match (&self.connect.brokers.bootstrap_server, &self.connect.bootstrap_controller) {
-            (None, None) => {
+        match (given.has("bootstrap-server"), &self.connect.bootstrap_controller) {
+            (false, None) => {
                 return refuse(
                     "Either --bootstrap-server or --bootstrap-controller must be specified.",
                 );
             }
-            (Some(_), Some(_)) => {
+            (true, Some(_)) => {
                 return refuse(
                     "Only one of --bootstrap-server or --bootstrap-controller can be specified",
                 );

@@ -97,9 +97,10 @@ fn downgrade(is_unsafe: bool) -> Kind {
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::TerseCommands("kafka-features");
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         let connect = || {
             self.connect.require_one(
+                given,
                 "You must specify either --bootstrap-controller or --bootstrap-server.",
             )?;
             self.connect.client("adminclient-1")

@@ -72,7 +72,7 @@ enum Command {
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Commands("kafka-metadata-quorum");
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         let refuse = |text: &str| Err(Failure::message(text));
         match &self.command {
             Command::Describe { status: true, replication: true, .. } => refuse(
@@ -80,16 +80,16 @@ impl Tool for Options {
                  sub-command",
             ),
             Command::Describe { replication: true, human_readable, .. } => {
-                print_replication(&mut self.client()?, *human_readable, console)
+                print_replication(&mut self.client(given)?, *human_readable, console)
             }
             Command::Describe { status: true, human_readable: true, .. } => {
                 refuse("The option --human-readable is only supported along with --replication")
             }
-            Command::Describe { status: true, .. } => print_status(&mut self.client()?, console),
+            Command::Describe { status: true, .. } => print_status(&mut self.client(given)?, console),
             Command::Describe { .. } => refuse(
                 "One of --status or --replication must be specified with describe sub-command",
             ),
-            Command::AddController { dry_run } => self.add(*dry_run, console),
+            Command::AddController { dry_run } => self.add(given, *dry_run, console),
             Command::RemoveController {
                 controller_id,
                 controller_directory_id,
@@ -113,7 +113,7 @@ impl Tool for Options {
                     voter_directory_id: directory,
                     ..Default::default()
                 };
-                let mut client = self.client()?;
+                let mut client = self.client(given)?;
                 if !dry_run {
                     remove(&mut client, &request, *unregister)?;
                 }
@@ -137,11 +137,12 @@ impl Tool for Options {
 }
 
 impl Options {
-    fn client(&self) -> Result<Client, Failure> {
+    fn client(&self, given: &Given<'_>) -> Result<Client, Failure> {
         self.connect.require_one(
+            given,
             "one of the arguments --bootstrap-server --bootstrap-controller is required",
         )?;
-        let file = self.connect.brokers.named_file();
+        let file = self.connect.brokers.command_config.as_deref();
         if let Some(file) = file.filter(|file| !file.exists()) {
             let file = file.display();
             return Err(Failure::Message(format!("Properties file {file} does not exist.")));
@@ -150,14 +151,14 @@ impl Options {
     }
 
     /// Adds the controller with this properties file, whose metadata directory is formatted.
-    fn add(&self, is_dry_run: bool, console: &mut Console<'_>) -> Result<(), Failure> {
-        let Some(file) = self.connect.brokers.named_file() else {
+    fn add(&self, given: &Given<'_>, is_dry_run: bool, console: &mut Console<'_>) -> Result<(), Failure> {
+        let Some(file) = self.connect.brokers.command_config.as_deref() else {
             return Err(Failure::message(
                 "You must supply the configuration file of the controller you are adding when \
                  using add-controller.",
             ));
         };
-        let mut client = self.client()?;
+        let mut client = self.client(given)?;
         let invalid = |what: &str| {
             Failure::Message(format!(
                 "{what} configuration file. Is this a valid controller configuration file?"

@@ -12,7 +12,8 @@ use ottla_protocol::messages::unregister_controller_request::UnregisterControlle
 use ottla_protocol::messages::unregister_controller_response::UnregisterControllerResponse;
 
 use super::api_versions;
-use crate::{Console, Failure, Given, Servers, Syntax, Tool, client, read_properties};
+use crate::target::Arguments;
+use crate::{Console, Failure, Given, Syntax, Tool, client};
 
 /// The Kafka cluster tool.
 #[derive(Debug, Parser)]
@@ -91,12 +92,9 @@ impl Connect {
             )?;
         }
         let file = self.config.as_deref().or(self.command_config.as_deref());
-        let properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        let servers = match (&self.servers.bootstrap_server, &self.servers.bootstrap_controller) {
-            (None, Some(servers)) => Servers::Controllers(servers),
-            (servers, _) => Servers::Brokers(servers.as_deref().unwrap_or_default()),
-        };
-        client(servers, "adminclient-1", &properties)
+        let arguments = Arguments::of_kafka_tool(self.servers.bootstrap_server.as_deref(), file);
+        let controllers = self.servers.bootstrap_controller.clone();
+        client("adminclient-1", &Arguments { controllers, ..arguments }.properties()?)
     }
 }
 

@@ -1,13 +1,15 @@
 //! `ottla status`: a one-screen summary of any Kafka cluster.
 //!
 //! Only the first Metadata request must succeed. People run this command when something is wrong,
-//! so whatever else the cluster cannot tell is shown as unknown, with a warning that says why.
+//! so whatever else the cluster cannot tell is shown as unknown. That is a gap, unless the user
+//! is only not allowed to know it.
 
 use std::io::{self, Write};
 
 use clap::Parser;
 use ottla_client::{Client, ClientError};
 use ottla_formats::escape::{append_json, visible};
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
 use ottla_types::{HostPort, Sort as _};
 use serde::Serialize;
@@ -25,7 +27,8 @@ const UNKNOWN: &str = "unknown";
 
 /// Show a cluster's brokers and controller, and count its topics, groups and unhealthy partitions.
 #[derive(Debug, Parser)]
-#[command(after_help = "The exit code is 0 if a broker responds, and 1 if none does.
+#[command(after_help = "The exit code is 1 if no broker responds, or if the cluster fails to \
+    tell its controller or its groups.
 
 Examples:
   ottla status
@@ -88,9 +91,9 @@ impl Tool for Options {
         status.brokers.extend(fenced_brokers(&mut client, &metadata));
         status.brokers.order_by(|a, b| a.id.cmp(&b.id));
         let groups = client.groups(&[], &[]).map(|groups| groups.len());
-        status.groups = or_warn(groups, "the number of groups", console.err)?;
+        status.groups = or_unknown(groups, "The number of groups", console);
         let controller = controller(&mut client, &metadata);
-        status.controller = or_warn(controller, "the controller", console.err)?.flatten();
+        status.controller = or_unknown(controller, "The controller", console).flatten();
         if !self.json {
             return Ok(status.print(console.out)?);
         }
@@ -101,15 +104,16 @@ impl Tool for Options {
     }
 }
 
-fn or_warn<T>(
-    result: Result<T, ClientError>,
-    what: &str,
-    err: &mut dyn Write,
-) -> io::Result<Option<T>> {
+fn or_unknown<T>(result: Result<T, ClientError>, what: &str, console: &mut Console<'_>) -> Option<T> {
     if let Err(error) = &result {
-        writeln!(err, "Warning: {what} is unknown. {}", visible(&error.to_string()))?;
+        let text = format!("{what} is unknown. {}", visible(&error.to_string()));
+        // What a user may not see is no part of that user's result.
+        match error.code() {
+            Some(ErrorCode::ClusterAuthorizationFailed) => console.note(&text),
+            _ => console.gap(&text),
+        }
     }
-    Ok(result.ok())
+    result.ok()
 }
 
 /// The brokers that a Metadata response leaves out. Kafka lists them only since version 4.0, so an

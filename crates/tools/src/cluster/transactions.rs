@@ -107,11 +107,11 @@ fn failed(what: impl Display) -> impl FnOnce(ClientError) -> Failure {
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Commands("kafka-transactions.sh");
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         if self.version {
             return Ok(writeln!(console.out, "{KAFKA_VERSION}")?);
         }
-        if self.connect.bootstrap_server.is_none() {
+        if !given.has("bootstrap-server") {
             return Err(Failure::Usage("argument --bootstrap-server is required".into()));
         }
         let mut client = self.connect.client("adminclient-1")?;

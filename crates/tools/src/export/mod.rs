@@ -43,7 +43,8 @@ use crate::pattern::Pattern;
 use crate::progress::Progress;
 use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
-use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals, variables};
+use crate::target::REGISTRY_SETTING;
+use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals};
 
 /// Export a cluster's topics and schemas to a seed folder, without changing the cluster.
 #[derive(Debug, Parser)]
@@ -99,11 +100,7 @@ impl Tool for Options {
         }
         let mut config = ClientConfig::new(&self.cluster.properties()?);
         let cluster = self.cluster.name(&config)?;
-        // The registry of this computer or shell says nothing about a cluster that is named otherwise.
-        let is_registry_named = config.text(variables::REGISTRY_SETTING).is_some()
-            || self.registry.is_given()
-            || variables::registry(None).is_some()
-                && (cluster.variable.is_some() || cluster.is_default());
+        let is_registry_named = config.text(REGISTRY_SETTING).is_some();
         let registry =
             (!selection.no_schemas).then(|| self.registry.client(&mut config)).transpose()?;
         let mut client = self.cluster.client(config, "ottla-export")?;
@@ -132,7 +129,7 @@ impl Tool for Options {
         let topics = export.topics()?;
         let mut extents = selection.extents(&topics)?;
         let mut registry =
-            registry.filter(|_| is_registry_named || cluster.is_default() && topics.has_registry);
+            registry.filter(|it| is_registry_named || topics.has_registry && it.is_found());
         // A wrong login should not show only after gigabytes.
         match &registry {
             Some(client) if !export.reaches(client, is_registry_named)? => registry = None,

@@ -9,7 +9,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use super::consumer_groups::consumer_groups;
 use super::{json_output, overview};
 use crate::table::{self, Column};
-use crate::{Connect, Console, Failure, Given, Servers, client, set};
+use crate::{Connect, Console, Failure, Given, client, set};
 
 /// The text of columns without a value.
 pub const MISSING: &str = "-";
@@ -244,8 +244,7 @@ impl GroupOptions {
     pub fn client(&self) -> Result<Client, Failure> {
         let mut properties = self.connect.properties()?;
         set(&mut properties, "default.api.timeout.ms", self.timeout);
-        let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
-        client(Servers::Brokers(servers), "adminclient-1", &properties)
+        client("adminclient-1", &properties)
     }
 
     /// Returns the groups that `--group` and `--all-groups` select.

@@ -24,11 +24,11 @@ use super::group_options::exclude_each_other;
 use super::groups_reset::{Offsets, committed_offsets};
 use super::shared_lookups::SharedLookups;
 use super::streams_groups::is_named_as_internal;
-use crate::client_config::{ClientConfig, DEFAULT_SERVERS};
+use crate::client_config::ClientConfig;
 use crate::dates::timestamp_millis;
 use crate::text_file::read_text;
 use crate::topics::operations;
-use crate::{Connect, Console, Failure, Given, Servers, Tool};
+use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Resets a stopped Kafka Streams application, so that it processes its input again.
 #[derive(Debug, Parser)]
@@ -117,9 +117,7 @@ impl Tool for Options {
         let config = ClientConfig::new(&self.connect.properties()?);
         let consumer =
             config.fetching(&FetchSettings { reset: Reset::Latest, ..Default::default() })?;
-        // Unlike Kafka's other tools, this one has a default for its servers.
-        let servers = self.connect.bootstrap_server.as_deref().unwrap_or(DEFAULT_SERVERS);
-        let client = config.client(Servers::Brokers(servers), "adminclient-1")?;
+        let client = config.client("adminclient-1")?;
         let mut reset = ApplicationReset {
             options: &self,
             application: &application,

@@ -12,7 +12,8 @@ use ottla_system::sys::random::Random;
 use crate::client_config::ClientConfig;
 use crate::dates::DateFormat;
 use crate::records::console_consumer::topics;
-use crate::{Console, Failure, Given, Servers, Tool, lookup, pairs, read_properties, set};
+use crate::target::Arguments;
+use crate::{Console, Failure, Given, Tool, lookup, set};
 
 /// Reads a number of records, and prints how fast they came.
 #[derive(Debug, Parser)]
@@ -118,8 +119,9 @@ impl Options {
 
     fn consumer(&self, given: &Given<'_>) -> Result<Consumer, Failure> {
         let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        properties.extend(pairs(&self.command_property));
+        let arguments = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file);
+        let settings = self.command_property.clone();
+        let mut properties = Arguments { settings, ..arguments }.properties()?;
         let group = self.group.as_deref().or_else(|| lookup(&properties, "group.id"));
         let new = || format!("perf-consumer-{}", Random::from_system().below(100_000));
         let group = group.map_or_else(new, str::to_owned);
@@ -131,13 +133,14 @@ impl Options {
         let usual = FetchSettings { reset: Reset::Earliest, ..FetchSettings::default() };
         let (settings, group) = (config.fetching(&usual)?, config.group()?);
         let source = topics(self.topic.as_deref(), self.include.as_deref(), &mut config)?;
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let client = config.client(servers, "perf-consumer-client")?;
+        let client = config.client("perf-consumer-client")?;
         Ok(Consumer::new(client, source, settings, group)?)
     }
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["socket-buffer-size", "print-metrics"];
+
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given, console)?;
         let format = DateFormat::new(&self.date_format).map_err(Failure::Message)?;

@@ -13,8 +13,8 @@ use ottla_system::sys::random::Random;
 use ottla_types::Sort as _;
 
 use crate::client_config::ClientConfig;
-use crate::variables::UNNAMED_CONFIG;
-use crate::{Console, Failure, Given, Servers, Tool, read_properties, set};
+use crate::target::Arguments;
+use crate::{Console, Failure, Given, Tool, set};
 
 /// How long a record may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -77,7 +77,7 @@ impl Options {
         };
         let (count, size) = (number(count, "num-records")?, number(size, "record-size")?);
         let (server, topic, acks) = (server.clone(), topic.clone(), acks.clone());
-        self.command_config = Some(file.first().map_or(UNNAMED_CONFIG, String::as_str).into());
+        self.command_config = file.first().map(PathBuf::from);
         (self.bootstrap_server, self.topic, self.producer_acks) =
             (Some(server), Some(topic), Some(acks));
         (self.num_records, self.record_size) = (count, size);
@@ -162,13 +162,12 @@ impl Tool for Options {
         let options = self.with_positional(console)?;
         options.check(given)?;
         let file = options.command_config.as_deref();
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        let servers = Servers::Brokers(options.bootstrap_server.as_deref().unwrap_or_default());
+        let mut properties = Arguments::of_kafka_tool(options.bootstrap_server.as_deref(), file).properties()?;
         set(&mut properties, "acks", options.producer_acks.as_ref());
         let mut config = ClientConfig::new(&properties);
         let producing = config.producer(&ProducerSettings::default())?;
         let fetching = config.fetching(&FetchSettings::default())?;
-        let mut client = config.client(servers, "e2e-latency")?;
+        let mut client = config.client("e2e-latency")?;
         let topic = options.topic.as_deref().unwrap_or_default();
         if !client.topics()?.iter().any(|known| known.name.as_deref() == Some(topic)) {
             writeln!(

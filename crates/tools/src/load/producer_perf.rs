@@ -10,10 +10,11 @@ use ottla_types::{Sort as _, uuid_text};
 
 use super::measure::Rate;
 use crate::client_config::ClientConfig;
-use crate::client_config::property::Property;
+use crate::client_config::property::{Property, Source};
 use crate::text_file::read_text;
+use crate::target::{Arguments, SERVERS_SETTING};
 use crate::{
-    Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
+    Console, Failure, Given, Properties, Syntax, Tool,
 };
 
 /// Writes a number of records, and prints throughput and latency. With a transactional id or a
@@ -101,7 +102,7 @@ const SAMPLES: i64 = 500_000;
 const DEFAULT_TRANSACTION_MS: i64 = 3000;
 
 impl Options {
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
         let has_properties = self.command_property.is_some() || self.producer_props.is_some();
         let has_file = self.command_config.is_some() || self.producer_config.is_some();
         let is_keyed = self.key_distribution != Keys::None;
@@ -117,7 +118,7 @@ impl Options {
                 "--record-size should be greater than zero.",
             ),
             (
-                self.bootstrap_server.is_none() && !has_properties && !has_file,
+                !given.has("bootstrap-server") && !has_properties && !has_file,
                 "At least one of --bootstrap-server, --command-property, --producer-props, \
                  --producer.config or --command-config must be specified.",
             ),
@@ -169,14 +170,13 @@ impl Options {
             }
         }
         let file = self.command_config.as_deref().or(self.producer_config.as_deref());
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        let given = self.command_property.as_ref().or(self.producer_props.as_ref());
-        if let Some(given) = given {
-            if let Some(wrong) = given.iter().find(|pair| pair.split('=').count() != 2) {
-                return Err(Failure::Message(format!("Invalid property: {wrong}")));
-            }
-            properties.extend(pairs(given));
+        let settings = self.command_property.clone().or_else(|| self.producer_props.clone());
+        let settings = settings.unwrap_or_default();
+        if let Some(wrong) = settings.iter().find(|pair| pair.split('=').count() != 2) {
+            return Err(Failure::Message(format!("Invalid property: {wrong}")));
         }
+        let arguments = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file);
+        let mut properties = Arguments { settings, ..arguments }.properties()?;
         let mut set = |key: &str, value: String| properties.push(Property::new(key, value));
         if let Some(id) = &self.transactional_id {
             set("transactional.id", id.clone());
@@ -189,19 +189,20 @@ impl Options {
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["print-metrics"];
     const SYNTAX: Syntax = Syntax::Commands("kafka-producer-perf-test");
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        self.check()?;
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.check(given)?;
         let payloads = self.payloads(console)?;
         let properties = self.properties(console)?;
-        let servers = self.bootstrap_server.as_deref();
-        let servers = servers.or_else(|| lookup(&properties, "bootstrap.servers"));
-        let servers = Servers::Brokers(servers.unwrap_or_default());
         let mut config = ClientConfig::new(&properties);
+        if !given.has("bootstrap-server") && config.source(SERVERS_SETTING) == Source::Default {
+            return Err(ottla_client::ClientError::NoServers.into());
+        }
         let mut settings = config.producer(&ProducerSettings::default())?;
         config.transactions(&mut settings)?;
-        let client = config.client(servers, "perf-producer-client")?;
+        let client = config.client("perf-producer-client")?;
         let transaction = settings
             .transactional_id
             .is_some()

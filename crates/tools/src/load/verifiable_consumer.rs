@@ -13,8 +13,9 @@ use serde::Serialize;
 use super::measure::print_event;
 use super::verifiable_producer::Nothing;
 use crate::client_config::ClientConfig;
+use crate::target::Arguments;
 use crate::{
-    Console, Failure, Given, Servers, Syntax, Tool, read_properties, set, stop_on_signals,
+    Console, Failure, Given, Syntax, Tool, set, stop_on_signals,
 };
 
 /// Reads a topic in a group, and prints a line of JSON for each assignment, poll and commit, so
@@ -22,8 +23,8 @@ use crate::{
 #[derive(Debug, Parser)]
 pub struct Options {
     /// The servers to connect to.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    bootstrap_server: String,
+    #[arg(long, value_name = "HOST:PORT,...", required = true)]
+    bootstrap_server: Option<String>,
     /// The topic to read.
     #[arg(long)]
     topic: String,
@@ -121,6 +122,7 @@ struct Committed<'p> {
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["close-timeout"];
     const SYNTAX: Syntax = Syntax::Commands("verifiable-consumer");
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -186,7 +188,7 @@ impl Options {
 
     fn consumer(&self) -> Result<Consumer, Failure> {
         let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
-        let mut all = file.map(read_properties).transpose()?.unwrap_or_default();
+        let mut all = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
         set(&mut all, "group.id", Some(&self.group_id));
         set(&mut all, "group.instance.id", self.group_instance_id.as_ref());
         set(&mut all, "session.timeout.ms", self.session_timeout);
@@ -200,7 +202,7 @@ impl Options {
         let mut config = ClientConfig::new(&all);
         let (settings, group) = (config.fetching(&FetchSettings::default())?, config.group()?);
         let client =
-            config.client(Servers::Brokers(&self.bootstrap_server), "verifiable-consumer")?;
+            config.client("verifiable-consumer")?;
         Ok(Consumer::new(client, Source::Topic(self.topic.clone()), settings, group)?)
     }
 

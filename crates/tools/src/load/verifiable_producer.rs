@@ -11,8 +11,9 @@ use serde::Serialize;
 use super::measure::{Rate, print_event};
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Property;
+use crate::target::Arguments;
 use crate::{
-    Console, Failure, Given, Properties, Servers, Syntax, Tool, read_properties, stop_on_signals,
+    Console, Failure, Given, Properties, Syntax, Tool, stop_on_signals,
 };
 
 /// Writes numbered records, and prints a line of JSON for each success or failure, so that a test
@@ -23,8 +24,8 @@ pub struct Options {
     #[arg(long)]
     topic: String,
     /// The servers to connect to.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    bootstrap_server: String,
+    #[arg(long, value_name = "HOST:PORT,...", required = true)]
+    bootstrap_server: Option<String>,
     /// Number of messages; with -1, messages are produced until the process is stopped.
     #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
     max_messages: i32,
@@ -105,13 +106,12 @@ impl Tool for Options {
                  version. Use --command-config instead."
             )?;
         }
-        for file in [&self.producer_config, &self.command_config].into_iter().flatten() {
-            properties.extend(read_properties(file)?);
-        }
+        let file = self.producer_config.as_deref().or(self.command_config.as_deref());
+        properties.extend(Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?);
         let mut config = ClientConfig::new(&properties);
         let settings = config.producer(&ProducerSettings::default())?;
         let client =
-            config.client(Servers::Brokers(&self.bootstrap_server), "verifiable-producer")?;
+            config.client("verifiable-producer")?;
         stop_on_signals(&client)?;
         print_event(&client, "startup_complete", &Nothing {}, console.out)?;
         let start = client.clock().monotonic();

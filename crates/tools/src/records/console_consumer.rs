@@ -11,10 +11,10 @@ use ottla_types::TopicPartition;
 
 use super::console_format::{FormatOptions, JOIN_GRACE, SettingOptions, group_id};
 use super::printer::Printer;
-use crate::client_config::{ClientConfig, risks};
+use crate::client_config::ClientConfig;
 use crate::pattern::Pattern;
 use crate::progress::Progress;
-use crate::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
+use crate::{Console, Failure, Given, Properties, Tool, lookup, set, stop_on_signals};
 
 /// Prints the records of topics as they arrive.
 #[derive(Debug, Parser)]
@@ -65,10 +65,12 @@ pub struct Options {
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["enable-systest-events"];
+
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
         let old_file = ("consumer.config", self.consumer_config.as_deref());
-        let mut properties = self.settings.read(old_file, &self.format, console)?;
+        let mut properties = self.settings.read(self.bootstrap_server.as_deref(), old_file, &self.format, console)?;
         let group = self.group(&properties)?;
         set(&mut properties, "group.id", group);
         let isolation = given.has("isolation-level").then_some(&self.isolation_level);
@@ -77,12 +79,8 @@ impl Tool for Options {
         let format = self.format.format(&mut config, console)?;
         let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
         let (settings, group) = (config.fetching(&usual)?, config.group()?);
-        if self.group.is_some() {
-            config.warn_of_inherited(&risks::NO_COMMITS);
-        }
         let source = self.source(&mut config)?;
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let client = config.client(servers, "console-consumer")?;
+        let client = config.client("console-consumer")?;
         stop_on_signals(&client)?;
         let mut consumer = Consumer::new(client, source, settings, group)?;
         consumer.send_heartbeats_in_background()?;

@@ -19,6 +19,7 @@ use super::kafka3_formatters::Kafka3Formatter;
 use super::schema_formatter::record_format;
 use super::text_format::TextFormat;
 use crate::client_config::{ClientConfig, simple_name};
+use crate::target::Arguments;
 use crate::{Console, Failure, Properties, lookup, pairs, read_properties, set, warn_of_others};
 
 /// Output is written when it has reached this size, and after the records of each response. Nothing
@@ -49,6 +50,7 @@ impl SettingOptions {
     /// `--command-config` differs between the tools, and is given with its value.
     pub fn read(
         &self,
+        servers: Option<&str>,
         (old_name, old_file): (&str, Option<&Path>),
         format: &FormatOptions,
         console: &mut Console<'_>,
@@ -76,10 +78,8 @@ impl SettingOptions {
         };
         replaced(&names, note, format_of_formatter(&format.formatter).is_some(), console)?;
         let file = self.command_config.as_deref().or(old_file);
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        properties.extend(pairs(&self.command_property));
-        properties.extend(pairs(&self.consumer_property));
-        Ok(properties)
+        let settings = [&self.command_property[..], &self.consumer_property].concat();
+        Arguments { settings, ..Arguments::of_kafka_tool(servers, file) }.properties()
     }
 }
 

@@ -14,9 +14,10 @@ use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin,
 use super::lines::LineFormat;
 use super::produce::warn;
 use super::schema_reader::SchemaReader;
-use crate::client_config::{ClientConfig, risks};
+use crate::client_config::ClientConfig;
+use crate::target::Arguments;
 use crate::{
-    Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
+    Console, Failure, Given, Properties, Tool, pairs, read_properties, set, warn_of_others,
 };
 
 /// Writes each line of the standard input to a topic, as one record.
@@ -122,6 +123,8 @@ pub fn replaced(
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["socket-buffer-size"];
+
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         given.require(&["topic"])?;
         self.check_old_names(console)?;
@@ -141,9 +144,7 @@ impl Tool for Options {
             buffer_memory: BUFFER_BYTES,
             ..Default::default()
         })?;
-        config.warn_of_inherited(&risks::WEAK_WRITES);
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let client = config.client(servers, "console-producer")?;
+        let client = config.client("console-producer")?;
         let input = LineInput {
             topic,
             max_len: settings.max_request_size.saturating_mul(expansion),
@@ -239,12 +240,10 @@ impl Options {
 
     /// The settings of the producer. Options take precedence.
     fn properties(&self, given: &Given<'_>) -> Result<Properties, Failure> {
-        let mut all = Properties::new();
-        for file in [&self.command_config, &self.producer_config].into_iter().flatten() {
-            all.extend(read_properties(file)?);
-        }
-        all.extend(pairs(&self.command_property));
-        all.extend(pairs(&self.producer_property));
+        let file = self.command_config.as_deref().or(self.producer_config.as_deref());
+        let settings = [&self.command_property[..], &self.producer_property].concat();
+        let arguments = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file);
+        let mut all = Arguments { settings, ..arguments }.properties()?;
         let acks = given.has("request-required-acks").then_some(&self.request_required_acks);
         set(&mut all, "acks", acks);
         let codec = self.compression_codec.as_deref();

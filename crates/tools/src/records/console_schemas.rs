@@ -9,9 +9,10 @@ use ottla_schemas::Format;
 use super::{console_consumer, console_producer};
 use crate::Failure;
 use crate::client_config::ClientConfig;
-use crate::schemas::options::{Registry, RegistryOption};
+use crate::client_config::property::Source;
+use crate::schemas::options::{Registry, RegistryOption, registry_of_target};
 use crate::syntax::{Entry, entry};
-use crate::variables::REGISTRY_SETTING;
+use crate::target::REGISTRY_SETTING;
 
 /// Confluent's names for one format.
 struct Flavor {
@@ -52,7 +53,7 @@ const FLAVORS: [Flavor; 3] = [
 
 const READER_HELP: &str = "\
 Each line is JSON. Further properties, of which those for values also exist for keys:
-  schema.registry.url          by default $OTTLA_SCHEMA_REGISTRY, or http://localhost:8081
+  schema.registry.url          by default $OTTLA_SCHEMA_REGISTRY, or the broker's own registry
   value.schema                 the schema; or value.schema.file, or value.schema.id
   value.refs, value.metadata   its references and metadata, as JSON
   value.schema.full.name       a Protobuf message other than the first, or a type in a folder
@@ -65,7 +66,7 @@ Each line is JSON. Further properties, of which those for values also exist for 
 
 const FORMATTER_HELP: &str = "\
 Values are printed as JSON, and so are keys without key.deserializer. Further properties:
-  schema.registry.url       by default $OTTLA_SCHEMA_REGISTRY, or http://localhost:8081
+  schema.registry.url       by default $OTTLA_SCHEMA_REGISTRY, or the broker's own registry
   print.schema.ids          adds each schema's id, after schema.id.separator
   preserve.json.field.name  prints Protobuf's fields as the schema names them";
 
@@ -104,8 +105,13 @@ pub fn format_of_formatter(class: &str) -> Option<Format> {
 /// The registry that the properties of the reader or formatter name. Otherwise one in the client's
 /// settings comes before the default, so that a cluster never gets the ids of another registry.
 pub fn registry(own: &mut ClientConfig, client: &mut ClientConfig) -> Result<Registry, Failure> {
-    let has_url = |config: &ClientConfig| config.text(REGISTRY_SETTING).is_some();
-    RegistryOption::default().client(if !has_url(own) && has_url(client) { client } else { own })
+    if own.text(REGISTRY_SETTING).is_some() {
+        RegistryOption::default().client(own)
+    } else if client.text(REGISTRY_SETTING).is_some() && client.source(REGISTRY_SETTING) != Source::Variable {
+        RegistryOption::default().client(client)
+    } else {
+        registry_of_target(client, own)
+    }
 }
 
 /// Prints a warning for each property that was not read, and is not among these.

@@ -13,7 +13,7 @@ use super::console_format::{
 };
 use crate::client_config::ClientConfig;
 use crate::groups::group_options::usage;
-use crate::{Console, Failure, Given, Servers, Tool, set, stop_on_signals};
+use crate::{Console, Failure, Given, Tool, set, stop_on_signals};
 
 /// The default of the group and of the client id.
 const NAME: &str = "console-share-consumer";
@@ -58,6 +58,8 @@ pub struct Options {
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["enable-systest-events"];
+
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         let Some(topic) = &self.topic else { return usage("--topic is a required argument") };
         given.require(&["bootstrap-server"])?;
@@ -70,7 +72,7 @@ impl Tool for Options {
             (false, false) => Acknowledgement::Accept,
         };
         let old_file = ("consumer-config", self.consumer_config.as_deref());
-        let mut properties = self.settings.read(old_file, &self.format, console)?;
+        let mut properties = self.settings.read(self.bootstrap_server.as_deref(), old_file, &self.format, console)?;
         let group = group_id(self.group.as_deref(), &properties, "consumer-config")?;
         set(&mut properties, "group.id", group.as_deref().or(Some(NAME)));
         let mut config = ClientConfig::new(&properties);
@@ -83,8 +85,7 @@ impl Tool for Options {
             buffer: Vec::new(),
         };
         let settings = config.sharing()?;
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let client = config.client(servers, NAME)?;
+        let client = config.client(NAME)?;
         stop_on_signals(&client)?;
         let mut consumer = ShareConsumer::new(client, topic, settings)?;
         let done = match self.consume(&mut consumer, &mut printer, console) {

@@ -27,7 +27,7 @@ use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::{TextFormat, template};
 use super::topic_options::{ClusterOptions, look_up, separator};
-use crate::client_config::{ClientConfig, risks};
+use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
@@ -242,19 +242,6 @@ impl Options {
         Ok(all)
     }
 
-    /// Keeps the settings in an application's file from changing the result unnoticed.
-    fn guard_against_file(&self, config: &mut ClientConfig, has_group: bool, seeks: bool) {
-        if has_group {
-            config.warn_of(&risks::NO_COMMITS);
-        } else if self.stop_at_end {
-            config.ignore_reset_to_end();
-        }
-        if !seeks {
-            config.warn_of(&risks::SKIPPED_RECORDS);
-        }
-        config.warn_of(&risks::ABORTED_RECORDS);
-    }
-
     /// A consumer that knows where to begin and to end.
     fn consumer(
         &self,
@@ -268,7 +255,6 @@ impl Options {
             self.filters.refuse_in_group()?;
         }
         let seeks = self.exact_offset().or(self.since).is_some() || self.last.is_some();
-        self.guard_against_file(&mut config, group.is_some(), seeks);
         let settings = config.fetching(&usual)?;
         if group.is_some() && (seeks || !self.partition.is_empty()) {
             return Err(Failure::Usage(
@@ -276,13 +262,6 @@ impl Options {
                  used with --partition, --since, --last or --offset N. `ottla consumer-groups \
                  --reset-offsets` moves it"
                     .into(),
-            ));
-        }
-        // The settings may be those of an application, which would then miss these records.
-        if let (Some(group), None) = (&group, &self.group) {
-            config.warnings.push(format!(
-                "because of the setting group.id, this command joins the group {:?} and can move its offsets.",
-                group.id
             ));
         }
         let source = match self.names.clone() {

@@ -18,7 +18,7 @@ use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::record_sender::RecordSender;
 use super::topic_options::{ClusterOptions, look_up, separator};
-use crate::client_config::{ClientConfig, risks};
+use crate::client_config::ClientConfig;
 use crate::progress::Messages;
 use crate::schemas::options::EncodingOptions;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
@@ -184,7 +184,6 @@ impl Options {
         let mut config = ClientConfig::new(&properties);
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
         let mut settings = config.producer(&usual)?;
-        config.warn_of(&risks::WEAK_WRITES);
         let max_bytes = settings.max_request_size;
         let encoders = self.encoders(&mut config)?;
         let has_encoders = !encoders.is_empty();

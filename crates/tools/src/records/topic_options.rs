@@ -4,19 +4,18 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use ottla_client::{Client, ClientError, check};
-use ottla_formats::escape::visible;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 
-use crate::client_config::{
-    ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS, unless_secret, with_default_ports,
+use crate::client_config::ClientConfig;
+use crate::client_config::property::Source;
+use crate::target::{
+    Arguments, CONFIG_VARIABLE, DEFAULT_SERVERS, SERVERS_SETTING, SERVERS_VARIABLE, Service,
+    have_common_server,
 };
-use crate::{
-    Failure, NO_BROKER_ADVICE, Properties, Servers, lookup, pairs, read_properties, set, variables,
-    with_mapped,
-};
+use crate::{Failure, NO_BROKER_ADVICE, Properties, Spelling, set};
 
 /// Enough for a broker or topic that the previous line of a script has asked for.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,63 +43,105 @@ pub struct SettingOptions {
     /// Set a client setting, such as security.protocol=SSL; may be repeated.
     #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = "Connection")]
     command_property: Vec<String>,
+    #[command(flatten)]
+    addresses: NamedAddresses,
+}
+
+/// The values of `-b` and `--schema-registry`. Other structs define these options, and not every command
+/// has both, but the target depends on them together.
+#[derive(Debug)]
+struct NamedAddresses {
+    servers: Option<String>,
+    registry: Option<String>,
+}
+
+impl FromArgMatches for NamedAddresses {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let value = |id| matches.try_get_one::<String>(id).ok().flatten().cloned();
+        Ok(Self { servers: value("bootstrap_server"), registry: value("schema_registry") })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl Args for NamedAddresses {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 impl SettingOptions {
-    pub fn properties(&self) -> Result<Properties, Failure> {
-        if self.command_property.iter().any(|text| !text.contains('=')) {
-            return Err(Failure::Usage("-X and --command-property take KEY=VALUE".into()));
+    fn arguments(&self) -> Arguments {
+        Arguments {
+            servers: self.addresses.servers.clone(),
+            registry: self.addresses.registry.clone(),
+            file: self.command_config.clone(),
+            settings: self.command_property.clone(),
+            ..Arguments::default()
         }
-        let mut all =
-            self.command_config.as_deref().map_or_else(variables::config, read_properties)?;
-        all.extend(pairs(&self.command_property));
-        Ok(all)
+    }
+
+    /// Returns the target of a command that calls only a schema registry, as client settings.
+    pub fn properties(&self) -> Result<Properties, Failure> {
+        Arguments { service: Service::Registry, ..self.arguments() }.properties()
     }
 }
 
 impl ClusterOptions {
+    fn arguments(&self) -> Arguments {
+        let (servers, map_address) = (self.bootstrap_server.clone(), self.map_address.clone());
+        Arguments { servers, map_address, ..self.settings.arguments() }
+    }
+
+    /// Returns the command's target as client settings.
     pub fn properties(&self) -> Result<Properties, Failure> {
         let mut all = Properties::new();
         set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
-        all.extend(self.settings.properties()?);
-        Ok(with_mapped(all, &self.map_address))
+        all.extend(self.arguments().properties()?);
+        Ok(all)
     }
 
+    /// Returns a client with the settings that were made from [`Self::properties`].
     pub fn client(&self, config: ClientConfig, client_id: &str) -> Result<Client, Failure> {
-        let servers = self.bootstrap_server.as_deref().unwrap_or(UNNAMED_SERVERS);
-        config.client(Servers::Brokers(&with_default_ports(servers)), client_id)
+        config.client_for(Spelling::Ottla, client_id)
     }
 
     /// Returns a client for the verbs of `topics` and `groups`. It keeps Kafka's request timeout,
     /// because a broker may need 30 seconds to create or delete a topic.
     pub fn admin_client(&self, timeout_ms: Option<i64>) -> Result<Client, Failure> {
-        let mut properties = with_mapped(self.settings.properties()?, &self.map_address);
+        let mut properties = self.arguments().properties()?;
         set(&mut properties, "default.api.timeout.ms", timeout_ms);
         self.client(ClientConfig::new(&properties), "adminclient-1")
     }
 
     pub fn name(&self, config: &ClientConfig) -> Result<ClusterName, Failure> {
-        const KEY: &str = "bootstrap.servers";
-        let uses_config_variable =
-            self.settings.command_config.is_none() && variables::uses_config();
-        let is_property = lookup(&pairs(&self.settings.command_property), KEY).is_some();
-        let (servers, variable) = match (self.bootstrap_server.as_deref(), config.text(KEY)) {
-            (None, Some(servers)) if uses_config_variable && !is_property => {
-                (servers.into(), Some(variables::CONFIG))
-            }
-            (Some(servers), _) | (None, Some(servers)) => (servers.into(), None),
-            (None, None) => match variables::servers()? {
-                Some(servers) => (servers, Some(variables::SERVERS)),
-                None => (DEFAULT_SERVERS.into(), None),
-            },
+        let source = config.source(SERVERS_SETTING);
+        let variable = match source {
+            Source::VariableFile => Some(CONFIG_VARIABLE),
+            Source::Variable => Some(SERVERS_VARIABLE),
+            _ => None,
         };
-        Ok(ClusterName { servers, variable, uses_config_variable })
+        let servers = config.servers_text();
+        Ok(ClusterName {
+            is_default: source == Source::Default
+                || !servers.contains(',') && have_common_server(&servers, DEFAULT_SERVERS),
+            servers,
+            variable,
+            uses_config_variable: config.has_source(Source::VariableFile),
+        })
     }
 }
 
 /// The cluster of a command, and how the user has chosen it.
 pub struct ClusterName {
     servers: String,
+    is_default: bool,
     /// The one that names it, which the user may have forgotten.
     pub variable: Option<&'static str>,
     pub uses_config_variable: bool,
@@ -109,13 +150,13 @@ pub struct ClusterName {
 impl ClusterName {
     /// True for the broker that `ottla` starts on this machine without options.
     pub fn is_default(&self) -> bool {
-        with_default_ports(&self.servers).replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
+        self.is_default
     }
 }
 
 impl fmt::Display for ClusterName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&visible(unless_secret(&self.servers)))?;
+        f.write_str(&self.servers)?;
         self.variable.map_or(Ok(()), |variable| write!(f, " (from {variable})"))
     }
 }

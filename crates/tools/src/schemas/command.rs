@@ -249,7 +249,6 @@ fn needs_type() -> Failure {
 
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
-    const IS_ONLY_FOR_REGISTRY: bool = true;
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         // As a global option, an `-X` after the action would silently replace those before it.
@@ -263,8 +262,8 @@ impl Tool for Options {
         let mut config = ClientConfig::new(&settings.properties()?);
         let registry = self.registry.client(&mut config)?;
         config.skip_connection();
-        for warning in config.into_warnings() {
-            writeln!(console.err, "Warning: {warning}")?;
+        for note in config.into_notes()? {
+            console.note(&format!("Note: {note}"));
         }
         match self.action {
             Action::List { subject, json, .. } => {

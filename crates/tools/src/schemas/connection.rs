@@ -1,18 +1,31 @@
 //! Sets up the connection to a schema registry from the settings of Confluent's serializers.
 
 use std::path::Path;
+use std::time::Duration;
 
+use clap::{Arg, Command, CommandFactory as _};
 use ottla_formats::schemas::login::Login;
-use ottla_formats::schemas::{RemoteRegistry, Server};
+use ottla_formats::schemas::{RegistryClient, RemoteRegistry, Server};
 use ottla_network::HttpProxy;
 use ottla_security::tls::ClientTls;
 
 use super::login::{PREFIX, is_credential, login, setting};
-use crate::client_config::ClientConfig;
-use crate::{Failure, read_properties};
+use crate::client_config::property::Source;
+use crate::client_config::{ClientConfig, keys};
+use crate::target::{Service, services};
+use crate::text_file::read_properties_text;
+use crate::{Failure, Spelling, parse_properties, read_properties};
 
-/// `urls` are separated by commas. Also returns warnings about the file's settings.
-pub fn registry_from_file(
+/// Returns the options of `ottla schemas` together with `-b`, which only its target reads.
+pub fn with_broker_option() -> Command {
+    let help = "The broker whose registry is meant, instead of --schema-registry. Defaults to \
+                `$OTTLA_BOOTSTRAP_SERVER`, or localhost:9092";
+    let option = Arg::new("bootstrap_server").long("bootstrap-server").value_name("HOST:PORT,...");
+    super::command::Options::command().arg(option.global(true).help(help).help_heading("Connection"))
+}
+
+/// Returns the registry that a node's web UI uses, and warnings about the file's settings.
+pub fn registry_of_node(
     urls: &str,
     file: Option<&Path>,
 ) -> Result<(RemoteRegistry, Vec<String>), String> {
@@ -20,6 +33,40 @@ pub fn registry_from_file(
     let mut config = ClientConfig::new(&properties.unwrap_or_default());
     let registry = remote_registry(urls, &mut config).map_err(|it| it.to_string())?;
     Ok((registry, config.into_warnings()))
+}
+
+/// Returns a command's second registry, and notes about the file's settings. `urls` are separated by commas.
+pub fn registry_from_file(
+    urls: &str,
+    file: Option<&Path>,
+) -> Result<(RemoteRegistry, Vec<String>), String> {
+    let connect = || {
+        let text = file.map(read_properties_text).transpose()?.unwrap_or_default();
+        let properties = parse_properties(&text, Source::NamedFile, Spelling::Ottla);
+        keys::check_file(&properties)?;
+        let mut config = ClientConfig::new(&properties);
+        Ok((remote_registry(urls, &mut config)?, config.into_notes()?))
+    };
+    connect().map_err(|error: Failure| error.to_string())
+}
+
+/// Returns the registry of the brokers in `brokers`, with the credentials in `config`. The brokers are asked
+/// for it only at the first call, because `consume --decode` and `export` may never need a schema.
+pub(super) fn registry_of_brokers(
+    brokers: ClientConfig,
+    config: &mut ClientConfig,
+    timeout: Duration,
+) -> Result<RegistryClient<'static>, Failure> {
+    let mut later = config.clone();
+    // This reads and checks the settings as the later call will, apart from the server's address.
+    login(config)?;
+    proxy(config)?;
+    config.skip_registry_tls();
+    let find = move || {
+        let url = services::find(&brokers, Service::Registry, timeout)?;
+        remote_registry(&url, &mut later).map_err(|error| error.to_string())
+    };
+    Ok(RegistryClient::found_later(Box::new(find), timeout))
 }
 
 pub(super) fn remote_registry(
@@ -39,14 +86,14 @@ pub(super) fn remote_registry(
     let tls = tls.transpose().map_err(|it| Failure::Message(format!("{PREFIX}ssl.*: {it}")))?;
     config.warnings.extend(tls.iter().flat_map(ClientTls::warnings));
     let proxy = proxy(config).unwrap_or_else(|reason| {
-        config.warnings.push(format!("the proxy has no effect. {reason}"));
+        config.unusable.push(format!("the proxy has no effect. {reason}"));
         None
     });
     if proxy.is_none()
         && setting(config, "proxy.host").is_some()
         && setting(config, "proxy.port").is_none_or(|it| it == "-1")
     {
-        config.warnings.push("the setting proxy.host has no effect without proxy.port.".into());
+        config.unusable.push("the setting proxy.host has no effect without proxy.port.".into());
     }
     Ok(RemoteRegistry::new(servers, login, tls, proxy))
 }

@@ -7,26 +7,23 @@ use clap::{Args, value_parser};
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
 
-use super::connection::{registry_from_file, remote_registry};
+use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
 use super::copier::Copier;
 use crate::client_config::ClientConfig;
-use crate::{Failure, variables};
+use crate::Failure;
+use crate::target::REGISTRY_SETTING;
 
-const DEFAULT_URL: &str = "http://localhost:8081";
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// For a look-up that the user has not asked for.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
-
-const NO_REGISTRY_IN_RUN: &str = "the temporary broker has no schema registry. Start it with \
-                                  `ottla run --schema-registry`.";
 
 pub type Registry = RegistryClient<'static>;
 
 #[derive(Debug, Default, Args)]
 pub struct RegistryOption {
     /// The URL of the schema registry. Defaults to the client setting schema.registry.url, then
-    /// `$OTTLA_SCHEMA_REGISTRY`, then port 8081 on localhost.
+    /// `$OTTLA_SCHEMA_REGISTRY`, then the broker's own registry.
     #[arg(long, global = true, value_name = "URL,...", help_heading = "Connection")]
     schema_registry: Option<String>,
 }
@@ -37,35 +34,33 @@ impl RegistryOption {
     }
 
     fn urls(&self, config: &ClientConfig) -> Option<String> {
-        let setting = config.text(variables::REGISTRY_SETTING).map(str::to_owned);
-        self.schema_registry.clone().or(setting).or_else(|| variables::registry(servers(config)))
+        config.text(REGISTRY_SETTING).map(str::to_owned)
     }
 
+    /// Returns the registry of the target in `config`.
     pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
-        let Some(urls) = self.urls(config).or_else(|| default_url(config)) else {
-            // Only a call fails, because `consume --decode` and `export` may never need a schema.
-            return Ok(Registry::new(Box::new(|_, _, _| Err(NO_REGISTRY_IN_RUN.into()))));
-        };
-        Ok(Registry::remote(remote_registry(&urls, config)?, TIMEOUT))
+        self.client_within(config, TIMEOUT)
+    }
+
+    fn client_within(&self, config: &mut ClientConfig, timeout: Duration) -> Result<Registry, Failure> {
+        match self.urls(config) {
+            Some(urls) => Ok(Registry::remote(remote_registry(&urls, config)?, timeout)),
+            None => registry_of_brokers(config.clone(), config, timeout),
+        }
     }
 }
 
-fn servers(config: &ClientConfig) -> Option<&str> {
-    config.text("bootstrap.servers")
-}
-
-/// Returns `None` if the user's shell names a registry that `ottla run` keeps from this command.
-/// Whatever listens on the default port then belongs to someone else, and may be that very registry.
-fn default_url(config: &ClientConfig) -> Option<String> {
-    (!variables::has_hidden_registry(servers(config))).then(|| DEFAULT_URL.into())
+/// Returns the registry of the target in `client`, with the credentials in `own`.
+pub fn registry_of_target(client: &ClientConfig, own: &mut ClientConfig) -> Result<Registry, Failure> {
+    match client.text(REGISTRY_SETTING) {
+        Some(urls) => Ok(Registry::remote(remote_registry(urls, own)?, TIMEOUT)),
+        None => registry_of_brokers(client.clone(), own, TIMEOUT),
+    }
 }
 
 impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
         let hint = match &error {
-            RegistryError::Unavailable(reason) if reason == NO_REGISTRY_IN_RUN => {
-                "\nTo use the registry outside the run, name it with --schema-registry URL."
-            }
             RegistryError::Unavailable(_) => {
                 "\nStart a registry with `ottla --schema-registry`, or name one with \
                  --schema-registry URL or OTTLA_SCHEMA_REGISTRY."
@@ -176,13 +171,14 @@ impl EncodingOptions {
     /// The registry to ask whether plain values are a mistake. That of this machine says nothing
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
-        let urls =
-            self.registry.urls(config).or_else(|| is_local.then(|| default_url(config))?)?;
+        if !is_local && self.registry.urls(config).is_none() {
+            return None;
+        }
         // The user has not asked for this look-up, so warnings about it would only confuse.
         let earlier_warnings = config.warnings.len();
-        let registry = remote_registry(&urls, config);
+        let registry = self.registry.client_within(config, WARNING_TIMEOUT);
         config.warnings.truncate(earlier_warnings);
-        Some(Registry::remote(registry.ok()?, WARNING_TIMEOUT))
+        registry.ok()
     }
 
     /// `None` if the records get no schema ids.

@@ -109,6 +109,8 @@ impl Problems {
 }
 
 impl Tool for Options {
+    const WITHOUT_EFFECT: &[&str] = &["max-message-size"];
+
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         given.require(&["files"])?;
         let decoder = self.decoder()?;

@@ -12,7 +12,8 @@ use ottla_types::{SortedSet, TopicPartition};
 
 use super::visibility::wait_for_partitions;
 use crate::json::{Partition, read_list, repeated};
-use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_properties, set};
+use crate::target::Arguments;
+use crate::{Console, Failure, Given, Tool, client, lookup, set};
 
 /// Timeout of the command, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -117,12 +118,11 @@ impl Tool for Options {
             )?;
         }
         let file = self.admin_config.as_deref().or(self.command_config.as_deref());
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        let mut properties = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
         if lookup(&properties, "default.api.timeout.ms").is_none() {
             set(&mut properties, "default.api.timeout.ms", Some(TIMEOUT_MS));
         }
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let mut client = client(servers, "adminclient-1", &properties)?;
+        let mut client = client("adminclient-1", &properties)?;
         let topic_partitions =
             partitions.as_ref().map(|names| {
                 let topics = by_topic(names).into_iter().map(|(topic, partitions)| {

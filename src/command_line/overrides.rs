@@ -1,0 +1,36 @@
+//! Refuses an `--override` that the broker would ignore because it does not know the key.
+//!
+//! A properties file or a variable may have been written for Kafka and its plugins, so there an unknown key
+//! is only logged, as in Kafka. The same goes for the settings of a test, which a library passes on.
+
+use clap::ArgMatches;
+use ottla_config::flags::Flags;
+use ottla_config::{Sources, ignored};
+
+use super::CommandError;
+
+/// Checks the overrides of any command that takes a broker's settings.
+pub fn check(matches: &ArgMatches) -> Result<(), CommandError> {
+    let matches = match matches.subcommand() {
+        // The registry has other keys, and checks them itself.
+        Some(("schema-registry", _)) => return Ok(()),
+        Some((_, inner)) => inner,
+        None => matches,
+    };
+    let is_set = |flag| matches!(matches.try_get_one(flag), Ok(Some(&true)));
+    let is_of_library = is_set("json") && is_set("stop_with_stdin");
+    let has_file = matches!(matches.try_get_raw("file"), Ok(Some(_)));
+    let overrides = matches.try_get_many::<(String, String)>("overrides").ok().flatten();
+    let overrides = Vec::from_iter(overrides.into_iter().flatten().cloned());
+    if is_of_library || has_file || overrides.iter().all(|(key, _)| ignored::is_known(key)) {
+        return Ok(());
+    }
+    // Other settings can give a key its meaning, such as the prefix of a plugin. If they are invalid, the
+    // command reports that itself.
+    let sources = Sources::from_process(None, overrides);
+    let flags = Flags { skips_lookup: true, ..Flags::default() };
+    let Ok(config) = flags.load(&sources) else {
+        return Ok(());
+    };
+    ignored::unknown_override(&config).map_or(Ok(()), |problem| Err(CommandError::Usage(problem)))
+}
