@@ -60,7 +60,8 @@ func WithSetting(key string, value any) Option {
 
 // WithTopics adds topics that exist from the start, such as "payments", or "orders:3" with three partitions.
 func WithTopics(topics ...string) Option {
-	return func(settings map[string]string) { settings[topicsKey] += strings.Join(topics, ",") + "," }
+	// After a single comma, a topic named "delete" could continue a cleanup policy.
+	return func(settings map[string]string) { settings[topicsKey] += strings.Join(topics, ",,") + ",," }
 }
 
 // WithSchemaRegistry serves a schema registry at [Broker.SchemaRegistryURL].

@@ -197,7 +197,9 @@ pub fn run(
         return Action::Exit(2);
     }
     let matches = Arguments::command().try_get_matches_from(arguments);
-    let (arguments, matches) = match matches.and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it))) {
+    let (arguments, matches) = match matches
+        .and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it)))
+    {
         Ok(parsed) => parsed,
         Err(mut refusal) => {
             let argument = refusal.get(ContextKind::InvalidArg).map(ToString::to_string);

@@ -34,5 +34,9 @@ pub(super) fn announce(parts: &BrokerParts, http: Option<&Http>, registry: Optio
 fn control() -> Option<Announced> {
     let value = std::env::var(CONTROL_VARIABLE).ok()?;
     let (address, instance) = value.split_once(' ')?;
-    Some(Announced { address: address.parse().ok()?, has_tls: false, instance: instance.to_owned() })
+    Some(Announced {
+        address: address.parse().ok()?,
+        has_tls: false,
+        instance: instance.to_owned(),
+    })
 }

@@ -55,8 +55,8 @@ fn a_copy_does_not_go_back_into_its_source() {
     // The variable can also name the real target.
     std::fs::write(&settings, format!("bootstrap.servers={}", laptop.tools.0.address)).unwrap();
     copy_of(&json!({"value": record["value"]}).to_string(), "t").ok();
-    let again = team.run("produce t --json", &export);
-    assert!(again.code == Some(0) && again.err.contains("gets them again"), "{again:?}");
+    team.run("produce t --json", &export).fails(1, "has these records already");
+    team.run("produce t --json --allow duplicates", &export).ok();
 }
 
 #[test]
@@ -105,18 +105,15 @@ fn text_is_a_decimal_only_if_it_is_a_plain_number() {
     assert_eq!(registry.out("consume t -e --decode"), "0.50\n23.55\n9.99\nnull\n");
     assert_eq!(registry.out("consume t -e --avro-json"), avro);
     registry.run("produce u -s t-value", r#""\t3""#).fails(1, "use --avro-json");
-    let digits = registry.run("produce u -s t-value", "1.5\n\"2\"\n\"23.55\"");
-    assert!(
-        digits.err.matches("Warning").count() == 1 && digits.err.contains("line 2"),
-        "{digits:?}"
-    );
+    let digits = "1.5\n\"2\"\n\"23.55\"";
+    registry.run("produce u -s t-value", digits).fails(1, "Line 2: ");
+    registry.run("produce u -s t-value --allow odd-values", digits).ok();
     assert_eq!(registry.out("consume u -e --decode"), "1.50\n2.00\n23.55\n");
     let bytes = registry.run("produce u -s t-value --avro-json", "\"23.55\"");
-    assert!(bytes.err.contains("does not fit its precision"), "{bytes:?}");
+    bytes.fails(1, "does not fit its precision");
     registry.run("produce u --avro-json", "1").fails(2, "Avro schema");
-    assert!(
-        registry.run("produce t", "\0\0\0\0\x01\0\n\0\0\0\0\x07\0").err.contains("with schema 7")
-    );
+    let two_ids = "\0\0\0\0\x01\0\n\0\0\0\0\x07\0";
+    registry.run("produce t --lines", two_ids).fails(1, "with schema 7");
 }
 
 #[test]

@@ -21,6 +21,7 @@ mod every_command;
 mod filters;
 mod input;
 mod lost_transactions;
+mod produce_refusals;
 mod records;
 mod registry;
 mod schema_projects;

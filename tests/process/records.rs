@@ -12,28 +12,25 @@ use crate::tools::{Finished, Tools, finish, until};
 
 const PRETTY: &str = "{\n  \"name\": \"Zoë\"\n}";
 
-/// Writes to a topic of its own, and returns the warnings and the values, each followed by `|`.
+/// Writes to a topic of its own, and returns the notes and the values, each followed by `|`.
 #[track_caller]
 fn written(tools: &Tools, topic: &str, flags: &str, input: &str) -> (String, String) {
     let done = tools.run(&format!("produce {topic} {flags}"), input);
-    let warnings = done.err.replace(&format!("Created topic {topic}.\n"), "");
+    let notes = done.err.replace(&format!("Created topic {topic}.\n"), "");
     done.ok();
-    (warnings, tools.out(&format!("consume {topic} -e -f %s|")))
+    (notes, tools.out(&format!("consume {topic} -e -f %s|")))
 }
 
 #[test]
-fn a_document_is_not_cut_into_lines_silently() {
+fn a_document_is_cut_into_lines_only_on_request() {
     let tools = Tools::start(&[]);
     for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\n"] {
-        assert!(written(&tools, "warned", "", input).0.contains("--documents"), "{input}");
+        tools.run("produce t", input).fails(1, "--documents");
     }
     tools.run("produce t --json", PRETTY).fails(1, "leave out --json");
-    assert_eq!(written(&tools, "brace", "", "{\n").1, "{|");
-    assert_eq!(tools.out("topics list"), "brace\nwarned\n");
+    tools.run("produce t", "{}\n{\"a\":\n[1,\n").fails(1, "Line 2: it is only a part");
+    assert_eq!(tools.out("topics list").trim(), "");
     assert_eq!(written(&tools, "a", "--lines", "{\n}"), (String::new(), "{|}|".into()));
-    let (warnings, values) = written(&tools, "b", "", "{}\n{\"a\":\n[1,\n");
-    assert!(warnings.contains("line 2 is") && warnings.lines().count() == 1, "{warnings}");
-    assert_eq!(values, "{}|{\"a\":|[1,|");
     assert_eq!(written(&tools, "c", "", "[INFO] a\n[]\n{a\n").0, "");
 }
 
@@ -41,10 +38,8 @@ fn a_document_is_not_cut_into_lines_silently() {
 fn cr_ends_lines_only_on_request_and_in_kafkas_tool() {
     let tools = Tools::start(&[]);
     let hl7 = "MSH|A\rPID|1\r";
-    let (warnings, values) = written(&tools, "hl7", "", hl7);
-    assert!(warnings.contains("--cr-lines"), "{warnings}");
-    assert_eq!(written(&tools, "quiet", "--lines", hl7), (String::new(), values.clone()));
-    assert_eq!(values, format!("{hl7}|"));
+    tools.run("produce hl7", hl7).fails(1, "--cr-lines");
+    assert_eq!(written(&tools, "hl7", "--lines", hl7), (String::new(), format!("{hl7}|")));
     let mixed = "a\r\rb\r\n\nc\rd\n";
     assert_eq!(written(&tools, "a", "--cr-lines", mixed).1, "a||b||c|d|");
     tools.run("console-producer --topic java", mixed).ok();
@@ -95,13 +90,15 @@ fn a_copy_has_its_partitions_or_writes_nothing() {
 }
 
 #[test]
-fn records_older_than_the_retention_get_a_warning_with_the_remedy() {
+fn records_older_than_the_retention_are_refused_with_the_remedy() {
     let tools = Tools::start(&["log.retention.hours=168"]);
     tools.out("topics create t");
-    let old = "{\"value\":\"v\",\"timestamp\":1600000000000}\n".repeat(2);
-    let (warnings, _) = written(&tools, "t", "--json", &old);
-    assert_eq!(warnings.matches("is older than").count(), 1, "{warnings}");
-    tools.out(warnings.split_once("To keep them: ottla ").unwrap().1);
+    let old = "{\"value\":\"new\"}\n{\"value\":\"v\",\"timestamp\":1600000000000}\n".to_owned();
+    let refused = tools.run("produce t --json", &old);
+    refused.fails(1, "Line 2: it is older than");
+    assert_eq!(tools.out("consume t -e"), "");
+    tools.run("produce t --json --allow old-timestamps", &old).ok();
+    tools.out(refused.err.split('`').nth(1).unwrap().trim_start_matches("ottla "));
     tools.out("topics create compacted --config cleanup.policy=compact");
     for topic in ["t", "compacted"] {
         assert_eq!(written(&tools, topic, "--json -k k", &old).0, "");
@@ -141,7 +138,7 @@ fn schema_files_need_no_registry() {
     }
     run("produce k --json --key-schema-file p.avsc", r#"{"key":{"name":"a"},"value":"v"}"#).ok();
     assert_eq!(run("consume k -e -K = --key-schema-file p.avsc", "").ok(), "{\"name\":\"a\"}=v\n");
-    run("produce mixed", "\0\0\0\0\x01\x08Zoë\ntext").ok();
+    run("produce mixed --lines", "\0\0\0\0\x01\x08Zoë\ntext").ok();
     let mixed = run("consume mixed -e --schema-file p.avsc", "");
     assert!(mixed.out == format!("{ZOE}text\n") && mixed.err.contains("offset 1"), "{mixed:?}");
     run("consume b -e --schema-file two.proto", "").fails(1, "one of A, B");
@@ -184,12 +181,12 @@ fn each_file_is_a_record() {
 }
 
 #[test]
-fn plain_values_for_a_topic_with_a_subject_get_a_warning() {
+fn plain_values_for_a_topic_with_a_subject_are_refused() {
     let registry = Registry::start();
     registry.run("schemas register t-value - -t avro", AVRO).ok();
-    let plain = registry.run("produce t", &ZOE.repeat(2));
-    assert_eq!(plain.err.matches("--subject t-value").count(), 1, "{plain:?}");
-    plain.ok();
+    registry.run("produce t", ZOE).fails(1, "--subject t-value");
+    assert_eq!(registry.out("topics list"), "_schemas\n");
+    registry.run("produce t --raw value", ZOE).ok();
     for (line, input) in [
         ("produce t -s t-value --documents", PRETTY),
         #[cfg(unix)]
@@ -204,7 +201,7 @@ fn plain_values_for_a_topic_with_a_subject_get_a_warning() {
         let done = registry.run(line, input);
         assert!(done.code == Some(0) && !done.err.contains("Warning"), "{line}: {done:?}");
     }
-    assert_eq!(registry.out("consume t -d -n 5"), ZOE.repeat(5));
+    assert_eq!(registry.out("consume t -d -o 1 -n 3"), ZOE.repeat(3));
 }
 
 #[test]
@@ -212,7 +209,12 @@ fn a_format_string_chooses_what_is_printed() {
     let tools = Tools::with_topic();
     let headers = json!([{"key": "a", "value": "1"}, {"key": "b", "value": null}]);
     let full = json!({"key": "k", "value": "ä\x1b", "timestamp": 5, "headers": headers});
-    tools.run("produce t -p 2 --json", &format!("{full}\n{{\"value\":null,\"timestamp\":6}}")).ok();
+    tools
+        .run(
+            "produce t -p 2 --json --allow old-timestamps",
+            &format!("{full}\n{{\"value\":null,\"timestamp\":6}}"),
+        )
+        .ok();
     assert_eq!(
         tools.out(r"consume t -e -f %t,%p,%o,%T,%k,%K,%s,%S,%h\t%%\x41\\\n"),
         "t,2,0,5,k,1,ä\x1b,3,a=1,b=NULL\t%A\\\nt,2,1,6,,-1,,-1,\t%A\\\n"
@@ -226,7 +228,7 @@ fn reading_ends_before_an_offset_or_a_time() {
     let tools = Tools::with_topic();
     let old = |value, time: i64| json!({"value": value, "timestamp": time}).to_string();
     let lines = old("a", 1_600_000_000_000) + &old("b", 1_700_000_000_000) + r#"{"value":"c"}"#;
-    tools.run("produce t -p 1 --json --documents", &lines).ok();
+    tools.run("produce t -p 1 --json --documents --allow old-timestamps", &lines).ok();
     for (flags, values) in [
         ("--until-offset 0", ""),
         ("--until-offset 2 -o 1", "b"),
@@ -350,8 +352,14 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
         let subjects = format!("--key-subject t-key -s t-value --schema-version {version}");
         source.run(&format!("produce t -p 1 -K = -H a=b {subjects}"), &line).ok();
     }
-    source.run("produce t -p 0 --json", r#"{"key":"plain","value":null,"timestamp":5}"#).ok();
-    assert_eq!(copy(&source, "t", &target, "u").err, "");
+    source
+        .run(
+            "produce t -p 0 --json --raw key --allow old-timestamps",
+            r#"{"key":"plain","value":null,"timestamp":5}"#,
+        )
+        .ok();
+    copy(&source, "t", &target, "u").fails(1, "--allow split-keys");
+    assert_eq!(copy(&source, "t", &target, "u --allow split-keys").err, "");
     let decoded = |of: &Registry, topic| parsed(&of.out(&format!("consume {topic} -e -d --json")));
     assert_eq!(decoded(&target, "u"), decoded(&source, "t"));
     assert_ne!(records(&target.tools, "u"), records(&source.tools, "t"));
@@ -421,7 +429,7 @@ fn a_copy_names_what_it_cannot_keep() {
     for (topic, id) in [("t", 1_i64), ("unknown", 9)] {
         let key = base64(&(id << 24 | 0x7f).to_be_bytes());
         let record = json!({"key": key, "value": ZOE}).to_string();
-        source.run(&format!("produce {topic} --json -s t-value"), &record).ok();
+        source.run(&format!("produce {topic} --json -s t-value --raw key"), &record).ok();
         copy(&source, topic, &target, topic).fails(1, "--raw key");
         copy(&source, topic, &target, &format!("{topic} --raw key")).ok();
         assert_eq!(records(&target.tools, topic), records(&source.tools, topic));
@@ -430,7 +438,8 @@ fn a_copy_names_what_it_cannot_keep() {
     copy(&source, "t", &target, "taken --raw key").fails(1, "compatibility level in the target");
     assert!(!target.out("topics list").contains("taken"));
     target.out("topics create late --config message.timestamp.type=LogAppendTime");
-    assert!(copy(&source, "t", &target, "late --raw key").err.contains("replaces timestamps"));
+    copy(&source, "t", &target, "late --raw key").fails(1, "replaces timestamps");
+    copy(&source, "t", &target, "late --raw key --allow new-timestamps").ok();
     let settings = "late --schemas-from-config /missing";
     copy(&source, "t", &target, settings).fails(1, "/missing");
 }

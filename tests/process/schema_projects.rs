@@ -95,7 +95,7 @@ fn imports_are_found_and_any_message_can_be_chosen() {
     );
     project.refuses("api", "acme/money.proto is ambiguous");
     let line = "produce t --schema-file api/shop/order.proto";
-    assert!(project.run(line, "{}").err.contains("Warning"));
+    assert!(project.run(line, "{}").err.contains("no file defines its type"));
     project.run(line, r#"{"item":{"price":"text"}}"#).fails(1, "no file defines its type");
     assert!(project.encoded("api -I old", json).ends_with("\x10\x05"));
 }
@@ -103,7 +103,7 @@ fn imports_are_found_and_any_message_can_be_chosen() {
 #[test]
 fn a_record_of_another_message_is_not_shown_as_empty() {
     let project = Project::new(&shop());
-    project.run("produce t", "H\x01\n\x08\x05H\x01\n\n").ok();
+    project.run("produce t --lines", "H\x01\n\x08\x05H\x01\n\n").ok();
     let done = project.run("consume t -e --schema-file api/types.proto", "");
     assert!(done.err.contains("offset 0") && done.err.contains("another message"), "{done:?}");
     assert_eq!(done.ok(), "H\x01\n{\"n\":5}\n{}\n");
@@ -214,13 +214,12 @@ fn an_old_copy_does_not_take_the_place_of_a_file() {
         ("shop/build/acme/id.proto", proto("message Id { int32 n = 2; }")),
         ("shop/order.proto", proto("import 'acme/id.proto'; message Order { Id a = 1; }")),
     ]);
-    for (file, json, bytes) in [
-        ("shop/order.avsc", r#"{"a":"SENT"}"#, "\x02"),
-        ("shop/order.proto", r#"{"a":{"n":1}}"#, "\n\x02\x08\x01"),
+    for (file, folder, json, bytes) in [
+        ("shop/order.avsc", "common", r#"{"a":"SENT"}"#, "\x02"),
+        ("shop/order.proto", "libs", r#"{"a":{"n":1}}"#, "\n\x02\x08\x01"),
     ] {
-        assert_eq!(project.encoded(file, json), bytes);
-        let done = project.run(&format!("produce t --schema-file {file}"), json);
-        assert!(done.err.contains("and differs in"), "{done:?}");
+        project.refuses(file, "and differs in");
+        assert_eq!(project.encoded(&format!("{file} -I {folder}"), json), bytes);
     }
 }
 
@@ -235,7 +234,7 @@ fn a_reference_is_found_in_either_spelling_and_only_in_its_context() {
     let id = project.run("schemas register s order.proto -r id.proto=id.proto:1", "").ok();
     assert_eq!(project.run("schemas register s order.proto", "").ok(), id);
     assert_eq!(project.subjects(), "id.proto:1 s:1 ");
-    assert!(project.run("produce t -s id.proto", "{}").err.contains("Part is written"));
+    project.run("produce t -s id.proto", "{}").fails(1, "fits both Part and Id");
     project.write("id.proto", proto("message Part {} message Id { int32 p = 1; }").as_bytes());
     project.run("schemas register :.other:s order.proto", "").ok();
     project.run("schemas check s order.proto", "").fails(1, "id.proto would refuse");

@@ -189,7 +189,7 @@ fn what_cannot_be_decoded_is_printed_as_it_is() {
     registry.run("schemas register t-value - -t avro", AVRO).ok();
     let others = "plain\n\0\0\0\0\x63unknown\n\0\0\0\0\x01\x7ecut\n";
     let all = format!("{others}\0\0\0\0\x01\x08Zoë\n");
-    registry.run("produce t", &all).ok();
+    registry.run("produce t --lines --raw value", &all).ok();
     let done = registry.run("consume t -e -d", "");
     assert!(done.err.contains("offset 1 of t-0") && done.err.contains("offset 2"), "{done:?}");
     assert_eq!(done.ok(), format!("{others}{ZOE}"));

@@ -126,9 +126,14 @@ fn json_lines_make_an_exact_round_trip() {
         format!(r#"{{"topic":"t","partition":2,"offset":{offset},"timestamp":{rest}}}"#) + "\n"
     };
     let lines: String = records.into_iter().enumerate().map(line).collect();
-    tools.run("produce t --json -z zstd", &format!("\u{feff}{lines}\r\n")).ok();
+    tools
+        .run(
+            "produce t --json -z zstd --allow old-timestamps,split-keys",
+            &format!("\u{feff}{lines}\r\n"),
+        )
+        .ok();
     assert_eq!(tools.out("consume t -e --json"), lines);
-    tools.out("topics create one");
+    tools.out("topics create one --config retention.ms=-1");
     tools.run("produce one --json", &lines).fails(1, "Line 1: the topic has no partition 2");
     tools.run("produce one --json --repartition", &lines).ok();
     assert_eq!(tools.out("consume one -e --json").lines().count(), 4);
@@ -151,7 +156,7 @@ fn reading_begins_at_an_offset_a_time_or_the_last_records() {
     assert_eq!(tools.out("consume t -e"), "");
     let old = |value, time: i64| json!({"value": value, "timestamp": time}).to_string() + "\n";
     let lines = old("a", 1_600_000_000_000) + &old("b", 1_700_000_000_000) + r#"{"value":"c"}"#;
-    tools.run("produce t -p 1 --json", &lines).ok();
+    tools.run("produce t -p 1 --json --allow old-timestamps", &lines).ok();
     for (flags, values) in [
         ("-o 1", "bc"),
         ("-o end", ""),
@@ -249,7 +254,7 @@ fn errors_name_their_cause() {
     tools.run("produce t", &format!("e\n{:300}\nf\n", "")).fails(1, "line 2");
     assert_eq!(tools.out("consume t -e"), "a\nd\ne\nf\n");
     let seconds = tools.run("produce t --json", r#"{"value": "", "timestamp": 1700000000}"#);
-    assert!(seconds.err.contains("line 1, the timestamp is in 1970"), "{seconds:?}");
+    seconds.fails(1, "Line 1: the timestamp is in 1970");
     tools.run(r#"produce t -X acks="all""#, "").fails(1, r#"Invalid value "all""#);
     for tool in ["produce", "consume"] {
         tools.run(&format!("{tool} other"), "a").fails(1, "Topic 'other' does not exist");

@@ -243,7 +243,7 @@ def produce_keeps_to_the_request_limit_of_event_hubs(binary: Path, directory: Pa
     require(EVENT_HUBS_REQUEST_BYTES / 2 < max(sizes) <= EVENT_HUBS_REQUEST_BYTES, f"the largest request has {max(sizes)} bytes")
 
 
-def produce_warns_of_duplicates_when_the_only_replica_restarts(binary: Path, directory: Path) -> None:
+def produce_stores_no_duplicates_when_the_only_replica_restarts(binary: Path, directory: Path) -> None:
     """The broker stores five batches whose acknowledgements are lost. After its restart, it remembers only the last of them."""
     produce_requests: list[bytes] = []
     is_restarted = threading.Event()
@@ -267,16 +267,16 @@ def produce_warns_of_duplicates_when_the_only_replica_restarts(binary: Path, dir
         broker.start()
         errors = producer.communicate(timeout=200)[1]
         stored = read_with_kcat(broker.address, "orders")
-    same((producer.returncode, len(set(stored))), (0, len(lines)), "the exit code and the number of different records")
-    require(len(stored) > len(lines), "no record was duplicated, so this step shows nothing")
-    expect("records? may be duplicated in orders-0", errors)
+    same((producer.returncode, len(set(stored))), (1, len(stored)), "the exit code and the number of different records")
+    same(len(stored), len(lines), "the number of records")
+    expect(r"messages of lines \d+ to \d+ to topic orders: The acknowledgement was lost", errors)
 
 
 CLUSTER_STEPS = [export_gets_every_key_of_a_topic_that_is_compacted_meanwhile, consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile,
                  consume_prints_only_the_last_records_of_a_busy_compacted_topic, export_names_a_changelog_that_is_compacted_meanwhile,
                  export_names_records_that_are_deleted_meanwhile, consume_names_records_that_are_deleted_meanwhile]
 SINGLE_BROKER_STEPS = [a_member_stays_in_its_group_while_its_pipe_is_full, consume_waits_for_a_response_that_is_still_arriving,
-                       produce_keeps_to_the_request_limit_of_event_hubs, produce_warns_of_duplicates_when_the_only_replica_restarts]
+                       produce_keeps_to_the_request_limit_of_event_hubs, produce_stores_no_duplicates_when_the_only_replica_restarts]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -58,14 +58,15 @@ class Desk:
             require(status == 200 and not step["stopped"] and not step["failed"], f"{topic}: {status} {step}")
             fields["state"] = step["state"]
 
-    def restores(self, source, topic, data):
-        """Both ways must give the records of the source, the upload with other times. Returns the command's messages."""
-        messages = self.ottla(f"produce {topic} --json", data).stderr
+    def restores(self, source, topic, data, doubt=None):
+        """Both ways must give the records of the source, the upload with other times. The command refuses at first if there is a doubt."""
+        if doubt:
+            expect(doubt, self.ottla(f"produce {topic} --json", data, code=1).stderr)
+        self.ottla(f"produce {topic} --json" + " --allow inexact" * bool(doubt), data)
         self.client("are_equal", self.broker.address, source, topic)
         self.upload(f"{topic}-up", data, "records", 97, partitions=3)
         first, second = ([self.ottla(f"consume {name} -e -p {at} -f %K%k%S%s%h").stdout for at in range(3)] for name in (source, f"{topic}-up"))
         require(first == second, f"{second} in place of {first}")
-        return messages
 
 
 def avros_json_keeps_its_prices(desk):
@@ -111,14 +112,14 @@ def exports_of_kcat(desk):
     text, binary = (desk.run("kcat", "-b", desk.broker.address, "-C", "-e", "-J", "-t", topic).stdout for topic in ("text", "binary"))
     desk.restores("binary", "kcat", binary)
     desk.restores("text", "kcat-array", desk.run("jq", "--slurp", ".", data=text).stdout)
-    expect("U\\+FFFD", desk.ottla("produce spoilt --json", desk.run("jq", ".", data=binary).stdout).stderr)
-    expect("--json reads", desk.ottla("produce whole", text).stderr)
+    expect("U\\+FFFD", desk.ottla("produce spoilt --json", desk.run("jq", ".", data=binary).stdout, code=1).stderr)
+    expect("--json reads", desk.ottla("produce whole", text, code=1).stderr)
 
 
 def exports_like_those_of_rpk(desk):
     program = software.go("go-export")()
     text, binary = (desk.run(*program, data=desk.client("print_in_base64", desk.broker.address, topic)).stdout for topic in ("text", "binary"))
-    expect("becomes a tombstone", desk.restores("text", "rpk", text))
+    desk.restores("text", "rpk", text, "becomes a tombstone")
     expect("rpk has replaced bytes", desk.ottla("produce lost --json", binary, code=1).stderr)
 
 
@@ -162,13 +163,14 @@ def files_like_those_of_web_uis(desk):
         desk.ottla(f"produce {topic}-shown --json", json.dumps(records).encode())
     text, binary = saved("text-shown"), saved("binary-shown")
     for ui in ("kafka-ui", "akhq", "kafdrop"):
-        expect("only the text that it shows", desk.restores("text-shown", ui, text[ui]))
-        expect("U\\+FFFD", desk.ottla(f"produce {ui} --json", binary[ui]).stderr)
-    messages = desk.restores("text-shown", "console", text["console"]) + desk.restores("binary-shown", "console-raw", binary["console-raw"])
-    require("Warning" not in messages, messages)
+        desk.restores("text-shown", ui, text[ui], "only the text that it shows")
+        expect("U\\+FFFD", str(post(desk.page, "upload", name=ui, data=base64.b64encode(binary[ui]), format="records", check="true")))
+    desk.restores("text-shown", "console", text["console"])
+    desk.restores("binary-shown", "console-raw", binary["console-raw"])
     expect("Include raw data", desk.ottla("produce console --json", binary["console"], code=1).stderr)
     newest_first = json.dumps(json.loads(text["console"])[::-1]).encode()
-    expect("newest records first", desk.ottla("produce reversed --json", newest_first).stderr)
+    expect("newest records first", desk.ottla("produce reversed --json", newest_first, code=1).stderr)
+    desk.ottla("produce reversed --json --allow reversed", newest_first)
     expect("newest records first", str(post(desk.page, "upload", name="reversed", data=base64.b64encode(newest_first), format="records", check="true")))
 
 

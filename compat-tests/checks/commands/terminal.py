@@ -245,14 +245,15 @@ def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
     old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
     with local_broker(binary) as broker:
         told = broker.run("produce copy --json", old).stderr
-        expect(r"\AWriting to copy at .*\nCreated.*\n.* 5 so far.*each key stays in its partition.\nSet retention.ms=-1 .*\n\Z", told)
+        expect(r"\AWriting to copy at .*\nCreated.*\nSet retention.ms=-1 .*\nGave copy 5 partitions .*\n\Z", told)
         expect("PartitionCount: 5.*retention.ms=-1", broker.run("topics describe copy").stdout)
         same(broker.run("consume copy -e").stdout, "v\nv\n")
         broker.run("topics create existing")
-        remedy = re.search("`ottla (.*)`", broker.run("produce existing --json", old, code=1).stderr)[1]
-        broker.run(remedy)
-        expect(r"\AWriting to .*\nWarning: line 1 is older.*\n\Z", broker.run("produce existing --json", old).stderr)
-        refute("retention.ms", broker.run("topics describe existing").stdout)
+        for problem in "is older than", "has no partition 4":
+            refusal = broker.run("produce existing --json", old, code=1).stderr
+            expect(problem, refusal)
+            broker.run(refusal.split("`")[1].removeprefix("ottla "))
+        expect(r"\AWriting to .*\n\Z", broker.run("produce existing --json", old).stderr)
 
 
 def names_cannot_control_the_terminal(binary: Path) -> None:

@@ -122,7 +122,7 @@ def other_records_stay_and_are_counted(source: Source) -> None:
     values = ["text", {"base64": "/w=="}, f"\0\0\0\0{key:c}\x08Oslo", f"\0\0\0\0{key:c}\x08Bergen", f"\0\0\0\0{key:c}\x08Bergen", None]
     lines = source.directory / "mixed.jsonl"
     lines.write_text("".join(json.dumps({"value": it}) + "\n" for it in values))
-    tool(source.binary, "produce", "mixed", "-b", source.broker, "--json", "--input", lines)
+    tool(source.binary, "produce", "mixed", "-b", source.broker, "--json", "--raw", "value", "--input", lines)
     folder = source.directory / "mixed"
     summary = source.export(folder, "--decode", "--topic", "mixed", "--schema-registry", source.url)
     tool(source.binary, "topics", "delete", "mixed", "-b", source.broker)

@@ -179,7 +179,7 @@ def only_a_retention_that_the_user_sets_deletes_old_results(directory: Path, bin
         cluster.tool("topics create created")
         cluster.tool("topics --create --topic expiring --config retention.ms=604800000")
         for topic in topics:
-            cluster.tool(f"produce {topic} --json", OLD_RECORD)
+            cluster.tool(f"produce {topic} --json --allow old-timestamps", OLD_RECORD)
         same(left_after_retention(), ["orders", "created"], "the topics with old records")
         cluster.nodes[0].configure("ottla.seed.dir=")
         cluster.restart()
@@ -188,7 +188,7 @@ def only_a_retention_that_the_user_sets_deletes_old_results(directory: Path, bin
         same(left_after_retention(), [], "the topics with old records under a dynamic retention")
     with Seeded(directory, binary, 1, "log.retention.hours=168").start() as cluster:
         topics = ["orders"]
-        cluster.tool("produce orders --json", OLD_RECORD)
+        cluster.tool("produce orders --json --allow old-timestamps", OLD_RECORD)
         same(left_after_retention(), [], "the topics with old records under a static retention")
 
 

@@ -72,7 +72,7 @@ class Source:
     def produce(self, topic: str, *records: dict[str, object]) -> None:
         lines = Path(self.broker.directory, "records.jsonl")
         lines.write_text("".join(json.dumps(record) + "\n" for record in records))
-        tool(self.broker.binary, "produce", topic, "-b", self.broker.address, "--json", "--input", lines)
+        tool(self.broker.binary, "produce", topic, "-b", self.broker.address, "--json", "--raw", "key,value", "--input", lines)
 
     def ottla(self, line: str, url: str, *settings: str, code: int = 0) -> str:
         """Both outputs."""

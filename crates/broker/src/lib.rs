@@ -55,7 +55,6 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::authorizer::Authorizer;
-pub use ottla_client::services::SERVICES_TAG;
 pub use self::broadcast::Broadcast;
 pub use self::down_conversions::DownConversions;
 use self::events::Observer;
@@ -74,6 +73,7 @@ use self::share::ShareManager;
 use self::share::persister::Persister;
 use self::telemetry::Telemetry;
 use crate::metrics::RequestMetrics;
+pub use ottla_client::services::SERVICES_TAG;
 
 /// The parts of a running broker that handlers use.
 #[derive(Debug)]

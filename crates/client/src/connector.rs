@@ -130,7 +130,9 @@ impl Connector {
 
     fn target(&self) -> Address {
         let mapped = self.settings.address_map.get(&self.address).cloned();
-        mapped.or_else(|| self.route.entrance_for(&self.address)).unwrap_or_else(|| self.address.clone())
+        mapped
+            .or_else(|| self.route.entrance_for(&self.address))
+            .unwrap_or_else(|| self.address.clone())
     }
 
     async fn cluster_id(

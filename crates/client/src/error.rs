@@ -52,6 +52,9 @@ pub enum ClientError {
     /// The response cannot be decoded.
     #[error("The answer cannot be read: {0}")]
     Answer(DecodeError),
+    /// The cluster does not serve an idempotent producer, and has responded with this error.
+    #[error("{0}")]
+    NoIdempotence(Box<Self>),
     /// The last error of several attempts.
     #[error("Timed out: {0}")]
     TimedOut(Box<Self>),
@@ -83,6 +86,7 @@ impl Clone for ClientError {
             Self::Request(error) => Self::Request(error.clone()),
             Self::Answer(error) => Self::Answer(error.clone()),
             Self::TimedOut(last) => Self::TimedOut(last.clone()),
+            Self::NoIdempotence(cause) => Self::NoIdempotence(cause.clone()),
             Self::NoBroker => Self::NoBroker,
             Self::Stopped => Self::Stopped,
         }
@@ -133,7 +137,7 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal) => Some(refusal.code),
-            Self::TimedOut(last) => last.code(),
+            Self::TimedOut(last) | Self::NoIdempotence(last) => last.code(),
             _ => None,
         }
     }

@@ -3,7 +3,45 @@
 
 /// The partition of a key in a topic with so many partitions, at least one.
 pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
-    (murmur2(key) & 0x7fff_ffff) % partitions
+    KeyHash::Murmur2.of(key) % partitions
+}
+
+/// A hash function by which clients choose the partition of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyHash {
+    /// Java's clients use this one.
+    Murmur2,
+    /// This is the default of librdkafka.
+    Crc32,
+    /// This is the default of Sarama, and an option of librdkafka.
+    Fnv1a,
+}
+
+impl KeyHash {
+    /// This lists all hash functions, with Java's first.
+    pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
+
+    /// Returns the hash of a key. Its remainder by the number of partitions is the key's partition.
+    pub fn of(self, key: &[u8]) -> u32 {
+        match self {
+            Self::Murmur2 => murmur2(key) & 0x7fff_ffff,
+            Self::Crc32 => crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, key) as u32,
+            Self::Fnv1a => {
+                let step =
+                    |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+                key.iter().fold(0x811c_9dc5, step).cast_signed().unsigned_abs()
+            }
+        }
+    }
+
+    /// Returns the name of librdkafka's partitioner that uses this hash for all keys.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "murmur2",
+            Self::Crc32 => "consistent",
+            Self::Fnv1a => "fnv1a",
+        }
+    }
 }
 
 /// Murmur2 with Kafka's seed.

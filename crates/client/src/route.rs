@@ -180,7 +180,9 @@ impl Route {
 /// Returns true if a connection to this host stays on this computer.
 pub fn is_loopback_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
-        || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified())
+        || host
+            .parse()
+            .is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified())
 }
 
 /// Returns the sentence that tells the user how to map this address to a tunnel.

@@ -181,6 +181,15 @@ impl<K> Session<K> {
         self.lanes.open(Lane::Leader(leader), link);
     }
 
+    /// Returns the lane on which a request reaches this leader soonest: the first connection of the
+    /// client, if that leads to the same broker.
+    pub fn nearest_lane(&self, leader: i32) -> Lane {
+        match self.lanes.address(Lane::Any) == Some(&self.address(leader)) {
+            true => Lane::Any,
+            false => Lane::Leader(leader),
+        }
+    }
+
     /// Sends a request to a broker that the metadata has.
     pub fn send<Q: Message + 'static>(
         &mut self,

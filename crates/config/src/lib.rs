@@ -526,8 +526,8 @@ impl Config {
         let mut topics = topics.map_err(|reason| self.refuse(list.name, &reason))?;
         if let Some(path) = self.get(file) {
             let text = sources::read_text(path.as_ref(), topics_at_start::decode)?;
-            let more = topics_at_start::parse_file(&text);
-            topics.extend(more.map_err(|reason| self.refuse(file.name, &reason))?);
+            let added = topics_at_start::add_file(&mut topics, &text);
+            added.map_err(|reason| self.refuse(file.name, &reason))?;
         }
         Ok(topics)
     }

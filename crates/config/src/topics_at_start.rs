@@ -3,13 +3,14 @@
 //!
 //! A topic is `NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]]`, the notation of
 //! `KAFKA_CREATE_TOPICS` in images for Kafka. Settings of the form `KEY=VALUE` can follow,
-//! separated by spaces. Topics are separated by commas in the key, and by lines in the file, where
-//! values can contain commas.
+//! separated by spaces. Topics are separated by lines in the file, where values can contain commas.
+//! In the key, a comma separates topics too, unless it continues a list such as `compact,delete`.
 //!
 //! wurstmeister's image pastes each topic into a shell command for `kafka-topics`. So files for it have
 //! `--config` before a setting, quotes around values, and spaces after colons.
 
 use ottla_system::properties::natural_lines;
+use ottla_types::SortedMap;
 use ottla_types::text_file::decode_with_comments;
 
 use crate::seed;
@@ -29,7 +30,56 @@ pub struct TopicAtStart {
 
 /// Reads the value of `ottla.create.topics`.
 pub fn parse_list(text: &str) -> Result<Vec<TopicAtStart>, String> {
-    text.split([',', '\n']).map(str::trim).filter(|topic| !topic.is_empty()).map(parse).collect()
+    let mut entries = Vec::<String>::new();
+    for line in text.split('\n') {
+        let mut may_continue = false;
+        for piece in line.split(',').map(str::trim) {
+            match entries.last_mut() {
+                Some(entry) if may_continue && continues_list(entry, piece) => {
+                    entry.push(',');
+                    entry.push_str(piece);
+                }
+                _ if piece.is_empty() => {}
+                _ => entries.push(piece.to_owned()),
+            }
+            may_continue = !piece.is_empty();
+        }
+    }
+    entries.iter().map(|entry| parse(entry)).collect()
+}
+
+/// Returns true if the entry ends in a setting that takes a list, and `piece` begins with an item for it.
+fn continues_list(entry: &str, piece: &str) -> bool {
+    let Some((key, _)) = parse(entry).ok().and_then(|mut topic| topic.settings.pop()) else {
+        return false;
+    };
+    let item = unquoted(piece.split_whitespace().next().unwrap_or_default());
+    match key.as_str() {
+        "cleanup.policy" => matches!(item.as_str(), "compact" | "delete"),
+        "leader.replication.throttled.replicas" | "follower.replication.throttled.replicas" => {
+            let numbers = item.split_once(':');
+            numbers.is_some_and(|(a, b)| a.parse::<u32>().is_ok() && b.parse::<u32>().is_ok())
+        }
+        _ => false,
+    }
+}
+
+/// Adds the topics of a file to those of the list. Each topic may be named only once.
+pub(crate) fn add_file(topics: &mut Vec<TopicAtStart>, text: &str) -> Result<(), String> {
+    let mut lines = SortedMap::from_iter(topics.iter().map(|topic| (topic.name.clone(), None)));
+    for (line, topic) in parse_lines(text).map_err(at_line)? {
+        if let Some(earlier) = lines.insert(topic.name.clone(), Some(line)) {
+            let place =
+                earlier.map_or_else(|| "ottla.create.topics".into(), |it| format!("line {it}"));
+            return Err(at_line((line, format!("{place} has {} already", topic.name))));
+        }
+        topics.push(topic);
+    }
+    Ok(())
+}
+
+fn at_line((line, reason): (usize, String)) -> String {
+    format!("line {line}: {reason}")
 }
 
 /// Decodes a file of topics.
@@ -39,7 +89,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 
 /// Reads the content of a file; lines that begin with `#` are comments.
 pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
-    let topics = parse_lines(text).map_err(|(line, reason)| format!("line {line}: {reason}"))?;
+    let topics = parse_lines(text).map_err(at_line)?;
     Ok(topics.into_iter().map(|(_, topic)| topic).collect())
 }
 

@@ -469,7 +469,9 @@ impl HttpState {
             // GET /in-sync: Succeeds while the node is ready and is an in-sync replica of all its partitions.
             ("/in-sync", _) => probed(self.in_sync(peer).await),
             // GET /instance: Returns a random id, by which commands confirm that this port belongs to their broker.
-            ("/instance", _) if let Some(id) = self.instance.get() => text(StatusCode::OK, id.clone()),
+            ("/instance", _) if let Some(id) = self.instance.get() => {
+                text(StatusCode::OK, id.clone())
+            }
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             // GET /metrics: Returns metrics in the Prometheus format.
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,

@@ -43,7 +43,8 @@ impl TemporaryBroker {
     /// Returns the name and the value of the variable that describes this broker to the commands.
     pub fn variable(self) -> serde_json::Result<(String, String)> {
         let mut all = runs();
-        let (outer_config, outer_registry) = (variable(CONFIG_VARIABLE), variable(REGISTRY_VARIABLE));
+        let (outer_config, outer_registry) =
+            (variable(CONFIG_VARIABLE), variable(REGISTRY_VARIABLE));
         all.push(Run { broker: self, outer_config, outer_registry });
         Ok((RUNS.to_owned(), serde_json::to_string(&all)?))
     }

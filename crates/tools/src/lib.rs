@@ -98,7 +98,8 @@ const NATIVE_TOOLS: &[Entry] = &[
     entry::<records::consume::Options>("consume"),
     entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),
-    entry::<schemas::command::Options>("schemas").with_command(schemas::connection::with_broker_option),
+    entry::<schemas::command::Options>("schemas")
+        .with_command(schemas::connection::with_broker_option),
     entry::<cluster::status::Options>("status"),
 ];
 
@@ -154,7 +155,8 @@ fn run_kafka_tool(
         true => zookeeper::rewrite(arguments),
         false => arguments.to_vec(),
     };
-    let has_variable = [SERVERS_VARIABLE, CONFIG_VARIABLE].into_iter().any(|it| variable(it).is_some());
+    let has_variable =
+        [SERVERS_VARIABLE, CONFIG_VARIABLE].into_iter().any(|it| variable(it).is_some());
     run(tool, called, arguments, has_default_servers || has_variable, out, err)
 }
 
@@ -356,7 +358,8 @@ pub fn client_security(
     options: &[String],
 ) -> Result<(SecurityProtocol, Security), Failure> {
     let text = file.map(text_file::read_properties_text).transpose()?.unwrap_or_default();
-    let (file, typed) = (parse_properties(&text, Source::NamedFile, Spelling::Ottla), pairs(options));
+    let (file, typed) =
+        (parse_properties(&text, Source::NamedFile, Spelling::Ottla), pairs(options));
     client_config::keys::check_file(&file)?;
     client_config::keys::check_typed(&typed)?;
     // No certificate is made for the local address of a listener.

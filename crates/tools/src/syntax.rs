@@ -62,14 +62,16 @@ impl Given<'_> {
     /// Returns true if the option was given. Servers that need not be named count as given.
     pub fn has(&self, flag: &str) -> bool {
         let id = flag.replace(['-', '.'], "_");
-        let has_controllers = || matches!(self.matches.try_get_raw("bootstrap_controller"), Ok(Some(_)));
+        let has_controllers =
+            || matches!(self.matches.try_get_raw("bootstrap_controller"), Ok(Some(_)));
         self.matches.value_source(&id) == Some(ValueSource::CommandLine)
             || id == SERVERS && self.has_default_servers && !has_controllers()
     }
 
     /// Returns an error if one of these options is missing.
     pub fn require(&self, flags: &[&str]) -> Result<(), Failure> {
-        let has_stand_in = |flag: &str| flag == "command-config" && variable(CONFIG_VARIABLE).is_some();
+        let has_stand_in =
+            |flag: &str| flag == "command-config" && variable(CONFIG_VARIABLE).is_some();
         match flags.iter().find(|flag| !self.has(flag) && !has_stand_in(flag)) {
             Some(flag) => Err(Failure::Usage(format!("Missing required argument \"[{flag}]\""))),
             None => Ok(()),
@@ -147,7 +149,8 @@ fn with_optional_servers(mut command: Command) -> Command {
     for group in Vec::from_iter(groups.map(|group| group.get_id().clone())) {
         command = command.mut_group(group, |group| group.required(false));
     }
-    let command = command.mut_args(|arg| if arg.get_id() == SERVERS { arg.required(false) } else { arg });
+    let command =
+        command.mut_args(|arg| if arg.get_id() == SERVERS { arg.required(false) } else { arg });
     command.mut_subcommands(with_optional_servers)
 }
 
@@ -283,7 +286,8 @@ fn run_options(
         |error: &clap::Error| Failure::Message(format!("{prefix}{}", invalid_option(error)));
     let rewritten = spelling::of_options(&command, arguments);
     let (ignored, arguments) = (rewritten.ignored(), rewritten.arguments);
-    let has_servers = line.has_default_servers && command.get_arguments().any(|it| it.get_id() == SERVERS);
+    let has_servers =
+        line.has_default_servers && command.get_arguments().any(|it| it.get_id() == SERVERS);
     let is_empty = line.text.is_empty() && !has_servers;
     let done = match command.try_get_matches_from_mut(&arguments) {
         // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.

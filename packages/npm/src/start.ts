@@ -50,7 +50,8 @@ function overrides({ topics = [], settings = {}, schemaRegistry = false, dev = f
     all["group.initial.rebalance.delay.ms"] ??= 0;
   }
   if (topics.length > 0) {
-    all["ottla.create.topics"] = [...topics, all["ottla.create.topics"] ?? ""].join(",");
+    // After a single comma, a topic named "delete" could continue a cleanup policy.
+    all["ottla.create.topics"] = [...topics, all["ottla.create.topics"] ?? ""].join(",,");
   }
   const flags = Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
   if (port !== 0) {

@@ -98,7 +98,8 @@ def _overrides(topics: Sequence[str], dev: bool, settings: dict[str, object]) ->
     if dev:
         overrides.setdefault("ottla.dev.enable", dev)
     if topics:
-        overrides["ottla.create.topics"] = ",".join([*topics, str(overrides.get("ottla.create.topics", ""))])
+        # After a single comma, a topic named "delete" could continue a cleanup policy.
+        overrides["ottla.create.topics"] = ",,".join([*topics, str(overrides.get("ottla.create.topics", ""))])
     return overrides
 
 

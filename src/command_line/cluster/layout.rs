@@ -233,7 +233,8 @@ fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> O
     if let Some(first) = set.filter(|it| !it.is_empty()) {
         return Some(nth_address(first.clone(), index));
     }
-    let usual = (arguments.schema_registry || is_implied).then(|| nth_address(usual.to_owned(), index))?;
+    let usual =
+        (arguments.schema_registry || is_implied).then(|| nth_address(usual.to_owned(), index))?;
     Some(if arguments.port != 0 && is_taken(&usual) { "127.0.0.1:0".to_owned() } else { usual })
 }
 
@@ -256,7 +257,8 @@ fn seed_folder(arguments: &Arguments) -> Result<Option<String>, CommandError> {
 fn refuse_ignored(arguments: &Arguments, has_seed: bool) -> Result<(), CommandError> {
     let http = keys::OTTLA_HTTP_LISTENER.name;
     if arguments.http_port.is_some() && given(arguments, http).is_some() {
-        let reason = format!("--http-port cannot be used with {http} (--override); remove one of them");
+        let reason =
+            format!("--http-port cannot be used with {http} (--override); remove one of them");
         return Err(CommandError::Usage(reason));
     }
     if arguments.reseed && !has_seed {

@@ -7,6 +7,7 @@
 mod batch;
 mod growth;
 mod queue;
+mod recent_keys;
 mod sender;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,7 @@ use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_protocol::messages::produce_response::ProduceResponse;
 use ottla_records::compression::Compression;
 use ottla_system::sys::random::Random;
-use ottla_types::{ProducerEpoch, ProducerId, SortedSet, Timestamp};
+use ottla_types::{ProducerEpoch, ProducerId, SortedMap, SortedSet, Timestamp};
 
 pub use self::batch::{Batch, Sequence};
 use self::growth::BatchGrowth;
@@ -27,6 +28,7 @@ pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
 use super::lanes::{Call, Lane, Waker};
 use super::link::{Reply, decode};
+use super::partitioner::KeyHash;
 use super::session::Session;
 use super::transactions::Transaction;
 use super::{BACKOFF, Client, ClientError, check};
@@ -60,10 +62,46 @@ pub struct NewRecord<'r> {
 pub enum Partitioner {
     /// By the hash of the key; without a key, a batch to each partition in turn.
     Default,
+    /// The same with any hash, as librdkafka's partitioners whose names end in `_random`.
+    Hashed(KeyHash),
+    /// By the hash of the key, for which a missing key counts as an empty one.
+    AlwaysHashed(KeyHash),
     /// A batch to each partition in turn.
     IgnoreKeys,
     /// A record to each partition in turn.
     RoundRobin,
+}
+
+impl Partitioner {
+    /// Returns the partitioner that has this name in librdkafka.
+    pub fn named(name: &str) -> Option<Self> {
+        let hash = |name: &str| KeyHash::ALL.into_iter().find(|hash| hash.name() == name);
+        match name.strip_suffix("_random") {
+            Some(name) => hash(name).map(Self::Hashed),
+            None if name == "random" => Some(Self::IgnoreKeys),
+            None => hash(name).map(Self::AlwaysHashed),
+        }
+    }
+
+    /// Returns the hash function by which it places keys, if it has one.
+    pub fn hash(self) -> Option<KeyHash> {
+        match self {
+            Self::Default => Some(KeyHash::Murmur2),
+            Self::Hashed(hash) | Self::AlwaysHashed(hash) => Some(hash),
+            Self::IgnoreKeys | Self::RoundRobin => None,
+        }
+    }
+
+    /// Returns the hash that decides the partition of a record, or `None` if any partition will do.
+    fn hash_of(self, key: Option<&[u8]>) -> Option<u32> {
+        let key = match (self, key) {
+            (Self::AlwaysHashed(_), None) => &[][..],
+            // Only `consistent_random` treats an empty key like a missing one.
+            (Self::Hashed(KeyHash::Crc32), Some([])) => return None,
+            (_, key) => key?,
+        };
+        Some(self.hash()?.of(key))
+    }
 }
 
 /// Settings of a producer. Meanings and defaults are Kafka's.
@@ -145,6 +183,8 @@ enum Key {
     Limits,
     ProducerId,
     Produce(InFlight),
+    /// A request of [`Producer::recent_keys`], with its position among them.
+    Sample(usize),
 }
 
 /// A producer of one topic. It works only within calls of its methods.
@@ -164,6 +204,8 @@ pub struct Producer<T> {
     added: SortedSet<i32>,
     /// The first error of a record in the open transaction.
     failure: Option<ClientError>,
+    /// The replies that [`Self::recent_keys`] has received, by the position of their requests.
+    sample_replies: SortedMap<usize, Reply>,
 }
 
 impl<T> Producer<T> {
@@ -187,6 +229,7 @@ impl<T> Producer<T> {
             transaction: None,
             added: SortedSet::new(),
             failure: None,
+            sample_replies: SortedMap::new(),
         })
     }
 
@@ -209,6 +252,17 @@ impl<T> Producer<T> {
     /// Its client, for the clock and the request to stop.
     pub fn client(&self) -> &Client {
         &self.session.client
+    }
+
+    /// Returns the settings with which it works.
+    pub fn settings(&self) -> &ProducerSettings {
+        self.sender.settings()
+    }
+
+    /// Returns for each partition how many records may have been stored twice since the last call.
+    /// That happens only without idempotence.
+    pub fn take_possible_duplicates(&mut self) -> SortedMap<i32, usize> {
+        self.sender.take_possible_duplicates()
     }
 
     /// A handle with which other threads end the wait of [`Self::poll`].
@@ -235,7 +289,7 @@ impl<T> Producer<T> {
         if let (Some(id), None) = (&settings.transactional_id, &self.transaction) {
             let client = &mut self.session.client;
             let transaction = Transaction::init(client, id, settings.transaction_timeout)?;
-            self.sender.set_producer_id(Some(transaction.producer()));
+            self.sender.set_producer_id(transaction.producer());
             self.transaction = Some(transaction);
         }
         Ok(())
@@ -375,6 +429,7 @@ impl<T> Producer<T> {
                         self.sender.set_batch_limit(growth::batch_limit(&limits));
                     }
                 }
+                Key::Sample(index) => _ = self.sample_replies.insert(index, reply),
                 Key::ProducerId => self.set_producer_id(reply, now)?,
                 Key::Produce(request) if self.sender.settings().acks == 0 => {
                     self.sender.complete(&request, &reply.map(|_| None), now);
@@ -432,15 +487,6 @@ impl<T> Producer<T> {
             let call = Call { has_response, ..Call::new(Key::Produce(sent), PRODUCE, timeout) };
             self.session.send(Lane::Leader(leader), leader, call, move |_| request);
         }
-        for (partition, count) in self.sender.take_possible_duplicates() {
-            let records =
-                if count == 1 { "1 record".into() } else { format!("up to {count} records") };
-            self.session.client.report(&format!(
-                "Warning: {records} may be duplicated in {}-{partition}. The broker did not \
-                 acknowledge the write, and cannot recognize the retry as a duplicate.",
-                self.topic
-            ));
-        }
         Ok(())
     }
 
@@ -451,24 +497,15 @@ impl<T> Producer<T> {
             Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
         });
         match id {
-            Ok(id) => self.sender.set_producer_id(Some(id)),
-            Err(ClientError::Unserved(_)) => self.sender.set_producer_id(None),
+            Ok(id) => self.sender.set_producer_id(id),
             Err(error) if error.may_pass() || error.code() == Some(ErrorCode::RequestTimedOut) => {
                 self.session.refresh_metadata();
             }
-            Err(error) => return Err(idempotence_refused(error)),
+            Err(error @ (ClientError::Refused(_) | ClientError::Unserved(_))) => {
+                return Err(ClientError::NoIdempotence(Box::new(error)));
+            }
+            Err(error) => return Err(error),
         }
         Ok(())
     }
-}
-
-/// A cluster can allow plain writes, and still hand out no producer id.
-fn idempotence_refused(error: ClientError) -> ClientError {
-    let ClientError::Refused(refusal) = &error else { return error };
-    let text = format!(
-        "The cluster refuses idempotent writes: {error} They need the permission Write on a topic, or \
-         IdempotentWrite on the cluster. To risk duplicates instead, pass --command-property \
-         enable.idempotence=false."
-    );
-    ClientError::refused(refusal.code, text)
 }

@@ -9,8 +9,8 @@
 //!   goes alone. Brokers recognise only the last five, and later ones may have succeeded already.
 //! - A batch keeps its sequence number until the broker says that the number of the first batch is
 //!   out of order. All batches then begin again in a new epoch. The broker normally has none of them,
-//!   but one that has restarted remembers only the producer's last batch. So if the acknowledgement of
-//!   a batch was lost, its records may be stored twice, and the producer reports that.
+//!   but one that has restarted remembers only the producer's last batch. So a batch whose
+//!   acknowledgement was lost fails instead, because the broker could not recognize it in the new epoch.
 //!
 //! As with Kafka's producer, the last rule assumes that no broker reads a request from a closed
 //! connection after its delivery timeout has passed.
@@ -39,8 +39,8 @@ pub struct Shared<T> {
     /// The memory of all batches.
     pub memory: usize,
     pub outcomes: Vec<Outcome<T>>,
-    /// This many records of each partition were sent again although the broker may have them, and
-    /// cannot recognize them.
+    /// This many records of each partition were sent again without idempotence, although the broker
+    /// may have them.
     pub possible_duplicates: SortedMap<i32, usize>,
     /// An error suggests that a leader has changed.
     pub needs_metadata: bool,
@@ -162,9 +162,7 @@ impl<T> Queue<T> {
         now: Duration,
         shared: &mut Shared<T>,
     ) -> Option<&Batch<T>> {
-        if std::mem::take(&mut self.needs_new_epoch) {
-            self.begin_epoch(shared);
-        }
+        debug_assert!(!self.needs_new_epoch);
         let index = self.in_flight;
         let limit = shared.batch_limit.min(self.size_for_link.max(shared.settings.batch_size));
         while self
@@ -182,6 +180,7 @@ impl<T> Queue<T> {
             self.next_sequence = Some(sequence.after(batch.tags.len()));
         }
         if batch.may_be_stored && !is_recognizable {
+            debug_assert!(!shared.settings.is_idempotent);
             *shared.possible_duplicates.entry(self.partition).or_default() += batch.tags.len();
             batch.may_be_stored = false;
         }
@@ -193,6 +192,15 @@ impl<T> Queue<T> {
 
     /// Brokers keep an epoch for each partition, and an idempotent producer may raise it (KIP-360).
     fn begin_epoch(&mut self, shared: &mut Shared<T>) {
+        while let Some(index) = self.batches.iter().position(|batch| batch.may_be_stored) {
+            let text = format!(
+                "The acknowledgement was lost, so partition {} may or may not have the records. They \
+                 are not sent again, because the broker can no longer recognize them as duplicates.",
+                self.partition
+            );
+            let error = ClientError::refused(ErrorCode::OutOfOrderSequenceNumber, text);
+            self.finish(index, Err(error), shared);
+        }
         self.batches.iter_mut().for_each(|batch| batch.sequence = None);
         let Some(last) = self.next_sequence.take() else { return };
         if last.epoch.0 < i16::MAX - 1 {
@@ -205,6 +213,19 @@ impl<T> Queue<T> {
 
     /// Handles the response for the batch in that request.
     pub fn complete(
+        &mut self,
+        request: u64,
+        response: Result<&PartitionProduceResponse, ClientError>,
+        now: Duration,
+        shared: &mut Shared<T>,
+    ) {
+        self.apply_response(request, response, now, shared);
+        if self.in_flight == 0 && std::mem::take(&mut self.needs_new_epoch) {
+            self.begin_epoch(shared);
+        }
+    }
+
+    fn apply_response(
         &mut self,
         request: u64,
         response: Result<&PartitionProduceResponse, ClientError>,
@@ -244,6 +265,12 @@ impl<T> Queue<T> {
                 if !is_transactional =>
             {
                 self.needs_new_epoch = true;
+            }
+            // These come from brokers that hand out producer ids, but do not accept their batches.
+            Some(
+                ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnsupportedForMessageFormat,
+            ) if shared.settings.is_idempotent => {
+                self.finish(index, Err(ClientError::NoIdempotence(Box::new(error))), shared);
             }
             _ if !invalid.is_empty() => self.remove_invalid(index, &invalid, error, shared),
             _ if is_retriable(&error) => self.retry(index, error, now, shared),
@@ -312,6 +339,9 @@ impl<T> Queue<T> {
             self.finish(0, Err(error.clone()), shared);
         }
         (self.in_flight, self.is_pipelined) = (0, false);
+        if std::mem::take(&mut self.needs_new_epoch) {
+            self.begin_epoch(shared);
+        }
     }
 }
 

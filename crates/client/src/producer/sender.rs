@@ -15,7 +15,6 @@ use super::queue::{Queue, Shared};
 use super::{NewRecord, Outcome, Partitioner, ProducerSettings};
 use crate::ClientError;
 use crate::metadata::Metadata;
-use crate::partitioner::partition_of;
 
 /// A request takes no further batch beyond this size, unless `max.request.size` was raised. Azure Event
 /// Hubs rejects requests above 1,046,528 bytes, which is less than the default of that config.
@@ -115,11 +114,9 @@ impl<T> Sender<T> {
         self.shared.settings.is_idempotent && self.shared.first_sequence.is_none()
     }
 
-    /// With `None`, the cluster has no producer ids, and batches are sent without.
-    pub fn set_producer_id(&mut self, id: Option<(ProducerId, ProducerEpoch)>) {
-        self.shared.settings.is_idempotent = id.is_some();
-        self.shared.first_sequence =
-            id.map(|(producer_id, epoch)| Sequence { producer_id, epoch, number: 0 });
+    pub fn set_producer_id(&mut self, (producer_id, epoch): (ProducerId, ProducerEpoch)) {
+        self.shared.settings.is_idempotent = true;
+        self.shared.first_sequence = Some(Sequence { producer_id, epoch, number: 0 });
     }
 
     /// True if a leader is missing, or an error since the last call has cast doubt on one.
@@ -198,14 +195,14 @@ impl<T> Sender<T> {
     /// The partition of a record, and whether a batch had no room for it.
     fn choose(&mut self, key: Option<&[u8]>, size: usize) -> (usize, bool) {
         let (count, partitioner) = (self.queues.len().max(1), self.shared.settings.partitioner);
-        let key = key.filter(|_| partitioner == Partitioner::Default);
-        let index = match key {
-            Some(key) => partition_of(key, u32::try_from(count).unwrap_or(u32::MAX)) as usize,
+        let hash = partitioner.hash_of(key);
+        let index = match hash {
+            Some(hash) => hash as usize % count,
             None => self.next_with_leader(self.cursor),
         };
         let (queue, limit) = (self.queues.get_mut(index), self.shared.batch_limit);
         let is_full = queue.is_some_and(|queue| queue.close_if_full(size, limit));
-        if key.is_some() {
+        if hash.is_some() {
             return (index, is_full);
         }
         if partitioner == Partitioner::RoundRobin {

@@ -81,7 +81,9 @@ struct World {
 impl World {
     fn new(seed: u64, settings: ProducerSettings) -> Self {
         let mut sender = Sender::new("t", settings, 0);
-        sender.set_producer_id(Some((ProducerId(1), ProducerEpoch(0))));
+        if sender.needs_producer_id() {
+            sender.set_producer_id((ProducerId(1), ProducerEpoch(0)));
+        }
         let (logs, in_flight, stale) = Default::default();
         Self { dice: Random::from_seed(seed), sender, logs, in_flight, stale, now: Duration::ZERO }
     }
@@ -156,7 +158,8 @@ impl World {
     }
 }
 
-/// Returns the records that failed, and those that had to.
+/// Returns the records that failed, and those that had to. Records whose acknowledgement was lost before
+/// a new epoch are in neither list.
 fn produce_with_faults(seed: u64, delivery_timeout: Duration) -> (Vec<usize>, Vec<usize>) {
     let settings = ProducerSettings { batch_size: 800, delivery_timeout, ..Default::default() };
     let mut world = World::new(seed, settings);
@@ -182,6 +185,9 @@ fn produce_with_faults(seed: u64, delivery_timeout: Duration) -> (Vec<usize>, Ve
     for Outcome { tags, partition, offset } in std::mem::take(world.sender.outcomes()) {
         match offset {
             Ok(at) => assert!(world.logs[&partition].numbers[at as usize..].starts_with(&tags)),
+            Err(error) if error.code() == Some(ErrorCode::OutOfOrderSequenceNumber) => {
+                bad.retain(|number| !tags.contains(number));
+            }
             Err(_) => failed.extend(&tags),
         }
         all.extend(tags);
@@ -234,17 +240,17 @@ fn a_request_stays_below_a_million_bytes_unless_one_record_is_larger() {
 }
 
 #[test]
-fn records_are_reported_if_they_are_sent_again_under_new_numbers_after_a_lost_acknowledgement() {
-    let possible_duplicates = |is_idempotent: bool, errors: &[ErrorCode]| {
-        let mut world = World::new(0, ProducerSettings::default());
-        if !is_idempotent {
-            world.sender.set_producer_id(None);
-        }
+fn a_batch_that_may_be_stored_is_sent_again_only_under_its_own_numbers() {
+    // Returns how many records have failed, and how many may be duplicates.
+    let after = |is_idempotent: bool, errors: &[ErrorCode]| {
+        let mut world = World::new(0, ProducerSettings { is_idempotent, ..Default::default() });
         world.set_leaders(&[1]);
         (0..3).for_each(|number| world.append(number, "1"));
         for error in errors.iter().chain([&ErrorCode::None]) {
             world.now += Duration::from_secs(1);
-            let (sent, _) = world.sender.next_request(world.now, true).unwrap().unwrap();
+            let Some((sent, _)) = world.sender.next_request(world.now, true).unwrap() else {
+                break;
+            };
             let result =
                 PartitionProduceResponse { error_code: error.code(), ..Default::default() };
             let topic =
@@ -252,14 +258,18 @@ fn records_are_reported_if_they_are_sent_again_under_new_numbers_after_a_lost_ac
             let response = ProduceResponse { responses: vec![topic], ..Default::default() };
             world.sender.complete(&sent, &Ok(Some(response)), world.now);
         }
-        world.sender.take_possible_duplicates().values().sum::<usize>()
+        assert!(world.sender.is_empty());
+        let failed = world.sender.outcomes().iter().filter(|it| it.offset.is_err());
+        let failed = failed.map(|it| it.tags.len()).sum::<usize>();
+        (failed, world.sender.take_possible_duplicates().values().sum::<usize>())
     };
     let (lost, forgotten) = (ErrorCode::RequestTimedOut, ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(possible_duplicates(true, &[lost, forgotten]), 3);
-    assert_eq!(possible_duplicates(true, &[lost]), 0);
-    assert_eq!(possible_duplicates(true, &[forgotten]), 0);
-    assert_eq!(possible_duplicates(false, &[lost]), 3);
-    assert_eq!(possible_duplicates(false, &[ErrorCode::NotEnoughReplicas]), 0);
+    assert_eq!(after(true, &[lost, forgotten]), (3, 0));
+    assert_eq!(after(true, &[lost, ErrorCode::UnknownProducerId]), (3, 0));
+    assert_eq!(after(true, &[lost]), (0, 0));
+    assert_eq!(after(true, &[forgotten]), (0, 0));
+    assert_eq!(after(false, &[lost]), (0, 3));
+    assert_eq!(after(false, &[ErrorCode::NotEnoughReplicas]), (0, 0));
 }
 
 #[test]

@@ -47,12 +47,7 @@ pub fn parse(text: &[u8]) -> Option<JsonRecord> {
         forms: [key_form, value_form],
         ..JsonRecord::default()
     };
-    (str::from_utf8(text).is_ok() && !record.has_replacement()).then_some(record)
-}
-
-/// Returns the partition of a line. It reads only the start of the line, which kcat writes in the same way.
-pub fn partition(text: &[u8]) -> Option<i32> {
-    Line { rest: text }.topic_and_partition().map(|(_, partition)| partition)
+    str::from_utf8(text).is_ok().then_some(record)
 }
 
 /// The part of a line that has not been parsed yet.

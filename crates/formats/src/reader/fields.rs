@@ -1,9 +1,6 @@
 //! Parses the fields of a record's JSON object, with the names that Ottla, kcat and rpk use. `[P]`
 
 use ottla_schemas::json::Node;
-use serde::Deserialize;
-
-use super::fast_path;
 
 const OUR_NAMES: &str =
     "key, value, headers, timestamp, partition, topic, offset, key_schema, value_schema";
@@ -125,18 +122,4 @@ impl<'t> Fields<'t> {
 /// Returns the error message for an unknown field. `known` lists the valid names.
 pub fn unknown_field(name: &str, known: &str) -> String {
     format!("unknown field `{name:.100}`, expected one of {known}")
-}
-
-/// Returns the partition of a record if it is higher than `highest`. The other fields are not checked.
-pub fn partition_above(highest: Option<i32>, text: &[u8]) -> Option<i32> {
-    #[derive(Deserialize)]
-    struct Placed {
-        #[serde(alias = "Partition", alias = "partitionID")]
-        partition: i32,
-    }
-    if fast_path::partition(text).is_some_and(|partition| Some(partition) <= highest) {
-        return None;
-    }
-    let Placed { partition } = serde_json::from_slice(text).ok()?;
-    (Some(partition) > highest).then_some(partition)
 }

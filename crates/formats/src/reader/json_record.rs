@@ -17,13 +17,16 @@ use ottla_schemas::limits::MAX_DEPTH;
 use super::fast_path;
 use super::fields::{Field, Fields};
 use super::schema_field::SchemaField;
-use super::web_ui::WebUi;
+use super::web_ui::{DECODED, WebUi};
 use crate::schemas::Part;
 
 /// The most bytes of JSON for one byte of a record: `\u0000`.
 pub const MAX_EXPANSION: usize = 6;
 /// The memory for a record's headers, unless its text is longer than a third of that.
 const MAX_HEADER_BYTES: usize = 16 << 20;
+const KCAT_DECODED: &str = "kcat has decoded the record. It stays JSON unless you name its subject";
+/// These doubts do not apply to a record that is encoded with a schema again.
+pub const DECODING_DOUBTS: [&str; 2] = [DECODED, KCAT_DECODED];
 const NOT_UTF8: &str = "the text is not UTF-8";
 const ONLY_IN_FOLDER: &str = "the record has `key_schema` or `value_schema`, so it comes from \
     `ottla export --decode`, and its schema ids are valid only in that seed folder. Start a broker with that folder as --seed, and \
@@ -231,7 +234,9 @@ impl JsonRecord {
                     .into(),
             );
         }
-        Ok(if has_replacement {
+        // Ottla exports binary data as base64, which no filter spoils.
+        let is_ours = [Field::Offset, Field::Value].iter().all(|it| fields.get(*it).is_some());
+        Ok(if has_replacement && (fields.is_rpk() || !is_ours) {
             Some(
                 "the record has the character U+FFFD, which programs such as jq put in the place of binary data",
             )
@@ -240,7 +245,7 @@ impl JsonRecord {
             .or_else(|| fields.get(Field::ValueSchemaId))
             .is_some()
         {
-            Some("kcat has decoded the record. It stays JSON unless you name its subject")
+            Some(KCAT_DECODED)
         } else if fields.value()?.is_none() {
             Some(
                 "a record of rpk without a value becomes a tombstone. Older versions of rpk print an empty value in the same way",

@@ -35,13 +35,12 @@ pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, contai
 use self::documents::DocumentSplitter;
 pub(crate) use self::documents::indented;
 pub use self::documents::without_blanks;
-pub use self::fields::partition_above;
 pub(crate) use self::json_record::Form;
-pub use self::json_record::{JsonRecord, MAX_EXPANSION};
+pub use self::json_record::{DECODING_DOUBTS, JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
 pub use self::schema_field::SchemaField;
 use self::utf16::Utf16;
-pub use self::web_ui::OrderCheck;
+pub use self::web_ui::{OrderCheck, REVERSED};
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 

@@ -22,7 +22,8 @@ const REPLACED: &str =
 const NO_VALUE: &str = "a record of Kafka UI without `Value` becomes a tombstone";
 const EMPTY: &str = "\"empty\" becomes null, since Kafdrop writes a null key or value as this word";
 const NO_HEADERS: &str = "AKHQ has saved the headers as {}, so the record is written without them";
-const REVERSED: &str = "the offsets go down, as when a web UI lists the newest records first. \
+/// This is the doubt about a file whose records are in reverse order.
+pub const REVERSED: &str = "the offsets go down, as when a web UI lists the newest records first. \
     Records are written in the order of the file; `jq reverse` reverses an array";
 
 /// The format in which one web UI saves records.

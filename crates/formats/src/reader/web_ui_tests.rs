@@ -37,7 +37,6 @@ fn each_form_gives_the_same_record() {
         assert_eq!(saved.record(), ours.record(), "{text}");
         assert_eq!((saved.partition, saved.offset), (Some(2), Some(3)), "{text}");
         assert_eq!(saved.timestamp, Some(1_769_860_800_123), "{text}");
-        assert_eq!(super::partition_above(Some(1), text.as_bytes()), Some(2));
         assert!(JsonRecord::is_likely(text.as_bytes()), "{text}");
     }
     fuzz(1000, &SAVED.map(Vec::from), |text| {

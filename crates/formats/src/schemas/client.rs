@@ -83,7 +83,10 @@ pub type FindRegistry = Box<dyn FnOnce() -> Result<RemoteRegistry, String>>;
 
 enum Transport<'t> {
     Function(Box<SendRequest<'t>>),
-    Remote { registry: Box<LazyCell<Result<RemoteRegistry, String>, FindRegistry>>, timeout: Duration },
+    Remote {
+        registry: Box<LazyCell<Result<RemoteRegistry, String>, FindRegistry>>,
+        timeout: Duration,
+    },
 }
 
 type MayRead<'t> = dyn Fn(&str) -> bool + 't;
@@ -331,7 +334,7 @@ impl<'t> RegistryClient<'t> {
     }
 
     /// The subjects that have a schema. A number counts in the context of the one that is `known`.
-    fn subjects_with(
+    pub(super) fn subjects_with(
         &self,
         id: SchemaId,
         known: Option<&str>,

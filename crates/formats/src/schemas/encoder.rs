@@ -78,6 +78,14 @@ impl Encoder {
         (self.schema.root_messages() != [first.as_str()]).then_some(first)
     }
 
+    /// Returns the assumed message and another one, if this JSON fits both.
+    pub fn rival_messages(&self, json: &[u8]) -> Option<[String; 2]> {
+        let (first, json) = (self.assumed_message()?, str::from_utf8(json).ok()?);
+        let fits = |name: &str| self.schema.encode_as(json, Some(name), self.notation).is_ok();
+        let other = self.schema.root_messages().into_iter().find(|it| *it != first && fits(it))?;
+        fits(&first).then_some([first, other])
+    }
+
     pub fn part(&self) -> Part {
         self.part
     }

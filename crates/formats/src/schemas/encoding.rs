@@ -4,6 +4,7 @@ use ottla_client::producer::NewRecord;
 use ottla_schemas::json::Node;
 use ottla_schemas::{Format, Schema};
 
+use super::client::context_of;
 use super::{Encoder, Part, RegistryClient, SchemaId};
 
 /// Binary data can look like a new id in each record.
@@ -31,7 +32,7 @@ impl<'t> Encoding<'t> {
     }
 
     pub fn encodes(&self, part: Part) -> bool {
-        self.encoders.iter().any(|encoder| encoder.part() == part)
+        self.encoder(part).is_some()
     }
 
     /// Fails if the records of an Avro container with this schema would change.
@@ -40,9 +41,26 @@ impl<'t> Encoding<'t> {
         encoders.try_for_each(|it| it.schema.check_conversion(writer)).map_err(|it| it.to_string())
     }
 
+    /// Returns the encoder for this part of the records, if there is one.
+    pub fn encoder(&self, part: Part) -> Option<&Encoder> {
+        self.encoders.iter().find(|encoder| encoder.part() == part)
+    }
+
     /// Replaces JSON by bytes, which `buffers` keep. Returns warnings, each kind only once.
     pub fn apply<'r>(
         &mut self,
+        record: &mut NewRecord<'r>,
+        buffers: &'r mut [Vec<u8>; 2],
+    ) -> Result<Vec<String>, String> {
+        let mut warnings = self.encode(record, buffers)?;
+        warnings
+            .extend([Part::Value, Part::Key].into_iter().filter_map(|it| self.advice(it, record)));
+        Ok(warnings)
+    }
+
+    /// Does the same without asking the registry. Returns only the doubts about single fields.
+    pub fn encode<'r>(
+        &self,
         record: &mut NewRecord<'r>,
         buffers: &'r mut [Vec<u8>; 2],
     ) -> Result<Vec<String>, String> {
@@ -55,9 +73,6 @@ impl<'t> Encoding<'t> {
             }
             warnings.extend(encoder.encode(record, buffer)?);
         }
-        for (part, bytes) in [(Part::Value, record.value), (Part::Key, record.key)] {
-            warnings.extend(bytes.and_then(|_| self.advice(part, record)));
-        }
         Ok(warnings)
     }
 
@@ -66,7 +81,28 @@ impl<'t> Encoding<'t> {
         json.len() > self.max_bytes && stored_len().is_none_or(|len| len > self.max_bytes)
     }
 
-    fn advice(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
+    /// Returns whether the schema id in this part is valid for the topic or for `origin`, from which the
+    /// record was read. It is `None` if the registry cannot tell, as when another subject has the id.
+    pub fn is_valid_id(&self, part: Part, record: &NewRecord<'_>, origin: &str) -> Option<bool> {
+        let (registry, (id, payload)) = self.adviser.as_ref().zip(part.split(record))?;
+        let own = [&*self.topic, origin].map(|topic| format!("{topic}-{}", part.name()));
+        if !registry.can_read(&own[0], id, &payload)? {
+            return Some(false);
+        }
+        let found = registry.by_id(id, Some(&own[0])).ok()?;
+        let subjects = registry.subjects_with(id, found.subject.as_deref()).ok()?;
+        let is_own =
+            |subject: &String| own.iter().any(|it| *it == subject[context_of(subject).len()..]);
+        subjects.iter().any(is_own).then_some(true)
+    }
+
+    /// Returns why the topic's consumers may not be able to read this part. Each reason is given only once.
+    pub fn advice(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
+        let bytes = part.of(record)?;
+        // Such a record is never written, and may not have been encoded.
+        if bytes.len() > self.max_bytes {
+            return None;
+        }
         let registry = self.adviser.as_ref().filter(|_| self.asked.len() < MAX_QUESTIONS)?;
         let framed = part.split(record);
         let question = (part, framed.as_ref().map(|(id, _)| *id));
@@ -83,7 +119,7 @@ impl<'t> Encoding<'t> {
         let Some((id, payload)) = framed else {
             let option = if part == Part::Key { "--key-subject" } else { "--subject" };
             return Some(format!(
-                "the {name} is written without the schema that the registry has for this topic, so \
+                "the {name} lacks the schema that the registry has for this topic, so \
                  consumers may fail. To encode it, name the subject ({option} {subject})"
             ));
         };

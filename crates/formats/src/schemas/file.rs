@@ -12,7 +12,10 @@ pub struct SchemaFile {
     pub name: String,
     /// Only with Protobuf.
     pub message: Option<String>,
-    pub warnings: Vec<String>,
+    /// These say how the files were read.
+    pub notes: Vec<String>,
+    /// This is set if another file could have been taken for an import, and differs.
+    pub ambiguity: Option<String>,
     pub(super) schema: Schema,
     /// The message's indexes, which [`Schema`] has in front of a record, and plain Protobuf lacks.
     pub(super) indexes: Vec<u8>,
@@ -54,7 +57,8 @@ impl SchemaFile {
                 checked => checked?,
             }
         }
-        Ok(Self { name, message, warnings: project.warnings, schema, indexes, is_single_file })
+        let (notes, ambiguity) = (project.warnings, project.ambiguity);
+        Ok(Self { name, message, notes, ambiguity, schema, indexes, is_single_file })
     }
 
     pub fn format(&self) -> &'static str {

@@ -123,15 +123,20 @@ fn meant_key(key: &str) -> Option<String> {
     // Frameworks put their own prefix first, as in `kafka.security.protocol`.
     let rest = key.rsplit_once("kafka.").map_or(key.as_str(), |(_, rest)| rest);
     let rest = without_client_prefix(rest);
-    if rest.ends_with(SERVERS_SETTING) || [&*key, rest].iter().any(|it| NAMES_FOR_SERVERS.contains(it)) {
+    if rest.ends_with(SERVERS_SETTING)
+        || [&*key, rest].iter().any(|it| NAMES_FOR_SERVERS.contains(it))
+    {
         return Some(SERVERS_SETTING.to_owned());
     }
-    if let Some(meant) = rest.strip_prefix(REGISTRY_PREFIX).and_then(|it| nearest(it, security_keys())) {
+    if let Some(meant) =
+        rest.strip_prefix(REGISTRY_PREFIX).and_then(|it| nearest(it, security_keys()))
+    {
         return Some(format!("{REGISTRY_PREFIX}{meant}"));
     }
     // A typo in a harmless key can also be near an important one.
     let meant = nearest(rest, ordinary_keys().chain(security_keys()))?;
-    let is_address = SYNONYMS[0].contains(&meant) || [REGISTRY_SETTING, ADDRESS_MAP].contains(&meant);
+    let is_address =
+        SYNONYMS[0].contains(&meant) || [REGISTRY_SETTING, ADDRESS_MAP].contains(&meant);
     // The word `proxy` is too short to tell a typo from another word.
     (is_address || is_about_security(meant) && meant != "proxy").then(|| meant.to_owned())
 }

@@ -119,9 +119,11 @@ impl ClientConfig {
             }
         }
         let env = Sources::from_process(None, Vec::new()).env;
-        let is_of_file = |it: &&Property| it.source.file().is_some() || it.source == Source::Withheld;
+        let is_of_file =
+            |it: &&Property| it.source.file().is_some() || it.source == Source::Withheld;
         let urls = given.iter().filter(is_of_file).rfind(|it| it.key == REGISTRY_SETTING);
-        let registry_of_file = urls.map(|it| it.value.clone()).filter(|it| !it.java_trim().is_empty());
+        let registry_of_file =
+            urls.map(|it| it.value.clone()).filter(|it| !it.java_trim().is_empty());
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
         let mut translated = librdkafka::translate(&mut properties);
         // A variable wins over librdkafka's keys, as Java's keys do.
@@ -182,7 +184,8 @@ impl ClientConfig {
 
     /// Returns why the command has no credentials, if it leaves out the file of the variable.
     pub fn withheld_file_note(&self) -> Option<String> {
-        let servers = ottla_formats::escape::visible(unless_secret(self.withheld(SERVERS_SETTING)?));
+        let servers =
+            ottla_formats::escape::visible(unless_secret(self.withheld(SERVERS_SETTING)?));
         Some(format!(
             "The file of {CONFIG_VARIABLE} is not used, because its credentials are for {servers}. \
              To use it for {}, pass it with --command-config.",
@@ -424,7 +427,9 @@ impl ClientConfig {
                 "cooperativestickyassignor" | "cooperative-sticky" => {
                     assignors.push(Assignor::CooperativeSticky)
                 }
-                _ if is_typed => self.unusable.push(format!("the assignor {class} is not built in.")),
+                _ if is_typed => {
+                    self.unusable.push(format!("the assignor {class} is not built in."))
+                }
                 _ => self.warnings.push(format!("{class} is not built in, and has no effect.")),
             }
         }
@@ -451,7 +456,10 @@ impl ClientConfig {
     /// For a tool that calls no broker. If the settings also describe the way to one, they are shared
     /// with other tools, and that part gets no notes.
     pub fn skip_connection(&self) {
-        let names_servers = matches!(self.source(SERVERS_SETTING), Source::Typed | Source::NamedFile | Source::VariableFile);
+        let names_servers = matches!(
+            self.source(SERVERS_SETTING),
+            Source::Typed | Source::NamedFile | Source::VariableFile
+        );
         self.text(SERVERS_SETTING);
         if names_servers | self.text("security.protocol").is_some() {
             let is_for_broker = |key: &&String| {

@@ -36,10 +36,14 @@ impl ClientConfig {
         let mut typed = self.unread().into_iter().filter(|key| self.source(key) == Source::Typed);
         if let Some(key) = typed.find(|key| self.is_essential(key)) {
             let advice = match keys::is_about_security(&key) && !is_for_registry(&key) {
-                true => "Check security.protocol, and use the prefix schema.registry. for a registry's TLS",
+                true => {
+                    "Check security.protocol, and use the prefix schema.registry. for a registry's TLS"
+                }
                 false => "Leave it out",
             };
-            return Err(Failure::Usage(format!("-X {key} would have no effect on this command. {advice}")));
+            return Err(Failure::Usage(format!(
+                "-X {key} would have no effect on this command. {advice}"
+            )));
         }
         Ok(self.into_warnings())
     }
@@ -49,7 +53,9 @@ impl ClientConfig {
         let value = self.properties.get(key).map_or("", |value| value.trim());
         match key {
             "enable.ssl.certificate.verification" => super::boolean(value) != Some(true),
-            "transactional.id" | "interceptor.classes" | "plugin.library.paths" => !value.is_empty(),
+            "transactional.id" | "interceptor.classes" | "plugin.library.paths" => {
+                !value.is_empty()
+            }
             "bootstrap.controllers" | "topic.blacklist" | "use.schema.id" => true,
             // The commands read and write bytes, which is what these classes do.
             _ if key.ends_with("serializer") => {

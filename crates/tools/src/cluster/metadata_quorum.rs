@@ -85,7 +85,9 @@ impl Tool for Options {
             Command::Describe { status: true, human_readable: true, .. } => {
                 refuse("The option --human-readable is only supported along with --replication")
             }
-            Command::Describe { status: true, .. } => print_status(&mut self.client(given)?, console),
+            Command::Describe { status: true, .. } => {
+                print_status(&mut self.client(given)?, console)
+            }
             Command::Describe { .. } => refuse(
                 "One of --status or --replication must be specified with describe sub-command",
             ),
@@ -151,7 +153,12 @@ impl Options {
     }
 
     /// Adds the controller with this properties file, whose metadata directory is formatted.
-    fn add(&self, given: &Given<'_>, is_dry_run: bool, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn add(
+        &self,
+        given: &Given<'_>,
+        is_dry_run: bool,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
         let Some(file) = self.connect.brokers.command_config.as_deref() else {
             return Err(Failure::message(
                 "You must supply the configuration file of the controller you are adding when \

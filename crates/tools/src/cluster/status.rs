@@ -104,7 +104,11 @@ impl Tool for Options {
     }
 }
 
-fn or_unknown<T>(result: Result<T, ClientError>, what: &str, console: &mut Console<'_>) -> Option<T> {
+fn or_unknown<T>(
+    result: Result<T, ClientError>,
+    what: &str,
+    console: &mut Console<'_>,
+) -> Option<T> {
     if let Err(error) = &result {
         let text = format!("{what} is unknown. {}", visible(&error.to_string()));
         // What a user may not see is no part of that user's result.

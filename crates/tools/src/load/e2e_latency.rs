@@ -162,7 +162,8 @@ impl Tool for Options {
         let options = self.with_positional(console)?;
         options.check(given)?;
         let file = options.command_config.as_deref();
-        let mut properties = Arguments::of_kafka_tool(options.bootstrap_server.as_deref(), file).properties()?;
+        let mut properties =
+            Arguments::of_kafka_tool(options.bootstrap_server.as_deref(), file).properties()?;
         set(&mut properties, "acks", options.producer_acks.as_ref());
         let mut config = ClientConfig::new(&properties);
         let producing = config.producer(&ProducerSettings::default())?;

@@ -11,11 +11,9 @@ use ottla_types::{Sort as _, uuid_text};
 use super::measure::Rate;
 use crate::client_config::ClientConfig;
 use crate::client_config::property::{Property, Source};
-use crate::text_file::read_text;
 use crate::target::{Arguments, SERVERS_SETTING};
-use crate::{
-    Console, Failure, Given, Properties, Syntax, Tool,
-};
+use crate::text_file::read_text;
+use crate::{Console, Failure, Given, Properties, Syntax, Tool};
 
 /// Writes a number of records, and prints throughput and latency. With a transactional id or a
 /// transaction duration, it writes them in transactions.

@@ -14,9 +14,7 @@ use super::measure::print_event;
 use super::verifiable_producer::Nothing;
 use crate::client_config::ClientConfig;
 use crate::target::Arguments;
-use crate::{
-    Console, Failure, Given, Syntax, Tool, set, stop_on_signals,
-};
+use crate::{Console, Failure, Given, Syntax, Tool, set, stop_on_signals};
 
 /// Reads a topic in a group, and prints a line of JSON for each assignment, poll and commit, so
 /// that a test can check them.
@@ -188,7 +186,8 @@ impl Options {
 
     fn consumer(&self) -> Result<Consumer, Failure> {
         let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
-        let mut all = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
+        let mut all =
+            Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
         set(&mut all, "group.id", Some(&self.group_id));
         set(&mut all, "group.instance.id", self.group_instance_id.as_ref());
         set(&mut all, "session.timeout.ms", self.session_timeout);
@@ -201,8 +200,7 @@ impl Options {
         set(&mut all, "partition.assignment.strategy", strategy);
         let mut config = ClientConfig::new(&all);
         let (settings, group) = (config.fetching(&FetchSettings::default())?, config.group()?);
-        let client =
-            config.client("verifiable-consumer")?;
+        let client = config.client("verifiable-consumer")?;
         Ok(Consumer::new(client, Source::Topic(self.topic.clone()), settings, group)?)
     }
 

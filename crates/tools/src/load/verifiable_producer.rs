@@ -12,9 +12,7 @@ use super::measure::{Rate, print_event};
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Property;
 use crate::target::Arguments;
-use crate::{
-    Console, Failure, Given, Properties, Syntax, Tool, stop_on_signals,
-};
+use crate::{Console, Failure, Given, Properties, Syntax, Tool, stop_on_signals};
 
 /// Writes numbered records, and prints a line of JSON for each success or failure, so that a test
 /// can check that none is lost.
@@ -107,11 +105,11 @@ impl Tool for Options {
             )?;
         }
         let file = self.producer_config.as_deref().or(self.command_config.as_deref());
-        properties.extend(Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?);
+        properties
+            .extend(Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?);
         let mut config = ClientConfig::new(&properties);
         let settings = config.producer(&ProducerSettings::default())?;
-        let client =
-            config.client("verifiable-producer")?;
+        let client = config.client("verifiable-producer")?;
         stop_on_signals(&client)?;
         print_event(&client, "startup_complete", &Nothing {}, console.out)?;
         let start = client.clock().monotonic();

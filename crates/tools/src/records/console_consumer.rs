@@ -70,7 +70,12 @@ impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
         let old_file = ("consumer.config", self.consumer_config.as_deref());
-        let mut properties = self.settings.read(self.bootstrap_server.as_deref(), old_file, &self.format, console)?;
+        let mut properties = self.settings.read(
+            self.bootstrap_server.as_deref(),
+            old_file,
+            &self.format,
+            console,
+        )?;
         let group = self.group(&properties)?;
         set(&mut properties, "group.id", group);
         let isolation = given.has("isolation-level").then_some(&self.isolation_level);

@@ -12,7 +12,6 @@ use ottla_types::Timestamp;
 use super::console_schemas::{format_of_reader, registry, warn_of_unread};
 use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin, write_lines};
 use super::lines::LineFormat;
-use super::produce::warn;
 use super::schema_reader::SchemaReader;
 use crate::client_config::ClientConfig;
 use crate::target::Arguments;
@@ -153,7 +152,7 @@ impl Tool for Options {
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
             sender: &mut LineSender { format, schemas },
         };
-        write_lines(Producer::new(client, topic, settings)?, input, console.err).map(drop)
+        write_lines(Producer::new(client, topic, settings)?, input, console).map(drop)
     }
 }
 
@@ -169,6 +168,7 @@ impl ItemSender for LineSender {
         line: &[u8],
         place: Place,
         now: Timestamp,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let number = place.number;
         let mut buffers = Default::default();
@@ -176,7 +176,7 @@ impl ItemSender for LineSender {
         if let Some(schemas) = &self.schemas {
             let failed = |reason| Failure::Message(format!("Line {number}: {reason}"));
             for warning in schemas.encode(&mut record, &mut buffers).map_err(failed)? {
-                warn(&format!("line {number}: {}", visible(&warning)));
+                console.gap(&format!("line {number}: {}", visible(&warning)));
             }
         }
         Ok(producer.send(&record, now, number)?)

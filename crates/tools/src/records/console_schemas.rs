@@ -107,7 +107,9 @@ pub fn format_of_formatter(class: &str) -> Option<Format> {
 pub fn registry(own: &mut ClientConfig, client: &mut ClientConfig) -> Result<Registry, Failure> {
     if own.text(REGISTRY_SETTING).is_some() {
         RegistryOption::default().client(own)
-    } else if client.text(REGISTRY_SETTING).is_some() && client.source(REGISTRY_SETTING) != Source::Variable {
+    } else if client.text(REGISTRY_SETTING).is_some()
+        && client.source(REGISTRY_SETTING) != Source::Variable
+    {
         RegistryOption::default().client(client)
     } else {
         registry_of_target(client, own)

@@ -72,7 +72,12 @@ impl Tool for Options {
             (false, false) => Acknowledgement::Accept,
         };
         let old_file = ("consumer-config", self.consumer_config.as_deref());
-        let mut properties = self.settings.read(self.bootstrap_server.as_deref(), old_file, &self.format, console)?;
+        let mut properties = self.settings.read(
+            self.bootstrap_server.as_deref(),
+            old_file,
+            &self.format,
+            console,
+        )?;
         let group = group_id(self.group.as_deref(), &properties, "consumer-config")?;
         set(&mut properties, "group.id", group.as_deref().or(Some(NAME)));
         let mut config = ClientConfig::new(&properties);

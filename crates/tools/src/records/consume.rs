@@ -154,7 +154,7 @@ impl Tool for Options {
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
         let filtering = self.filters.parse(console.err)?;
         let mut config = ClientConfig::new(&self.properties()?);
-        let files = self.files.read(&mut config)?;
+        let files = self.files.read(console)?;
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let mut consumer = self.consumer(config, console)?;

@@ -5,10 +5,10 @@
 //! of the input is looked up at the place that it was read from. A filter in the pipe can hide that,
 //! so the target topic is also asked whose schema ids it has.
 
-use std::io;
 use std::ops::Range;
 
 use ottla_client::consumer::{FetchSettings, RangeReader};
+use ottla_client::offsets::log_offsets;
 use ottla_client::producer::NewRecord;
 use ottla_client::{Client, ClientError};
 use ottla_formats::reader::JsonRecord;
@@ -16,12 +16,11 @@ use ottla_formats::schemas::{Part, SchemaId};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
-use super::produce::warn;
-use super::range::Bounds;
+use super::allowed::Allow;
 use super::topic_options::{ClusterName, look_up};
-use crate::Failure;
 use crate::schemas::copier::Copier;
 use crate::schemas::options::TargetRegistry;
+use crate::{Console, Failure};
 
 /// Of the target topic, in the search for a record with a schema.
 const SEARCHED_PARTITIONS: usize = 3;
@@ -32,6 +31,9 @@ pub struct Destination<'d> {
     pub topic: &'d str,
     /// `None` if the records get no schema ids.
     pub registry: Option<TargetRegistry>,
+    /// The command line names that registry.
+    pub names_registry: bool,
+    pub allowed: &'d [Allow],
 }
 
 pub fn schema_ids(record: &NewRecord<'_>) -> [Option<SchemaId>; 2] {
@@ -45,8 +47,9 @@ impl Destination<'_> {
         client: &Client,
         sample: &JsonRecord,
         copier: Option<&Copier>,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let Self { cluster, topic, registry } = self;
+        let Self { cluster, topic, registry, names_registry, allowed } = self;
         let origin = sample.topic.as_deref().unwrap_or(topic);
         // Only `--schemas-from` says that the records are meant to leave their cluster.
         if copier.is_none() && (origin != *topic || cluster.variable.is_none()) {
@@ -74,7 +77,7 @@ impl Destination<'_> {
                 (Some(true), Some(copier)) => {
                     has_wrong_registry
                         || cluster.uses_config_variable
-                        || copier.changes_ids(origin, &sample.record())
+                        || copier.changes_ids(origin, &sample.record(), &Part::BOTH)
                 }
                 (Some(true), None) => has_wrong_registry && cluster.uses_config_variable,
                 (None, Some(_)) => has_wrong_registry,
@@ -92,19 +95,37 @@ impl Destination<'_> {
                  of the copy. Name the target with --bootstrap-server and --schema-registry."
             )));
         }
-        if has_source_ids {
-            warn(&format!("{topic} at {cluster} has {sign}, and now gets other ids."));
-        } else if found == Some(true) {
-            warn(&format!("{cluster} has these records already, and gets them again."));
+        let refusal = |reason| Failure::Message(format!("Nothing was written: {reason}."));
+        if *registry == Some(TargetRegistry::Source) && !names_registry {
+            return Err(refusal(
+                "the registry of --schemas-from is also that of the target, so the records would \
+                 keep their ids. Name the target's registry with --schema-registry"
+                    .to_owned(),
+            ));
         }
-        if *registry == Some(TargetRegistry::Source) {
-            warn(
-                "the registry of --schemas-from is also that of the target, so the records keep \
-                 their ids. --schema-registry names another.",
-            );
+        if has_source_ids {
+            let reason = || format!("{topic} at {cluster} has {sign}, and would get other ids");
+            Allow::MixedSchemas.require(allowed, &reason).map_err(refusal)?;
+        } else if found == Some(true) && cluster.variable.is_some() {
+            let reason = || {
+                format!("{cluster} has these records already. --bootstrap-server names the target")
+            };
+            Allow::Duplicates.require(allowed, &reason).map_err(refusal)?;
+        } else if found == Some(true) {
+            console.note(&format!("{cluster} has these records already, and gets them again."));
         }
         Ok(())
     }
+}
+
+/// Returns the number of partitions of the record's own topic, if this cluster is the one that the record
+/// was read from. `topic` stands in for a record that names none.
+pub fn origin_count(client: &Client, topic: &str, sample: &JsonRecord) -> Option<i32> {
+    let (client, origin) = (&mut client.fork(), sample.topic.as_deref().unwrap_or(topic));
+    if !is_stored(client, origin, sample)? {
+        return None;
+    }
+    look_up(client, origin, false).ok()?
 }
 
 /// Whether the topic has this record where the input says that it was; `None` if that is not known.
@@ -145,12 +166,14 @@ fn logs_with_records(
     if names.is_empty() {
         return Some(Vec::new());
     }
-    let bounds = Bounds::look_up(client, &names, false, &mut io::sink()).ok()?;
-    let logs = bounds
-        .nearest(0)
-        .into_iter()
-        .map(|(name, start)| (name.clone(), start..bounds.ends[&name]));
-    Some(logs.filter(|(_, offsets)| !offsets.is_empty()).collect())
+    let mut logs = Vec::new();
+    for (name, log) in log_offsets(client, &names.into_iter().collect(), false).ok()? {
+        let log = log.ok()?;
+        if log.start < log.end {
+            logs.push((name, log.start..log.end));
+        }
+    }
+    Some(logs)
 }
 
 /// The first verdict on the records of one fetch.

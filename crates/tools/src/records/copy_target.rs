@@ -5,32 +5,49 @@ use std::time::Duration;
 
 use ottla_client::producer::Producer;
 use ottla_client::{Client, ClientError, check};
-use ottla_formats::reader::{Place, check_partition};
+use ottla_formats::reader::check_partition;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
 use ottla_types::Timestamp;
 
-use super::produce::{tell, warn};
-use crate::Failure;
+use super::allowed::Allow;
 use crate::cluster::configs::{Resource, alter, describe};
+use crate::{Console, Failure};
 
 /// A higher partition is more likely a mistake than a reason to create so many.
-const MAX_PARTITIONS: i32 = 1000;
+pub const MAX_PARTITIONS: i32 = 1000;
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
+/// A topic whose configs the user may not read is assumed to have this retention, which is Kafka's default.
+const USUAL_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// The producer of a new topic notices added partitions after this time.
 pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
+
+/// What a topic does with the timestamps of its records.
+#[derive(Clone, Copy, Default)]
+enum Timestamps {
+    #[default]
+    Kept,
+    /// They are replaced by the time of the append. This has the retention, if there is one.
+    Replaced(Option<i64>),
+    /// Records are deleted after this many milliseconds.
+    Expire(i64),
+    /// The topic's configs cannot be read.
+    Unknown,
+}
 
 #[derive(Default)]
 pub struct CopyTarget {
     topic: String,
     /// This command creates it, so nobody relies on its number of partitions yet.
-    is_new: bool,
-    /// If records are deleted by their own timestamps; until the warning.
-    retention_ms: Option<i64>,
-    has_told_partitions: bool,
+    pub is_new: bool,
+    timestamps: Timestamps,
+    /// The broker gives a new topic this many partitions. It is looked up on demand.
+    default_count: Option<i32>,
     is_open: bool,
     /// Records come with their own times.
     is_copy: bool,
@@ -45,12 +62,16 @@ impl CopyTarget {
         Self { topic: topic.to_owned(), is_new, is_copy, fixed_partition, ..Self::default() }
     }
 
-    pub fn is_open(&self) -> bool {
-        self.is_open
+    pub fn topic(&self) -> &str {
+        &self.topic
     }
 
     /// Connects the producer, unless that was done. The broker creates a topic that is new.
-    pub fn open(&mut self, producer: &mut Producer<usize>) -> Result<(), Failure> {
+    pub fn open(
+        &mut self,
+        producer: &mut Producer<usize>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
         if self.is_open {
             return Ok(());
         }
@@ -64,7 +85,7 @@ impl CopyTarget {
         })?;
         self.is_open = true;
         if self.is_new {
-            tell(&format!("Created topic {topic}."));
+            console.note(&format!("Created topic {topic}."));
         }
         if self.is_copy {
             self.read_settings(&mut producer.client().fork());
@@ -73,68 +94,79 @@ impl CopyTarget {
             .map_err(Failure::Usage)
     }
 
-    /// For an input that has ended without records. No record is lost if the broker creates no topics,
-    /// so the command then only says so.
-    pub fn create_empty(&mut self, producer: &mut Producer<usize>) {
-        debug_assert!(self.is_new && !self.is_open);
-        let _ = self.open(producer);
-    }
-
     fn read_settings(&mut self, client: &mut Client) {
-        let topic = self.topic.as_str();
-        // Without the right to see the settings, there is no warning.
-        let all = describe(client, vec![Resource::Topic(topic.into())], false).unwrap_or_default();
+        let topic = Resource::Topic(self.topic.as_str().into());
+        let all = describe(client, vec![topic], false).unwrap_or_default();
         let setting = |name: &str| {
             let entry = all.iter().flatten().find(|entry| &*entry.name == name);
-            entry.and_then(|entry| entry.value.as_deref()).unwrap_or_default()
+            entry.and_then(|entry| entry.value.as_deref())
         };
-        if setting("message.timestamp.type") == "LogAppendTime" {
-            warn("the topic replaces timestamps: it has message.timestamp.type=LogAppendTime.");
-        } else if setting("cleanup.policy").contains("delete") {
-            self.retention_ms = setting("retention.ms").parse().ok().filter(|millis| *millis >= 0);
-        }
+        let retention = setting("retention.ms").and_then(|it| it.parse().ok());
+        let deletes = setting("cleanup.policy").is_none_or(|it| it.contains("delete"));
+        self.timestamps = match retention.filter(|millis| deletes && *millis >= 0) {
+            millis if setting("message.timestamp.type") == Some("LogAppendTime") => {
+                Timestamps::Replaced(millis)
+            }
+            Some(millis) => Timestamps::Expire(millis),
+            None if deletes && retention.is_none() => Timestamps::Unknown,
+            None => Timestamps::Kept,
+        };
     }
 
-    /// Records do not tell how many partitions their topic has, on which the place of a key depends.
-    pub fn tell_partitions(&mut self, count: i32) {
-        if self.is_new && !std::mem::replace(&mut self.has_told_partitions, true) {
-            tell(&format!(
-                "The new topic has as many partitions as the input needs: {count} so far. If the \
-                 original has more, run `ottla topics alter {} --partitions N`, so that each key \
-                 stays in its partition.",
-                self.topic
-            ));
-        }
-    }
-
-    /// At the first record that retention may delete at once, turns it off in a new topic, or warns.
-    pub fn check_age(
+    /// Fails if the topic would replace this timestamp of the input, or delete its record at once. A new
+    /// topic gets the config that prevents it.
+    pub fn check_timestamp(
         &mut self,
         client: &Client,
-        timestamp: Timestamp,
-        now: Timestamp,
-        place: Place,
-    ) {
-        if let Some(millis) = self.retention_ms
-            && (0..now.0.saturating_sub(millis)).contains(&timestamp.0)
-        {
-            self.retention_ms = None;
-            let topic = Resource::Topic(self.topic.as_str().into());
-            let unlimited = std::iter::once(("retention.ms".to_owned(), "-1".to_owned())).collect();
-            if self.is_new && alter(&mut client.fork(), &topic, &unlimited, &[]).is_ok() {
-                tell(&format!(
-                    "Set retention.ms=-1 for {}, so that it keeps old records such as {place}.",
-                    self.topic
-                ));
-                return;
+        [timestamp, now]: [Timestamp; 2],
+        allowed: &[Allow],
+        console: &mut Console<'_>,
+    ) -> Result<(), String> {
+        let is_older = |millis: i64| (0..now.0.saturating_sub(millis)).contains(&timestamp.0);
+        let (allow, key, value, problem) = match self.timestamps {
+            Timestamps::Replaced(_) => (
+                Allow::NewTimestamps,
+                "message.timestamp.type",
+                "CreateTime",
+                "the topic replaces timestamps, because it uses LogAppendTime".to_owned(),
+            ),
+            Timestamps::Expire(millis) if is_older(millis) => (
+                Allow::OldTimestamps,
+                "retention.ms",
+                "-1",
+                format!(
+                    "it is older than the topic's retention.ms={millis}, so the broker would delete it"
+                ),
+            ),
+            Timestamps::Unknown if is_older(USUAL_RETENTION_MS) => {
+                return Allow::OldTimestamps.require(allowed, &|| {
+                    "it is more than seven days old, and the topic's retention.ms cannot be read, so \
+                     the broker might delete it"
+                        .into()
+                });
             }
-            warn(&format!(
-                "{place} is older than the topic's retention.ms={millis}, so the broker may \
-                 delete such records at any moment. To keep them: ottla topics alter {} \
-                 --config retention.ms=-1",
-                self.topic
+            _ => return Ok(()),
+        };
+        let (topic, change) = (self.topic.clone(), [(key.to_owned(), value.to_owned())]);
+        let resource = Resource::Topic(topic.as_str().into());
+        if self.is_new
+            && alter(&mut client.fork(), &resource, &change.into_iter().collect(), &[]).is_ok()
+        {
+            console.note(&format!(
+                "Set {key}={value} for {topic}, so that it keeps these records as they are."
             ));
+            // Once the timestamps are kept, the retention counts from them.
+            self.timestamps = match self.timestamps {
+                Timestamps::Replaced(Some(millis)) => Timestamps::Expire(millis),
+                _ => Timestamps::Kept,
+            };
+            return self.check_timestamp(client, [timestamp, now], allowed, console);
         }
+        allow.require(allowed, &|| {
+            format!("{problem}. `ottla topics alter {topic} --config {key}={value}` prevents that")
+        })?;
+        self.timestamps = Timestamps::Kept;
+        Ok(())
     }
 
     /// Fails unless the topic has this partition, or can get it.
@@ -160,7 +192,11 @@ impl CopyTarget {
     }
 
     /// Gives a new topic the partitions that are expected.
-    pub fn add_partitions(&self, producer: &mut Producer<usize>) -> Result<(), String> {
+    pub fn add_partitions(
+        &self,
+        producer: &mut Producer<usize>,
+        console: &mut Console<'_>,
+    ) -> Result<(), String> {
         let highest = self.highest_partition;
         let Err(reason) = check_partition(highest, producer.partition_count()) else {
             return Ok(());
@@ -168,7 +204,20 @@ impl CopyTarget {
         debug_assert!(self.is_new && self.is_open);
         self.grow(producer, highest + 1).map_err(|error| {
             self.with_remedy(&format!("{reason}, and adding it failed ({error})"), highest)
-        })
+        })?;
+        console.note(&format!("Gave {} {} partitions for these records.", self.topic, highest + 1));
+        Ok(())
+    }
+
+    /// Returns the number of partitions that the topic has, or will have for the records so far.
+    pub fn count(&mut self, producer: &Producer<usize>) -> i32 {
+        let count = match self.is_open {
+            true => producer.partition_count(),
+            false => *self.default_count.get_or_insert_with(|| {
+                default_count(&mut producer.client().fork(), &self.topic).unwrap_or(1)
+            }),
+        };
+        count.max(self.highest_partition + 1)
     }
 
     fn with_remedy(&self, reason: &str, partition: i32) -> String {
@@ -205,4 +254,18 @@ impl CopyTarget {
         }
         Ok(())
     }
+}
+
+/// Returns the number of partitions that the broker would give to this new topic.
+fn default_count(client: &mut Client, topic: &str) -> Option<i32> {
+    let (name, num_partitions, replication_factor) = (topic.into(), -1, -1);
+    let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: GROWTH_TIMEOUT.as_millis() as i32,
+        validate_only: true,
+        ..Default::default()
+    };
+    let response: CreateTopicsResponse = client.call_controller(&request).ok()?;
+    response.topics.first().map(|it| it.num_partitions).filter(|count| *count > 0)
 }

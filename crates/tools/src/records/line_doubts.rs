@@ -1,52 +1,75 @@
-//! Signs that an input was not meant as the values that it is read as. `[P]`
+//! Signs that an input was not meant as the lines that it is read as. `[P]`
 //!
-//! Each gets only a warning, since it can also be meant: HL7 has CR within a message, and broken JSON
-//! tests a consumer.
+//! Each can also be meant: HL7 has CR within a message, and broken JSON tests a consumer. So each refusal
+//! names `--lines` too.
 
 use ottla_formats::reader::JsonRecord;
 use serde::de::IgnoredAny;
 
 #[derive(Default)]
 pub struct LineDoubts {
-    has_warned: bool,
-    /// The number of the first line that is no text.
-    binary_line: Option<usize>,
+    /// The values are encoded with a schema, which decides whether one can be an array.
+    pub has_schema: bool,
+    /// The first line has begun an XML document, and has not ended it.
+    pub is_in_xml: bool,
+}
+
+/// A line of the input.
+pub struct Line<'l> {
+    pub text: &'l [u8],
+    /// This is the part that becomes the record's value.
+    pub value: &'l [u8],
+    pub number: usize,
+    /// The input has ended without a line break after this line.
+    pub is_unterminated: bool,
 }
 
 impl LineDoubts {
-    /// A warning, for the first doubtful line only.
-    pub fn check(&mut self, line: &[u8], number: usize) -> Option<String> {
-        if self.has_warned {
-            return None;
-        }
-        if line.contains(&0) || str::from_utf8(line).is_err() {
-            self.binary_line.get_or_insert(number);
-        }
-        let text = line.trim_ascii();
+    /// Returns the reason to refuse a line, if there is one.
+    pub fn check(&mut self, line: &Line<'_>) -> Result<(), String> {
+        let (value, is_first) = (line.value.trim_ascii(), line.number == 1);
+        let is_whole_input = is_first && line.is_unterminated;
+        // Parsing each line would be slow, and the first one shows most formats.
         let is_unfinished = || {
-            matches!(text, [b'{' | b'[', ..])
-                && !text.ends_with(b"}")
-                && serde_json::from_slice::<IgnoredAny>(text).is_err_and(|it| it.is_eof())
+            matches!(value, [b'{' | b'[', ..])
+                && (is_first || !value.ends_with(b"}"))
+                && serde_json::from_slice::<IgnoredAny>(value).is_err_and(|it| it.is_eof())
         };
-        // Binary data without a line break is stored whole.
-        let doubt = if self.binary_line.is_some() && number > 1 {
-            "is not text in UTF-8, but the input is cut into lines. --file writes a file whole"
+        let doubt = if !is_whole_input && is_binary(line.text) {
+            "it is not text in UTF-8, and would be cut at each line break. --file writes a file whole"
         } else if is_unfinished() {
-            "is only a part of a JSON document. --documents writes a record for each document, and \
+            "it is only a part of a JSON document. --documents writes a record for each document, and \
              --array for each item of an array"
-        } else if line.contains(&b'\r') && has_cr_lines(line) {
-            "has carriage returns, and stays one record. --cr-lines ends a record at each"
-        } else if number == 1 && JsonRecord::is_likely(text) {
-            "looks like an exported record, but all of it becomes the value. --json reads its fields"
-        } else if number == 1 && text.starts_with(b"[{") {
-            "is an array, and stays one record. --array writes a record for each item"
+        } else if self.is_in_xml && !value.is_empty() {
+            "it is only a part of an XML document. --file writes a file whole"
+        } else if line.text.contains(&b'\r') && has_cr_lines(line.text) {
+            "it has carriage returns, and would stay one record. --cr-lines ends a record at each"
+        } else if is_first && JsonRecord::is_likely(line.text) {
+            EXPORTED
+        } else if is_first && !self.has_schema && line.text.trim_ascii().starts_with(b"[{") {
+            "it is an array, and would stay one record. --array writes a record for each item"
         } else {
-            return None;
+            self.is_in_xml |= is_first && opens_xml(value);
+            return Ok(());
         };
-        self.has_warned = true;
-        let number = self.binary_line.unwrap_or(number);
-        Some(format!("line {number} {doubt}; --lines turns this warning off."))
+        Err(format!("{doubt}. If each line is a record, add --lines"))
     }
+}
+
+const EXPORTED: &str = "it looks like an exported record, but all of it would become the value. --json reads its fields";
+
+/// Text may have the control characters of terminals, and the separators of FIX and HL7.
+fn is_binary(line: &[u8]) -> bool {
+    // Without an early exit, the loop is vectorized.
+    let has_control =
+        line.iter().fold(false, |found, it| found | matches!(it, 0 | 2..=8 | 14..=26));
+    has_control || str::from_utf8(line).is_err()
+}
+
+/// Returns true if the line has only a declaration or opening tags.
+fn opens_xml(line: &[u8]) -> bool {
+    matches!(line, [b'<', first, .., b'>'] if first.is_ascii_alphabetic() || b"?!".contains(first))
+        && !line.windows(2).any(|pair| pair == b"</" || pair == b"/>")
 }
 
 /// True if CR may be meant to end lines: in text with several, or with one at its end.
@@ -60,7 +83,7 @@ pub fn doubt_about_document(text: &[u8], number: usize) -> Option<&'static str> 
     if str::from_utf8(text).is_err() {
         Some("the JSON is not UTF-8, so consumers may fail")
     } else if number == 1 && JsonRecord::is_likely(text) {
-        Some("all of what looks like an exported record becomes the value. --json reads its fields")
+        Some(EXPORTED)
     } else {
         None
     }

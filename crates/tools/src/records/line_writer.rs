@@ -17,7 +17,7 @@ use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::Timestamp;
 
 use crate::progress::Progress;
-use crate::{Failure, end_if_signalled, stop_on_signals};
+use crate::{Console, Failure, Spelling, end_if_signalled, stop_on_signals};
 
 /// The input is read in pieces of this size, of which so many may wait.
 const READ_CHUNK_BYTES: usize = 64 << 10;
@@ -26,9 +26,10 @@ const MAX_WAITING_CHUNKS: usize = 16;
 pub const BUFFER_BYTES: usize = 16 << 20;
 /// Before the first line, a request to stop is noticed within this time.
 const INPUT_WAIT: Duration = Duration::from_millis(100);
-/// So much input, of so much time, is held back for [`ItemSender::preview`].
-const PREVIEW_BYTES: usize = 16 << 20;
-const PREVIEW_TIME: Duration = Duration::from_millis(500);
+/// So much of a pipe, of so much time, is held back for [`ItemSender::preview`] if it has whole records.
+const RECORDS_PREVIEW: (usize, Duration) = (16 << 20, Duration::from_millis(500));
+/// The format of plain values shows at their start, so they wait less.
+const VALUES_PREVIEW: (usize, Duration) = (1 << 20, Duration::from_millis(50));
 
 /// What follows if a record is too large or invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,6 +50,7 @@ pub trait ItemSender {
         text: &[u8],
         place: Place,
         now: Timestamp,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure>;
 
     /// Gets the schema of an Avro container before its records.
@@ -64,16 +66,29 @@ pub trait ItemSender {
     fn preview(
         &mut self,
         _: &mut Producer<usize>,
-        _: &mut dyn BufRead,
-        _: Reader,
+        _: Preview<'_>,
+        _: &mut Console<'_>,
     ) -> Result<(), Failure> {
         Ok(())
     }
 
     /// The input pauses or has ended before its first record.
-    fn without_input(&mut self, _: &mut Producer<usize>, _has_ended: bool) -> Result<(), Failure> {
+    fn without_input(
+        &mut self,
+        _: &mut Producer<usize>,
+        _has_ended: bool,
+        _: &mut Console<'_>,
+    ) -> Result<(), Failure> {
         Ok(())
     }
+}
+
+/// The input that [`ItemSender::preview`] gets.
+pub struct Preview<'p> {
+    pub input: &'p mut dyn BufRead,
+    pub reader: Reader,
+    /// This is false if more input follows, so that the last item may be incomplete.
+    pub is_whole: bool,
 }
 
 type Chunks = Receiver<io::Result<Vec<u8>>>;
@@ -123,33 +138,49 @@ pub fn sentence(text: &str) -> String {
 }
 
 /// Returns the number of records that were written. After a signal, it ends the process.
-pub fn write_lines<'w>(
+pub fn write_lines(
     producer: Producer<usize>,
-    input: LineInput<'w>,
-    err: &'w mut dyn Write,
+    input: LineInput<'_>,
+    console: &mut Console<'_>,
 ) -> Result<usize, Failure> {
     stop_on_signals(producer.client())?;
     let stop = producer.client().stop_flag();
-    let done =
-        LineWriter { producer, input, last: Place::default(), delivered: 0, undelivered: 0, err }
-            .run();
+    let (last, spelling) = (Place::default(), console.spelling);
+    let done = LineWriter { producer, input, last, delivered: 0, undelivered: 0, console }.run();
     // The input was not read to its end, which the exit status must show.
     end_if_signalled(&stop)?;
-    done
+    done.map_err(|failure| match failure {
+        Failure::Client(error @ ClientError::NoIdempotence(_)) if spelling == Spelling::Ottla => {
+            Failure::Message(explained(&error, spelling))
+        }
+        other => other,
+    })
+}
+
+/// Returns the text of an error. Ottla's own command adds the way out.
+fn explained(error: &ClientError, spelling: Spelling) -> String {
+    match (error, spelling) {
+        (ClientError::NoIdempotence(cause), Spelling::Ottla) => format!(
+            "The cluster refuses idempotent writes: {}. If you may write to the topic, add -X \
+             enable.idempotence=false; a retry can then store a record twice.",
+            cause.to_string().trim_end_matches('.')
+        ),
+        _ => error.to_string(),
+    }
 }
 
 /// Produces the lines of the standard input. Each record is tagged with the number of its line.
-struct LineWriter<'w> {
+struct LineWriter<'i, 'w, 'c> {
     producer: Producer<usize>,
-    input: LineInput<'w>,
+    input: LineInput<'i>,
     last: Place,
     delivered: usize,
     /// Lines that make the tool fail.
     undelivered: usize,
-    err: &'w mut dyn Write,
+    console: &'w mut Console<'c>,
 }
 
-impl LineWriter<'_> {
+impl LineWriter<'_, '_, '_> {
     fn run(&mut self) -> Result<usize, Failure> {
         let mut progress = Progress::new(!self.input.origin.is_terminal());
         let read = match self.input.origin {
@@ -188,25 +219,29 @@ impl LineWriter<'_> {
         Err(Failure::Message(format!("{}: {reason}. No later file was written.", path.display())))
     }
 
-    /// The start of the input, as far as it comes at once.
-    fn preview(&self, chunks: &Chunks) -> io::Result<Vec<u8>> {
-        let client = self.producer.client();
-        let mut start = Vec::new();
-        let mut deadline = Duration::MAX;
-        while start.len() < PREVIEW_BYTES
-            && client.clock().monotonic() < deadline
-            && !client.is_stopping()
-        {
-            match chunks.recv_timeout(INPUT_WAIT) {
+    /// Adds to the first piece of the input what follows it at once. Returns true if the input has ended.
+    fn gather(&self, start: &mut Vec<u8>, chunks: &Chunks) -> io::Result<bool> {
+        let (client, layout) = (self.producer.client(), self.input.layout);
+        let (max_bytes, time) = if layout.has_records() { RECORDS_PREVIEW } else { VALUES_PREVIEW };
+        let deadline = client.clock().monotonic() + time;
+        // Nothing could be written before the first line has ended anyway.
+        let mut awaits_line = layout == Layout::Lines && !start.contains(&b'\n');
+        while start.len() < max_bytes && !client.is_stopping() {
+            let left = deadline.saturating_sub(client.clock().monotonic());
+            if left.is_zero() && !awaits_line {
+                break;
+            }
+            match chunks.recv_timeout(if awaits_line { INPUT_WAIT } else { left.min(INPUT_WAIT) }) {
                 Ok(chunk) => {
-                    start.extend(chunk?);
-                    deadline = deadline.min(client.clock().monotonic() + PREVIEW_TIME);
+                    let chunk = chunk?;
+                    awaits_line &= !chunk.contains(&b'\n');
+                    start.extend(chunk);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Disconnected) => return Ok(true),
             }
         }
-        Ok(start)
+        Ok(false)
     }
 
     fn reader(&self) -> Reader {
@@ -226,25 +261,27 @@ impl LineWriter<'_> {
         {
             let position = file.stream_position()?;
             let mut all = BufReader::with_capacity(READ_CHUNK_BYTES, &*file);
-            self.input.sender.preview(&mut self.producer, &mut all, reader)?;
+            let preview = Preview { input: &mut all, reader, is_whole: true };
+            self.input.sender.preview(&mut self.producer, preview, self.console)?;
             file.seek(SeekFrom::Start(position))?;
         }
         let chunks = read_chunks(file, self.producer.waker())?;
         let mut reader = self.reader();
-        if let Some(previewer) = previewer {
-            let start = self.preview(&chunks)?;
-            self.input.sender.preview(&mut self.producer, &mut &start[..], previewer)?;
-            let now = self.producer.client().clock().wall();
-            reader.push(&start, &mut |item| self.write(item, now))?;
-            self.report_outcomes()?;
-        }
         while !self.producer.client().is_stopping() {
             // A poll asks the broker for the topic, which would create it.
             let has_topic = self.producer.partition_count() > 0;
             let chunk = chunks.recv_timeout(if has_topic { Duration::ZERO } else { INPUT_WAIT });
             let now = self.producer.client().clock().wall();
             match chunk {
-                Ok(chunk) => reader.push(&chunk?, &mut |item| self.write(item, now))?,
+                Ok(chunk) => {
+                    let mut chunk = chunk?;
+                    if let Some(reader) = previewer.take() {
+                        let is_whole = self.gather(&mut chunk, &chunks)?;
+                        let preview = Preview { input: &mut &chunk[..], reader, is_whole };
+                        self.input.sender.preview(&mut self.producer, preview, self.console)?;
+                    }
+                    reader.push(&chunk, &mut |item| self.write(item, now))?;
+                }
                 Err(RecvTimeoutError::Timeout) if has_topic => self.producer.poll(Duration::MAX)?,
                 Err(RecvTimeoutError::Timeout) if is_file => {}
                 Err(RecvTimeoutError::Timeout) => self.without_input(false)?,
@@ -261,7 +298,7 @@ impl LineWriter<'_> {
 
     fn without_input(&mut self, has_ended: bool) -> Result<(), Failure> {
         match self.producer.partition_count() == 0 && self.undelivered == 0 {
-            true => self.input.sender.without_input(&mut self.producer, has_ended),
+            true => self.input.sender.without_input(&mut self.producer, has_ended, self.console),
             false => Ok(()),
         }
     }
@@ -281,9 +318,9 @@ impl LineWriter<'_> {
         }
         let text = match text {
             Ok(text) => text,
-            Err(len) => return self.report(&[place.number], too_large(len, self.input.max_len)),
+            Err(len) => return self.report(&[place.number], self.too_long(len)),
         };
-        self.input.sender.send(&mut self.producer, text, place, now)?;
+        self.input.sender.send(&mut self.producer, text, place, now, self.console)?;
         if self.input.on_refusal == OnRefusal::Stop {
             self.producer.flush()?;
             self.report_outcomes()?;
@@ -291,7 +328,29 @@ impl LineWriter<'_> {
         Ok(())
     }
 
+    /// Returns the error for an item with `len` bytes, which the reader has not kept.
+    fn too_long(&self, len: usize) -> ClientError {
+        let (max_len, limit) = (self.input.max_len, self.producer.settings().max_request_size);
+        if max_len == limit {
+            return too_large(len, limit);
+        }
+        let text = format!(
+            "Its JSON has {len} bytes, and max.request.size={limit} allows at most {max_len} bytes of \
+             JSON for one record."
+        );
+        ClientError::refused(ErrorCode::MessageTooLarge, text)
+    }
+
     fn report_outcomes(&mut self) -> Result<(), Failure> {
+        for (partition, count) in self.producer.take_possible_duplicates() {
+            let records =
+                if count == 1 { "1 record".into() } else { format!("up to {count} records") };
+            self.console.gap(&format!(
+                "{records} may be duplicated in {}-{partition}. The broker did not acknowledge the \
+                 write, and cannot recognize the retry as a duplicate.",
+                self.input.topic
+            ));
+        }
         for outcome in self.producer.outcomes() {
             match outcome.offset {
                 Ok(_) => self.delivered += outcome.tags.len(),
@@ -318,9 +377,9 @@ impl LineWriter<'_> {
             [first, .., last] => format!("{} messages of {unit}s {first} to {last}", lines.len()),
             _ => format!("message of {unit} {}", lines.first().unwrap_or(&0)),
         };
+        let (topic, error) = (self.input.topic, explained(&error, self.console.spelling));
         // A closed error output is no reason to drop the other lines.
-        let _ =
-            writeln!(self.err, "Error when sending {what} to topic {}: {error}", self.input.topic);
+        let _ = writeln!(self.console.err, "Error when sending {what} to topic {topic}: {error}");
         Ok(())
     }
 }

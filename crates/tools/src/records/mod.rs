@@ -1,5 +1,6 @@
 //! Tools that write and print records.
 
+mod allowed;
 pub mod console_consumer;
 pub mod console_format;
 pub mod console_producer;
@@ -16,9 +17,11 @@ mod kafka3_formatters;
 mod line_doubts;
 mod line_writer;
 pub mod lines;
+mod placement;
 mod printer;
 pub mod produce;
 pub mod range;
+mod record_checks;
 pub mod record_sender;
 mod schema_formatter;
 mod schema_reader;

@@ -1,25 +1,27 @@
 //! `ottla produce`: writes lines, JSON documents or files to a topic.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
-use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_client::partitioner::KeyHash;
+use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
 use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
-use ottla_formats::schemas::{Encoder, Encoding};
+use ottla_formats::schemas::{Encoder, Encoding, Part};
 use ottla_schemas::{Format, Notation};
 use ottla_system::sys::os::terminal::END_OF_INPUT;
 
+use super::allowed::Allow;
 use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
-use super::record_sender::RecordSender;
+use super::record_checks::RecordChecks;
+use super::record_sender::{RecordSender, SenderProgress};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
-use crate::progress::Messages;
 use crate::schemas::options::EncodingOptions;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
@@ -72,8 +74,8 @@ pub struct RecordOptions {
     /// Write each file as one record, byte for byte. On Unix, use /dev/stdin for standard input.
     #[arg(long, group = "framing", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
-    /// Write each line as one record, and do not warn if the input looks like another format.
-    #[arg(long, group = "framing")]
+    /// Write each line as one record, even if the input looks like another format.
+    #[arg(long, group = "framing", conflicts_with = "json")]
     pub lines: bool,
     /// Write each line as one record, and treat a lone carriage return as a line ending too.
     #[arg(long, group = "framing")]
@@ -99,15 +101,10 @@ pub struct RecordOptions {
     /// Choose each record's partition by its key, and ignore the "partition" field of the input.
     #[arg(long, requires = "json", conflicts_with_all = ["partition", "key_separator"])]
     repartition: bool,
-}
-
-/// At once, since the input may never end.
-pub(super) fn tell(text: &str) {
-    let _ = writeln!(Messages(&mut io::stderr()), "{text}");
-}
-
-pub(super) fn warn(text: &str) {
-    tell(&format!("Warning: {text}"));
+    /// Write records that would otherwise be refused; may be repeated. Each refusal names the value
+    /// that it needs.
+    #[arg(long, value_name = "WHAT", value_delimiter = ',')]
+    pub allow: Vec<Allow>,
 }
 
 impl Tool for Options {
@@ -118,15 +115,18 @@ impl Tool for Options {
         if options.header.iter().any(|text| !text.contains('=')) {
             return Err(Failure::Usage("--header takes NAME=VALUE".into()));
         }
+        if !options.json && options.allow.iter().any(|it| it.needs_json()) {
+            return Err(Failure::Usage("this value of --allow needs --json".into()));
+        }
         let file = self.open_input()?;
         let origin = match (&file, &options.file[..]) {
             (Some(file), _) => Origin::Input(file),
             (None, []) => Origin::StandardInput,
             (None, paths) => Origin::Files(paths),
         };
-        let (producer, mut sender, max_len) = self.connect()?;
+        let (producer, mut sender, max_len) = self.connect(console)?;
         if origin.is_terminal() {
-            tell(&format!("Type one record on each line. {END_OF_INPUT} ends the input."));
+            console.note(&format!("Type one record on each line. {END_OF_INPUT} ends the input."));
         }
         let topic = self.topic();
         let input = LineInput {
@@ -137,12 +137,16 @@ impl Tool for Options {
             on_refusal: OnRefusal::FailAtEnd,
             sender: &mut sender,
         };
-        let count = write_lines(producer, input, console.err)?;
-        if !sender.target.is_open() {
-            warn(&format!("the input has no records, and the broker has not created {topic}."));
-        } else if io::stderr().is_terminal() {
+        let count = write_lines(producer, input, console)?;
+        let partitions = sender.progress.partition_count;
+        if sender.checks.leaves_partitions_unused(partitions) {
+            console.note(&format!(
+                "Each record has kept its partition. --repartition uses all {partitions} partitions."
+            ));
+        }
+        if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
-            writeln!(console.err, "Wrote {count} record{plural} to {topic}.")?;
+            console.note(&format!("Wrote {count} record{plural} to {topic}."));
         }
         Ok(())
     }
@@ -162,8 +166,19 @@ impl Options {
         file.map(Some).map_err(|error| Failure::Message(format!("{}: {error}", path.display())))
     }
 
-    fn encoders(&self, config: &mut ClientConfig) -> Result<Vec<Encoder>, Failure> {
-        let encoders = self.encoding.encoders(self.topic(), config)?;
+    fn encoders(
+        &self,
+        config: &mut ClientConfig,
+        console: &mut Console<'_>,
+    ) -> Result<Vec<Encoder>, Failure> {
+        let encoders = self.encoding.encoders(self.topic(), config, console)?;
+        let RecordOptions { key, key_separator, json, .. } = &self.records;
+        let has_keys = key.is_some() || key_separator.is_some() || *json;
+        if !has_keys && encoders.iter().any(|encoder| encoder.part() == Part::Key) {
+            return Err(Failure::Usage(
+                "a schema for keys needs --key, --key-separator or --json".into(),
+            ));
+        }
         if !self.avro_json {
             return Ok(encoders);
         }
@@ -176,7 +191,10 @@ impl Options {
     }
 
     /// Also returns the most bytes of an item. A missing topic is not created yet.
-    fn connect(&self) -> Result<(Producer<usize>, RecordSender<'_>, usize), Failure> {
+    fn connect(
+        &self,
+        console: &mut Console<'_>,
+    ) -> Result<(Producer<usize>, RecordSender<'_>, usize), Failure> {
         let options = &self.records;
         let topic = self.topic();
         let mut properties = self.cluster.properties()?;
@@ -184,8 +202,9 @@ impl Options {
         let mut config = ClientConfig::new(&properties);
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
         let mut settings = config.producer(&usual)?;
+        settings.partitioner = partitioner(&config, settings.partitioner)?;
         let max_bytes = settings.max_request_size;
-        let encoders = self.encoders(&mut config)?;
+        let encoders = self.encoders(&mut config, console)?;
         let has_encoders = !encoders.is_empty();
         let cluster = self.cluster.name(&config)?;
         let adviser = self.encoding.adviser(cluster.is_default(), &mut config);
@@ -194,7 +213,7 @@ impl Options {
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
         if !cluster.is_default() {
-            tell(&format!("Writing to {topic} at {cluster}."));
+            console.note(&format!("Writing to {topic} at {cluster}."));
         }
         if is_missing && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
@@ -209,22 +228,45 @@ impl Options {
         let mut target = CopyTarget::new(topic, is_missing, options.json, options.partition);
         if !is_missing {
             producer.use_known_leaders();
-            target.open(&mut producer)?;
+            target.open(&mut producer, console)?;
         }
+        let encoding = Encoding::new(encoders, max_bytes, topic, adviser);
+        let (names_registry, allowed) = (self.encoding.names_registry(), &options.allow[..]);
         let sender = RecordSender {
             options,
             has_encoders,
-            encoding: Encoding::new(encoders, max_bytes, topic, adviser),
+            line_doubts: LineDoubts { has_schema: encoding.encodes(Part::Value), is_in_xml: false },
+            encoding,
             copier,
             target,
-            destination: Some(Destination { cluster, topic, registry }),
-            line_doubts: LineDoubts::default(),
+            destination: Some(Destination { cluster, topic, registry, names_registry, allowed }),
             order: OrderCheck::default(),
-            warned: Vec::new(),
+            checks: RecordChecks::new(options, topic, self.encoding.raw_parts(), &producer),
+            progress: SenderProgress::default(),
         };
         let expansion =
             if options.json || options.array || has_encoders { MAX_EXPANSION } else { 1 };
         Ok((producer, sender, max_bytes.saturating_mul(expansion)))
+    }
+}
+
+/// Returns the partitioner that librdkafka's setting names, or else the one of Java's settings.
+fn partitioner(config: &ClientConfig, of_java: Partitioner) -> Result<Partitioner, Failure> {
+    match config.text("partitioner").map(Partitioner::named) {
+        // Unlike the default, a choice is not compared with the keys of the topic.
+        None if of_java == Partitioner::Default && config.text("partitioner.class").is_some() => {
+            Ok(Partitioner::Hashed(KeyHash::Murmur2))
+        }
+        None => Ok(of_java),
+        Some(Some(named)) if of_java == Partitioner::Default => Ok(named),
+        Some(Some(_)) => Err(Failure::Usage(
+            "partitioner cannot be used with partitioner.class or partitioner.ignore.keys".into(),
+        )),
+        Some(None) => Err(Failure::Usage(
+            "partitioner must be random, consistent, consistent_random, murmur2, murmur2_random, \
+             fnv1a or fnv1a_random"
+                .into(),
+        )),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Makes a record of each item that `ottla produce` reads, and sends it.
-
-use std::io::BufRead;
+//!
+//! The start of the input goes the same way twice. The first pass only checks, so that a refusal comes before
+//! anything has changed.
 
 use ottla_client::ClientError;
+use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{NewRecord, Producer};
-use ottla_formats::escape::visible;
 use ottla_formats::reader::{
-    Item, JsonRecord, LIKELY_SECONDS, Layout, OrderCheck, Place, Reader, Unit, container_schema,
-    partition_above,
+    Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Unit, container_schema,
 };
 use ottla_formats::schemas::{Encoding, Part};
 use ottla_schemas::Schema;
@@ -15,17 +15,18 @@ use ottla_types::{Timestamp, text_file};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::allowed::Allow;
 use super::copy_source::{Destination, schema_ids};
 use super::copy_target::CopyTarget;
-use super::line_doubts::{LineDoubts, doubt_about_document};
-use super::line_writer::{ItemSender, sentence};
+use super::line_doubts::{Line, LineDoubts, doubt_about_document};
+use super::line_writer::{ItemSender, Preview, sentence};
 use super::lines::cut;
-use super::produce::{RecordOptions, warn};
-use crate::Failure;
+use super::placement::Placement;
+use super::produce::RecordOptions;
+use super::record_checks::{RecordChecks, other_hash};
 use crate::schemas::copier::Copier;
+use crate::{Console, Failure};
 
-const SECONDS_WARNING: &str = "the timestamp is in 1970, so retention may soon delete the record. \
-                               Timestamps count milliseconds, not seconds";
 const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its records are to be \
     stored: --subject SUBJECT for Confluent's deserializers, --schema-file FILE as plain Avro, or \
     --documents as JSON. `ottla schemas register` and --schema-file also take the container itself";
@@ -41,8 +42,54 @@ pub struct RecordSender<'s> {
     pub destination: Option<Destination<'s>>,
     pub line_doubts: LineDoubts,
     pub order: OrderCheck,
-    /// The warnings that were given.
-    pub warned: Vec<&'static str>,
+    pub checks: RecordChecks<'s>,
+    pub progress: SenderProgress,
+}
+
+/// How far a [`RecordSender`] has come.
+#[derive(Default)]
+pub struct SenderProgress {
+    /// The preview has checked this many items that are not sent yet.
+    checked_items: usize,
+    /// For keys and for values, a record has shown which Protobuf message is meant.
+    knows_message: [bool; 2],
+    /// This is the first record with a schema id, if the schemas are copied.
+    sample: Option<JsonRecord>,
+    /// The topic had this many partitions when the last record was sent.
+    pub partition_count: i32,
+}
+
+/// One item of the input, and what is to be done with it.
+#[derive(Clone, Copy)]
+struct Step<'s> {
+    text: &'s [u8],
+    place: Place,
+    now: Timestamp,
+    /// The input has ended within this item.
+    is_unterminated: bool,
+    checks: bool,
+    writes: bool,
+}
+
+/// Why an item is not written.
+enum Stop {
+    /// It would give a wrong result, for this reason.
+    Refused(ReadError),
+    /// It is invalid, or the cluster has failed.
+    Failed(Failure),
+}
+
+impl<E: Into<Failure>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl Step<'_> {
+    fn refuse(self) -> impl Fn(String) -> Stop + Copy + use<> {
+        let place = self.place;
+        move |reason| Stop::Refused(place.error(reason))
+    }
 }
 
 impl ItemSender for RecordSender<'_> {
@@ -51,52 +98,58 @@ impl ItemSender for RecordSender<'_> {
     }
 
     fn wants_preview(&self) -> bool {
-        self.options.keeps_partitions() || self.copier.is_some()
+        true
     }
 
     fn preview(
         &mut self,
         producer: &mut Producer<usize>,
-        input: &mut dyn BufRead,
-        mut reader: Reader,
+        Preview { input, mut reader, is_whole }: Preview<'_>,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let mut highest = None;
-        let mut sample = None;
-        let mut note = |Item { place, text, .. }: Item<'_>| {
-            if producer.client().is_stopping() || place.unit == Unit::AvroRecord {
-                return Err(Failure::Client(ClientError::Stopped));
+        let now = producer.client().clock().wall();
+        let mut highest_place = Place::default();
+        let mut check = |Item { place, text, schema }: Item<'_>, is_unterminated| {
+            if producer.client().is_stopping() {
+                return Err(Stop::from(ClientError::Stopped));
             }
-            let text = text.unwrap_or_default();
-            if let Some(partition) = partition_above(highest.map(|(known, _)| known), text) {
-                highest = Some((partition, place));
+            if let Some(schema) = schema {
+                self.check_container(schema).map_err(|reason| place.error(reason))?;
             }
-            if self.copier.is_some() && sample.is_none() {
-                let record = JsonRecord::parse(text, place.line).ok();
-                sample = record.filter(|it| schema_ids(&it.record()) != [None; 2]);
+            // An item that is too long is reported later, and never sent.
+            let Ok(text) = text else { return Ok(()) };
+            let highest = self.checks.highest_partition();
+            let step = Step { text, place, now, is_unterminated, checks: true, writes: false };
+            self.take(producer, step, console)?;
+            self.progress.checked_items += 1;
+            if self.checks.highest_partition() > highest {
+                highest_place = place;
             }
             Ok(())
         };
-        let read_all = || {
+        let check_all = || {
             while let piece @ [_, ..] = input.fill_buf()? {
                 let len = piece.len();
-                reader.push(piece, &mut note)?;
+                reader.push(piece, &mut |item| check(item, false))?;
                 input.consume(len);
             }
-            reader.finish(&mut note)
+            if is_whole { reader.finish(&mut |item| check(item, true)) } else { Ok(()) }
         };
-        // Errors are left to the reading that follows.
-        let _ = read_all();
-        if let Some(sample) = sample {
-            self.check_destination(producer, &sample)?;
+        let refusal = match check_all() {
+            Err(Stop::Refused(refusal)) => Some(refusal),
+            // An invalid item fails again when it is sent, after those before it.
+            _ => None,
+        };
+        if let Some(sample) = self.progress.sample.take() {
+            self.check_destination(producer, &sample, console)?;
         }
-        match highest.filter(|_| self.options.keeps_partitions()) {
-            Some((partition, place)) => {
-                self.target.expect_partition(producer, partition).map_err(|reason| {
-                    Failure::Message(sentence(&format!("{place}: {reason}. Nothing was written.")))
-                })
-            }
-            None => Ok(()),
-        }
+        let refusal = refusal.or_else(|| {
+            let verdict = self.checks.check_partitions(producer, &mut self.target);
+            verdict.err().map(|reason| highest_place.error(reason))
+        });
+        refusal.map_or(Ok(()), |ReadError { place, reason }| {
+            Err(Failure::Message(sentence(&format!("{place}: {reason}. Nothing was written."))))
+        })
     }
 
     /// Scripts start consumers while a producer of plain lines still waits for its first one. Other input
@@ -105,14 +158,12 @@ impl ItemSender for RecordSender<'_> {
         &mut self,
         producer: &mut Producer<usize>,
         has_ended: bool,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        match self.options.layout() {
-            Layout::Lines | Layout::CrLines if !self.has_encoders => self.target.open(producer),
-            _ if has_ended => {
-                self.target.create_empty(producer);
-                Ok(())
-            }
-            _ => Ok(()),
+        let is_plain = matches!(self.options.layout(), Layout::Lines | Layout::CrLines);
+        match has_ended || is_plain && !self.has_encoders {
+            true => self.target.open(producer, console),
+            false => Ok(()),
         }
     }
 
@@ -122,36 +173,15 @@ impl ItemSender for RecordSender<'_> {
         text: &[u8],
         place: Place,
         now: Timestamp,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let options = self.options;
-        let file;
-        let record = match place.unit {
-            Unit::AvroRecord => self.of_container(text, place)?,
-            Unit::File if self.has_encoders => {
-                if container_schema(text).is_some() {
-                    return Err(place.error("it is an Avro container, which --input reads").into());
-                }
-                file = text_file::decode(text).map_err(|reason| place.error(reason))?;
-                of_value(file.as_bytes())
-            }
-            _ if options.json => {
-                let json = &mut parse(text, place)?;
-                self.order.check(json);
-                self.check_destination(producer, json)?;
-                json.doubts.iter().for_each(|doubt| self.warn_once(place, Some(doubt)));
-                return self.write(producer, json.record(), Some(json), place, now);
-            }
-            Unit::Line => match self.of_line(text, place)? {
-                Some(record) => record,
-                None => return Ok(()),
-            },
-            Unit::Document | Unit::ArrayItem => {
-                self.warn_once(place, doubt_about_document(text, place.number));
-                of_value(text)
-            }
-            Unit::File => of_value(text),
-        };
-        self.write(producer, record, None, place, now)
+        let checks = self.progress.checked_items == 0;
+        self.progress.checked_items = self.progress.checked_items.saturating_sub(1);
+        let step = Step { text, place, now, is_unterminated: false, checks, writes: true };
+        self.take(producer, step, console).map_err(|stop| match stop {
+            Stop::Refused(refusal) => refusal.into(),
+            Stop::Failed(failure) => failure,
+        })
     }
 }
 
@@ -182,20 +212,73 @@ fn parse(text: &[u8], place: Place) -> Result<JsonRecord, Failure> {
 }
 
 impl RecordSender<'_> {
-    fn warn_once(&mut self, place: Place, warning: Option<&'static str>) {
-        if let Some(warning) = warning.filter(|it| !self.warned.contains(it)) {
-            self.warned.push(warning);
-            warn(&format!("in {place}, {warning}."));
+    fn take(
+        &mut self,
+        producer: &mut Producer<usize>,
+        step: Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
+        let (options, Step { text, place, .. }) = (self.options, step);
+        let file;
+        let record = match place.unit {
+            Unit::AvroRecord => self.of_container(text, place)?,
+            Unit::File if self.has_encoders => {
+                if container_schema(text).is_some() {
+                    return Err(place.error("it is an Avro container, which --input reads").into());
+                }
+                file = text_file::decode(text).map_err(|reason| place.error(reason))?;
+                of_value(file.as_bytes())
+            }
+            _ if options.json => return self.take_json(producer, step, console),
+            Unit::Line => match self.of_line(step)? {
+                Some(record) => record,
+                None => return Ok(()),
+            },
+            Unit::Document | Unit::ArrayItem => {
+                if step.checks
+                    && let Some(doubt) = doubt_about_document(text, place.number)
+                {
+                    let verdict = Allow::OddValues.require(&options.allow, &|| doubt.to_owned());
+                    verdict.map_err(step.refuse())?;
+                }
+                of_value(text)
+            }
+            Unit::File => of_value(text),
+        };
+        self.take_record(producer, (record, None), step, console)
+    }
+
+    fn take_json(
+        &mut self,
+        producer: &mut Producer<usize>,
+        step: Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
+        let mut json = parse(step.text, step.place)?;
+        if step.checks {
+            self.order.check(&mut json);
+            let is_encoded = self.has_encoders;
+            self.checks.check_fields(&json, step.text, is_encoded).map_err(step.refuse())?;
         }
+        if step.writes {
+            self.check_destination(producer, &json, console)?;
+        } else if self.copier.is_some()
+            && self.progress.sample.is_none()
+            && schema_ids(&json.record()) != [None; 2]
+        {
+            self.progress.sample = Some(parse(step.text, step.place)?);
+        }
+        self.take_record(producer, (json.record(), Some(&json)), step, console)
     }
 
     fn check_destination(
         &mut self,
         producer: &Producer<usize>,
         sample: &JsonRecord,
+        console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let Some(destination) = self.destination.take() else { return Ok(()) };
-        destination.check(producer.client(), sample, self.copier.as_ref())
+        destination.check(producer.client(), sample, self.copier.as_ref(), console)
     }
 
     fn of_container<'t>(&mut self, json: &'t [u8], place: Place) -> Result<NewRecord<'t>, Failure> {
@@ -209,40 +292,36 @@ impl RecordSender<'_> {
     }
 
     /// `None` if the line is to be skipped.
-    fn of_line<'t>(
-        &mut self,
-        line: &'t [u8],
-        place: Place,
-    ) -> Result<Option<NewRecord<'t>>, Failure> {
-        let options = self.options;
-        if !options.lines
-            && !options.cr_lines
-            && let Some(warning) = self.line_doubts.check(line, place.number)
-        {
-            warn(&warning);
+    fn of_line<'t>(&mut self, step: Step<'t>) -> Result<Option<NewRecord<'t>>, Stop> {
+        let (options, Step { text, place, is_unterminated, .. }) = (self.options, step);
+        let separator = options.key_separator.as_deref();
+        let parts = separator.and_then(|separator| cut(text, separator.as_bytes()));
+        if step.checks && !options.lines && !options.cr_lines {
+            let value = parts.map_or(text, |(_, value)| value);
+            let line = Line { text, value, number: place.number, is_unterminated };
+            self.line_doubts.check(&line).map_err(step.refuse())?;
         }
-        let is_blank = line.trim_ascii().is_empty();
-        if is_blank && self.has_encoders {
-            return Ok(None);
-        }
-        let Some(separator) = &options.key_separator else { return Ok(Some(of_value(line))) };
+        let is_blank = text.trim_ascii().is_empty();
         // With a separator such as a tab, a line of blanks can be a record.
-        match cut(line, separator.as_bytes()) {
-            Some((key, value)) => Ok(Some(NewRecord { key: Some(key), ..of_value(value) })),
-            None if is_blank => Ok(None),
-            None => Err(place.error(format!("the key separator {separator:?} is missing")).into()),
+        match (separator, parts) {
+            _ if is_blank && self.has_encoders => Ok(None),
+            (None, _) => Ok(Some(of_value(text))),
+            (_, Some((key, value))) => Ok(Some(NewRecord { key: Some(key), ..of_value(value) })),
+            _ if is_blank => Ok(None),
+            (Some(separator), None) => {
+                Err(place.error(format!("the key separator {separator:?} is missing")).into())
+            }
         }
     }
 
-    fn write(
+    fn take_record(
         &mut self,
         producer: &mut Producer<usize>,
-        record: NewRecord<'_>,
-        json: Option<&JsonRecord>,
-        place: Place,
-        now: Timestamp,
-    ) -> Result<(), Failure> {
-        let options = self.options;
+        (record, json): (NewRecord<'_>, Option<&JsonRecord>),
+        step: Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
+        let (options, Step { place, now, .. }) = (self.options, step);
         let invalid = |reason: String| place.error(reason);
         let mut copied = Default::default();
         let mut encoded = Default::default();
@@ -250,34 +329,93 @@ impl RecordSender<'_> {
             NewRecord { key: options.key.as_deref().map(str::as_bytes).or(record.key), ..record };
         let headers = options.header.iter().filter_map(|text| text.split_once('='));
         record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        if step.checks && self.has_encoders {
+            self.check_messages(&record).map_err(step.refuse())?;
+        }
+        for doubt in self.encoding.encode(&mut record, &mut encoded).map_err(invalid)? {
+            Allow::OddValues.require(&options.allow, &|| doubt.clone()).map_err(step.refuse())?;
+        }
         let own_partition = json.and_then(|it| it.partition).filter(|_| options.keeps_partitions());
-        if let Some(partition) = own_partition {
-            self.target.expect_partition(producer, partition).map_err(invalid)?;
+        if step.checks {
+            self.check_record(producer, (&record, json), step)?;
         }
-        if let Some(copier) = &mut self.copier {
-            let origin = json.and_then(|it| it.topic.as_deref());
-            copier.rewrite(origin, &mut record, &mut copied).map_err(invalid)?;
+        if step.writes {
+            if let Some(partition) = own_partition {
+                self.target.expect_partition(producer, partition).map_err(invalid)?;
+            }
+            if let Some(copier) = &mut self.copier {
+                let origin = json.and_then(|it| it.topic.as_deref());
+                copier.rewrite(origin, &mut record, &mut copied).map_err(invalid)?;
+            }
+            // Only now is the record known to be valid.
+            self.target.open(producer, console)?;
         }
-        for warning in self.encoding.apply(&mut record, &mut encoded).map_err(invalid)? {
-            warn(&format!("in {place}, {}.", visible(&warning)));
+        // A new topic has configs only once it is open, so this check belongs to both passes.
+        let timestamp = json.and_then(|it| it.timestamp).map(Timestamp);
+        if let Some(timestamp) = timestamp {
+            let (client, times) = (producer.client(), [timestamp, now]);
+            let verdict = self.target.check_timestamp(client, times, &options.allow, console);
+            verdict.map_err(step.refuse())?;
         }
-        // Only now is the record known to be valid.
-        self.target.open(producer)?;
-        self.target.add_partitions(producer).map_err(invalid)?;
-        if own_partition.is_some() && record.key.is_some() {
-            self.target.tell_partitions(producer.partition_count());
+        if step.writes {
+            if self.progress.partition_count == 0 && self.target.is_new {
+                // The broker may have created more partitions than it was expected to.
+                self.checks.check_partitions(producer, &mut self.target).map_err(step.refuse())?;
+            }
+            self.target.add_partitions(producer, console).map_err(invalid)?;
+            self.progress.partition_count = producer.partition_count();
+            let partition = options.partition.or(own_partition);
+            producer.send_to(partition, &record, timestamp.unwrap_or(now), place.number)?;
         }
-        let timestamp = json.and_then(|it| it.timestamp).map_or(now, Timestamp);
-        if LIKELY_SECONDS.contains(&timestamp.0) {
-            self.warn_once(place, Some(SECONDS_WARNING));
-        } else {
-            self.target.check_age(producer.client(), timestamp, now, place);
+        Ok(())
+    }
+
+    /// Fails if the first record does not show which message of a Protobuf schema is meant.
+    fn check_messages(&mut self, record: &NewRecord<'_>) -> Result<(), String> {
+        for (part, is_known) in Part::BOTH.into_iter().zip(&mut self.progress.knows_message) {
+            if let Some((encoder, json)) = self.encoding.encoder(part).zip(part.of(record))
+                && !std::mem::replace(is_known, true)
+                && let Some([first, other]) = encoder.rival_messages(json)
+            {
+                let option = if part == Part::Key { "--key-message" } else { "--message" };
+                let name = part.name();
+                return Err(format!(
+                    "the {name} fits both {first} and {other}. {option} chooses one"
+                ));
+            }
         }
-        Ok(producer.send_to(
-            options.partition.or(own_partition),
-            &record,
-            timestamp,
-            place.number,
-        )?)
+        Ok(())
+    }
+
+    /// Compares an encoded record with the topic's subjects and partitions.
+    fn check_record(
+        &mut self,
+        producer: &mut Producer<usize>,
+        (record, json): (&NewRecord<'_>, Option<&JsonRecord>),
+        step: Step<'_>,
+    ) -> Result<(), Stop> {
+        let (options, copier) = (self.options, self.copier.as_ref());
+        let verdict =
+            self.checks.check_schemas(producer, (record, json), &mut self.encoding, copier);
+        verdict.map_err(step.refuse())?;
+        let partition = json.and_then(|it| it.partition);
+        if let Some(partition) = partition {
+            self.checks.add_partition(record.key, partition);
+            // The preview judges the partitions of all its records together.
+            if step.writes {
+                self.checks.check_partitions(producer, &mut self.target).map_err(step.refuse())?;
+            }
+        }
+        let is_placed =
+            options.partition.is_some() || partition.is_some() && options.keeps_partitions();
+        if record.key.is_some() && !is_placed && self.checks.needs_sample(producer, &self.target) {
+            let count = producer.partition_count();
+            let mut placement = Placement::new(KeyHash::Murmur2, count);
+            producer.recent_keys(&mut |key, partition| placement.add(Some(key), partition))?;
+            if let Some(hash) = placement.other_hash(Some(count)) {
+                return Err(step.refuse()(other_hash(self.target.topic(), hash)));
+            }
+        }
+        Ok(())
     }
 }

@@ -21,7 +21,8 @@ pub fn with_broker_option() -> Command {
     let help = "The broker whose registry is meant, instead of --schema-registry. Defaults to \
                 `$OTTLA_BOOTSTRAP_SERVER`, or localhost:9092";
     let option = Arg::new("bootstrap_server").long("bootstrap-server").value_name("HOST:PORT,...");
-    super::command::Options::command().arg(option.global(true).help(help).help_heading("Connection"))
+    super::command::Options::command()
+        .arg(option.global(true).help(help).help_heading("Connection"))
 }
 
 /// Returns the registry that a node's web UI uses, and warnings about the file's settings.

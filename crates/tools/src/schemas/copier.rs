@@ -25,8 +25,8 @@ pub struct Copier {
     /// The topic that is written, and the one that the present record comes from.
     topic: String,
     origin: String,
-    /// The name of a part that is left as it is.
-    raw: Option<String>,
+    /// These parts are left as they are.
+    raw: Vec<Part>,
     /// The bytes that replace an id, for each subject that it was looked up with.
     ids: SortedMap<(String, SchemaId), Vec<u8>>,
     /// For each subject of the source, the target's numbers of its versions.
@@ -37,7 +37,7 @@ pub struct Copier {
 }
 
 impl Copier {
-    pub fn new(source: Registry, target: Registry, topic: &str, raw: Option<String>) -> Self {
+    pub fn new(source: Registry, target: Registry, topic: &str, raw: Vec<Part>) -> Self {
         let (origin, ids, versions) = Default::default();
         Self {
             source,
@@ -88,9 +88,9 @@ impl Copier {
         Ok(())
     }
 
-    /// True if an id of the record means something else in the target. It registers nothing.
-    pub fn changes_ids(&self, origin: &str, record: &NewRecord<'_>) -> bool {
-        [Part::Key, Part::Value].into_iter().any(|part| {
+    /// True if the id of one of these parts means something else in the target. It registers nothing.
+    pub fn changes_ids(&self, origin: &str, record: &NewRecord<'_>, parts: &[Part]) -> bool {
+        parts.iter().any(|&part| {
             let Some((id, _)) = self.split(part, record) else { return false };
             let subject = format!("{origin}-{}", part.name());
             let text = |registry: &Registry| registry.by_id(id, Some(&subject)).map(|it| it.schema);
@@ -109,7 +109,7 @@ impl Copier {
     }
 
     fn split<'r>(&self, part: Part, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
-        part.split(record).filter(|_| self.raw.as_deref() != Some(part.name()))
+        part.split(record).filter(|_| !self.raw.contains(&part))
     }
 
     fn copy_id(&mut self, usual: &str, id: SchemaId, payload: &[u8]) -> Result<Vec<u8>> {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
+use ottla_schemas::Format;
 
 use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
 use super::copier::Copier;
 use crate::client_config::ClientConfig;
-use crate::Failure;
 use crate::target::REGISTRY_SETTING;
+use crate::{Console, Failure};
 
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,7 +43,11 @@ impl RegistryOption {
         self.client_within(config, TIMEOUT)
     }
 
-    fn client_within(&self, config: &mut ClientConfig, timeout: Duration) -> Result<Registry, Failure> {
+    fn client_within(
+        &self,
+        config: &mut ClientConfig,
+        timeout: Duration,
+    ) -> Result<Registry, Failure> {
         match self.urls(config) {
             Some(urls) => Ok(Registry::remote(remote_registry(&urls, config)?, timeout)),
             None => registry_of_brokers(config.clone(), config, timeout),
@@ -51,7 +56,10 @@ impl RegistryOption {
 }
 
 /// Returns the registry of the target in `client`, with the credentials in `own`.
-pub fn registry_of_target(client: &ClientConfig, own: &mut ClientConfig) -> Result<Registry, Failure> {
+pub fn registry_of_target(
+    client: &ClientConfig,
+    own: &mut ClientConfig,
+) -> Result<Registry, Failure> {
     match client.text(REGISTRY_SETTING) {
         Some(urls) => Ok(Registry::remote(remote_registry(urls, own)?, TIMEOUT)),
         None => registry_of_brokers(client.clone(), own, TIMEOUT),
@@ -105,7 +113,7 @@ pub struct FileOptions {
 }
 
 impl FileOptions {
-    pub fn read(&self, config: &mut ClientConfig) -> Result<Vec<(Part, SchemaFile)>, Failure> {
+    pub fn read(&self, console: &mut Console<'_>) -> Result<Vec<(Part, SchemaFile)>, Failure> {
         let mut files = Vec::new();
         for (part, paths, message) in [
             (Part::Key, &self.key_schema_file, &self.key_message),
@@ -115,7 +123,10 @@ impl FileOptions {
                 let file = Loader::on_disk(paths, &self.imports.proto_path, None)
                     .and_then(|loader| SchemaFile::load(loader, message.as_deref()))
                     .map_err(|reason| Failure::Message(visible(&reason)))?;
-                config.warnings.extend(file.warnings.iter().map(|it| visible(it)));
+                if let Some(reason) = &file.ambiguity {
+                    return Err(Failure::Message(visible(reason)));
+                }
+                file.notes.iter().for_each(|it| console.note(&visible(it)));
                 files.push((part, file));
             }
         }
@@ -152,9 +163,10 @@ pub struct EncodingOptions {
     /// Read the credentials and TLS settings for --schemas-from from this file.
     #[arg(long, value_name = "FILE", requires = "schemas_from")]
     schemas_from_config: Option<PathBuf>,
-    /// Copy the key or the value unchanged, even if it seems to start with a schema id.
-    #[arg(long, value_name = "PART", requires = "schemas_from", value_parser = ["key", "value"])]
-    raw: Option<String>,
+    /// Write the key or the value unchanged, even if the topic has a subject or the data starts with
+    /// a schema id; may be repeated.
+    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = ["key", "value"])]
+    raw: Vec<String>,
 }
 
 /// The registry whose ids records get.
@@ -206,7 +218,17 @@ impl EncodingOptions {
         let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Message)?;
         config.warnings.extend(warnings);
         let target = self.registry.client(config)?;
-        Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw.clone())))
+        Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw_parts())))
+    }
+
+    /// Returns the parts that `--raw` names.
+    pub fn raw_parts(&self) -> Vec<Part> {
+        Part::BOTH.into_iter().filter(|part| self.raw.iter().any(|it| it == part.name())).collect()
+    }
+
+    /// Returns true if the command line names the registry of the target.
+    pub fn names_registry(&self) -> bool {
+        self.registry.is_given()
     }
 
     /// One for keys, one for values, both or none.
@@ -214,12 +236,15 @@ impl EncodingOptions {
         &self,
         topic: &str,
         config: &mut ClientConfig,
+        console: &mut Console<'_>,
     ) -> Result<Vec<Encoder>, Failure> {
-        let files = self.files.read(config)?.into_iter();
+        let raw = self.raw_parts();
+        let files = self.files.read(console)?.into_iter();
         let mut encoders: Vec<_> = files.map(|(part, it)| Encoder::from_file(part, it)).collect();
         let is_implied = self.registry.is_given()
             && self.files.schema_file.is_empty()
-            && self.schemas_from.is_none();
+            && self.schemas_from.is_none()
+            && !raw.contains(&Part::Value);
         let subject = match (&self.subject, &self.key_subject) {
             (None, None) if is_implied => &Some(format!("{topic}-value")),
             (None, None) => return Ok(encoders),
@@ -231,11 +256,15 @@ impl EncodingOptions {
             (Part::Value, subject, self.schema_version, &self.files.message),
         ] {
             if let Some(subject) = subject {
+                let (name, prefix) = (part.name(), if part == Part::Key { "key-" } else { "" });
+                if raw.contains(&part) {
+                    let text = format!("--raw {name} cannot be used with --{prefix}subject");
+                    return Err(Failure::Usage(text));
+                }
                 let encoder = Encoder::new(&registry, part, subject, version, message.as_deref())?;
-                if let Some(first) = encoder.assumed_message() {
-                    let option = if part == Part::Key { "--key-message" } else { "--message" };
-                    config.warnings.push(visible(&format!(
-"{subject} has several messages, and {first} is written. {option} chooses one.")));
+                if message.is_some() && encoder.format() != Format::Protobuf {
+                    let text = format!("--{prefix}message needs a subject with a Protobuf schema");
+                    return Err(Failure::Usage(text));
                 }
                 encoders.push(encoder);
             }

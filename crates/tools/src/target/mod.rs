@@ -157,7 +157,8 @@ impl Target {
             .or_else(|| servers_in(&typed))
             .or_else(|| servers_in(&settings))
             .or_else(|| servers(env.servers.as_deref(), Source::Variable));
-        let is_named = |run: &&Run| named_brokers.as_ref().is_some_and(|it| run.is_among(&it.value));
+        let is_named =
+            |run: &&Run| named_brokers.as_ref().is_some_and(|it| run.is_among(&it.value));
         let (runs, other_runs): (Vec<_>, Vec<_>) = env.runs.iter().partition(is_named);
         let (registry_of_variable, http) = named_addresses(arguments, env, &runs, &other_runs)?;
         let (withheld_registry, registry_of_variable): (Properties, Properties) =
@@ -284,7 +285,8 @@ impl InheritedFile<'_> {
         }
         let servers = servers_in(&file).filter(|_| self.run.is_none());
         let withheld = servers.into_iter().chain(last(&file, REGISTRY_SETTING));
-        let withheld = Vec::from_iter(withheld.map(|it| Property { source: Source::Withheld, ..it }));
+        let withheld =
+            Vec::from_iter(withheld.map(|it| Property { source: Source::Withheld, ..it }));
         file.retain(|Property { key, .. }| match key.as_str() {
             REGISTRY_SETTING | ADDRESS_MAP => false,
             key if is_for_registry(key) || key.starts_with("proxy") => for_registry,

@@ -44,7 +44,10 @@ impl Target {
     }
 
     /// Returns the TLS and SASL settings of a client. `overrides` beat the target's settings.
-    pub fn security(&self, overrides: &[(&str, &str)]) -> Result<(SecurityProtocol, Security), Failure> {
+    pub fn security(
+        &self,
+        overrides: &[(&str, &str)],
+    ) -> Result<(SecurityProtocol, Security), Failure> {
         self.config(overrides).security()
     }
 
@@ -63,7 +66,11 @@ enum Answer {
 }
 
 /// Returns the URL of the service of the brokers in `config`, or why there is none.
-pub(crate) fn find(config: &ClientConfig, service: Service, timeout: Duration) -> Result<String, String> {
+pub(crate) fn find(
+    config: &ClientConfig,
+    service: Service,
+    timeout: Duration,
+) -> Result<String, String> {
     let timeout = timeout.clamp(Duration::from_secs(1), MAX_TIMEOUT);
     let (name, usual_port) = match service {
         Service::Http => ("HTTP listener", USUAL_HTTP_PORT),
@@ -72,19 +79,24 @@ pub(crate) fn find(config: &ClientConfig, service: Service, timeout: Duration) -
     let mut settings = config.connection(CLIENT_ID).map_err(|error| error.to_string())?;
     CLIENT_ID.clone_into(&mut settings.client_id);
     (settings.request_timeout, settings.api_timeout) = (timeout, timeout);
-    let mut servers = settings.bootstrap_servers.iter().map(|it| settings.address_map.get(it).unwrap_or(it));
+    let mut servers =
+        settings.bootstrap_servers.iter().map(|it| settings.address_map.get(it).unwrap_or(it));
     let is_usual = servers.any(|(host, port)| is_loopback_host(host) && *port == DEFAULT_PORT);
     // The usual port may lead to the very registry that is kept from this command.
-    let may_assume = is_usual && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
+    let may_assume =
+        is_usual && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
     let broker = format!("The broker at {}", config.servers_text());
     let instance_at = |host: &str, port| instance_at(host, port, timeout);
 
     let answer = ask(settings);
     if let Answer::Broker(host, Some(announcement)) = &answer {
-        let announced = if service == Service::Http { &announcement.http } else { &announcement.registry };
+        let announced =
+            if service == Service::Http { &announcement.http } else { &announcement.registry };
         if let Some(announced) = announced {
-            let found = candidates(announced, host, is_usual.then_some(usual_port))
-                .find(|(host, port)| instance_at(host, *port).as_ref() == Some(&announced.instance));
+            let found =
+                candidates(announced, host, is_usual.then_some(usual_port)).find(|(host, port)| {
+                    instance_at(host, *port).as_ref() == Some(&announced.instance)
+                });
             let (scheme, port) = (announced.scheme(), announced.address.port());
             return found.map(|(host, port)| format!("{scheme}://{}", HostPort(&host, port))).ok_or_else(|| {
                 format!("{broker} has its {name} on port {port}, but that port does not lead to it from here.")
@@ -107,10 +119,17 @@ pub(crate) fn find(config: &ClientConfig, service: Service, timeout: Duration) -
         Answer::Broker(_, Some(_)) => format!("{broker} has no {name}."),
         Answer::Broker(_, None) => format!("{broker} does not announce its {name}."),
         Answer::Failed(error) => {
-            let advice = if is_refused(&error) { Some(NO_BROKER_ADVICE.to_owned()) } else { config.withheld_file_note() };
+            let advice = if is_refused(&error) {
+                Some(NO_BROKER_ADVICE.to_owned())
+            } else {
+                config.withheld_file_note()
+            };
             let error = error.to_string();
             let advice = advice.map_or_else(String::new, |advice| format!(" {advice}"));
-            format!("{broker} cannot be asked for its {name}: {}.{advice}", error.trim_end_matches('.'))
+            format!(
+                "{broker} cannot be asked for its {name}: {}.{advice}",
+                error.trim_end_matches('.')
+            )
         }
     })
 }
@@ -147,7 +166,9 @@ fn ask(settings: ClientSettings) -> Answer {
     let mut request = DescribeClusterRequest::default();
     request.unknown_tagged_fields.push(RawTaggedField { tag: SERVICES_TAG, data: Bytes::new() });
     match connection.call(&request) {
-        Ok(response) => Answer::Broker(host, Announcement::from_fields(&response.unknown_tagged_fields)),
+        Ok(response) => {
+            Answer::Broker(host, Announcement::from_fields(&response.unknown_tagged_fields))
+        }
         Err(ClientError::Unserved(_)) => Answer::Broker(host, None),
         Err(error) => Answer::Failed(error),
     }
@@ -158,7 +179,8 @@ fn instance_at(host: &str, port: u16, timeout: Duration) -> Option<String> {
     let client = HttpClient { host, port, tls: None, max_body_bytes: MAX_ID_BYTES };
     let head = Request::get(INSTANCE_PATH).header(HOST, "localhost");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let response = runtime.block_on(async { within(timeout, client.send(head, Bytes::new())).await });
+    let response =
+        runtime.block_on(async { within(timeout, client.send(head, Bytes::new())).await });
     // A name lookup may still run.
     runtime.shutdown_background();
     let (status, body) = response?.ok()?;

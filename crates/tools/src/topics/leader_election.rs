@@ -118,7 +118,8 @@ impl Tool for Options {
             )?;
         }
         let file = self.admin_config.as_deref().or(self.command_config.as_deref());
-        let mut properties = Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
+        let mut properties =
+            Arguments::of_kafka_tool(self.bootstrap_server.as_deref(), file).properties()?;
         if lookup(&properties, "default.api.timeout.ms").is_none() {
             set(&mut properties, "default.api.timeout.ms", Some(TIMEOUT_MS));
         }

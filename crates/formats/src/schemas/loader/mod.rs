@@ -223,6 +223,7 @@ impl Loader {
             project.warnings.push(main.error(&note));
         }
         project.warnings.extend(self.warnings.iter().take(MAX_LISTED).cloned());
+        project.ambiguity = self.warnings.iter().next().cloned();
         project.unused = self.unused(&main);
         Ok(project)
     }

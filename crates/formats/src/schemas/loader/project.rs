@@ -26,6 +26,8 @@ pub struct Project {
     /// The full name of the type that was asked for.
     pub type_name: Option<String>,
     pub warnings: Vec<String>,
+    /// This is the first of the warnings about files that compete for an import.
+    pub ambiguity: Option<String>,
     /// Why imports have no file.
     pub gaps: Vec<String>,
     /// Each after those that it uses.

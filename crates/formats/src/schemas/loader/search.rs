@@ -257,7 +257,8 @@ impl Loader {
         name: &str,
     ) -> Result<(), String> {
         let meaning = |it: &Source| without_docs(it.format, &it.text, Some(name));
-        let is_named = self.named.iter().any(|it| it.path == chosen.path);
+        let is_named = self.named.iter().any(|it| it.path == chosen.path)
+            || self.import_paths.iter().any(|it| chosen.path.starts_with(it));
         for rival in rivals.iter().filter(|it| !is_named && it.text != chosen.text) {
             self.store.spend((chosen.text.len() + rival.text.len()) / 8)?;
             if meaning(chosen) != meaning(rival) {

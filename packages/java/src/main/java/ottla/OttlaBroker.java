@@ -337,7 +337,8 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 overrides.putIfAbsent("group.initial.rebalance.delay.ms", 0);
             }
             for (String topic : topics) {
-                overrides.merge("ottla.create.topics", topic, (earlier, next) -> earlier + "," + next);
+                // After a single comma, a topic named "delete" could continue a cleanup policy.
+                overrides.merge("ottla.create.topics", topic, (earlier, next) -> earlier + ",," + next);
             }
             var seeds = new ClassPathSeeds();
             try {

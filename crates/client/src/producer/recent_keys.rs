@@ -1,0 +1,124 @@
+//! Reads the keys of a topic's newest records, to learn how its other producers place keys.
+//!
+//! The two round trips use the producer's own connections, and overlap with its request for an id.
+
+use std::time::Duration;
+
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_types::{SortedMap, TopicPartition};
+
+use super::{Key, Producer};
+use crate::ClientError;
+use crate::fetch::{Fetched, Position};
+use crate::lanes::Call;
+use crate::link::{Reply, decode};
+use crate::offsets::{LOG_LOOKUPS, as_log_offsets, read_lookups};
+
+/// The sample has at most this many partitions of each leader, and this many offsets of each of them.
+const PARTITIONS: usize = 32;
+const OFFSETS: i64 = 100;
+/// A leader returns about this many bytes for each partition, and for all of them.
+const PARTITION_BYTES: i32 = 128 << 10;
+const RESPONSE_BYTES: i32 = 512 << 10;
+/// A leader that stands still for this long is left out.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// This is the newest version of Fetch that identifies topics by name.
+const FETCH: i16 = 12;
+
+impl<T> Producer<T> {
+    /// Passes recent keys and their partitions to `take`. Partitions that cannot be read, for example
+    /// for lack of permission, are left out. Call it before the first record is sent.
+    pub fn recent_keys(&mut self, take: &mut dyn FnMut(&[u8], i32)) -> Result<(), ClientError> {
+        let mut starts = SortedMap::new();
+        let mut count = 0;
+        for (leader, partitions) in self.recent_offsets()? {
+            starts.extend(partitions.iter().map(|it| (it.partition, it.fetch_offset)));
+            let topic =
+                FetchTopic { topic: (*self.topic).into(), partitions, ..Default::default() };
+            let request = FetchRequest {
+                max_bytes: RESPONSE_BYTES,
+                topics: vec![topic],
+                ..Default::default()
+            };
+            let call = Call::new(Key::Sample(count), FETCH, TIMEOUT);
+            self.session.send(self.session.nearest_lane(leader), leader, call, move |_| request);
+            count += 1;
+        }
+        let replies = self.await_sample(count)?.into_iter();
+        let responses = replies.filter_map(|reply| decode::<FetchResponse>(reply).ok());
+        for data in responses.flat_map(|it| it.responses).flat_map(|it| it.partitions) {
+            let partition = data.partition_index;
+            let Some(&start) = starts.get(&partition) else { continue };
+            let name = TopicPartition::new(&*self.topic, partition);
+            let Ok(Some(mut fetched)) = Fetched::new(name, Position::at(start), data) else {
+                continue;
+            };
+            let _ = fetched.read(|record, _| {
+                if let Some(key) = record.key {
+                    take(key, partition);
+                }
+                Ok::<_, ClientError>(true)
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns where to fetch, for each leader whose partitions have records.
+    fn recent_offsets(&mut self) -> Result<Vec<(i32, Vec<FetchPartition>)>, ClientError> {
+        let mut by_leader = SortedMap::<i32, Vec<TopicPartition>>::new();
+        for partition in 0..self.partition_count() {
+            if let Some(leader) = self.session.metadata.leader(&self.topic, partition) {
+                let name = TopicPartition::new(&*self.topic, partition);
+                by_leader.entry(leader.id).or_default().push(name);
+            }
+        }
+        let (all_lookups, mut count) = (LOG_LOOKUPS, 0);
+        let lookups = &all_lookups[..2];
+        for (&leader, names) in &by_leader {
+            if self.early_connections.insert(leader) {
+                self.session.connect_to_leader(leader, TIMEOUT);
+            }
+            for lookup in lookups {
+                let request = lookup.request(names);
+                let call = Call::new(Key::Sample(count), i16::MAX, TIMEOUT);
+                self.session
+                    .send(self.session.nearest_lane(leader), leader, call, move |_| request);
+                count += 1;
+            }
+        }
+        let mut replies = self.await_sample(count)?.into_iter();
+        let mut wanted = Vec::new();
+        for led in by_leader {
+            let (leader, own) = (led.0, replies.by_ref().take(lookups.len()).collect());
+            let Ok(found) = read_lookups(&[led], lookups.len(), own) else { continue };
+            let mut partitions = Vec::new();
+            for (name, log) in as_log_offsets(found) {
+                if let Ok(log) = log
+                    && log.start < log.end
+                    && partitions.len() < PARTITIONS
+                {
+                    partitions.push(FetchPartition {
+                        partition: name.partition,
+                        fetch_offset: log.start.max(log.end.saturating_sub(OFFSETS)),
+                        partition_max_bytes: PARTITION_BYTES,
+                        ..Default::default()
+                    });
+                }
+            }
+            if !partitions.is_empty() {
+                wanted.push((leader, partitions));
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Returns the replies to so many requests, in the order of the requests.
+    fn await_sample(&mut self, count: usize) -> Result<Vec<Reply>, ClientError> {
+        self.wait_until(|it| it.sample_replies.len() == count || it.is_stopping())?;
+        if self.is_stopping() {
+            return Err(ClientError::Stopped);
+        }
+        Ok(std::mem::take(&mut self.sample_replies).into_iter().map(|(_, reply)| reply).collect())
+    }
+}

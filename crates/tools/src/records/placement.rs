@@ -1,0 +1,98 @@
+//! Infers from keys and their partitions how a topic places its keys. `[P]`
+//!
+//! Records tell neither how many partitions their topic has, nor which hash its producers use. But each key
+//! rules out most pairs of the two, so after a few keys only the true pair is left, or none.
+
+use ottla_client::partitioner::KeyHash;
+use ottla_types::SortedSet;
+
+use super::copy_target::MAX_PARTITIONS;
+
+/// A pair is certain if the odds that the keys fit it by chance are below one in this many.
+const ODDS: u64 = 1_000_000;
+/// This many different keys reach those odds even with two partitions.
+const ENOUGH_KEYS: usize = 20;
+/// Some large number of partitions fits any few keys, so a higher one counts only if it is certain.
+const MAX_GUESSED_COUNT: i32 = 64;
+
+pub struct Placement {
+    /// This is the hash that the user has named, or Java's.
+    usual: KeyHash,
+    /// For each hash, these are the numbers of partitions above 1 that all keys so far fit, in ascending order.
+    counts: [(KeyHash, Vec<i32>); 3],
+    /// These are the hashes of the first different keys.
+    keys: SortedSet<u32>,
+    /// This is the highest partition of any record so far.
+    pub highest: Option<i32>,
+}
+
+impl Placement {
+    /// `count` is the number of partitions of the target, which is considered even if it is very high.
+    pub fn new(usual: KeyHash, count: i32) -> Self {
+        let all =
+            || (2..=MAX_PARTITIONS).chain((count > MAX_PARTITIONS).then_some(count)).collect();
+        let counts = KeyHash::ALL.map(|hash| (hash, all()));
+        Self { usual, counts, keys: SortedSet::new(), highest: None }
+    }
+
+    /// Takes note of a record. Clients differ in whether they hash an empty key, so it tells nothing.
+    pub fn add(&mut self, key: Option<&[u8]>, partition: i32) {
+        self.highest = self.highest.max(Some(partition));
+        let Some(key @ [_, ..]) = key else { return };
+        if self.keys.len() < ENOUGH_KEYS {
+            self.keys.insert(KeyHash::Murmur2.of(key));
+        }
+        for (hash, counts) in self.counts.iter_mut().filter(|(_, counts)| !counts.is_empty()) {
+            let hash = i64::from(hash.of(key));
+            counts.retain(|count| hash % i64::from(*count) == i64::from(partition));
+        }
+    }
+
+    pub fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    /// Returns the pairs that fit, for a topic that has all partitions so far.
+    fn pairs(&self) -> impl Iterator<Item = (KeyHash, i32)> {
+        let all =
+            self.counts.iter().flat_map(|(hash, all)| all.iter().map(|count| (*hash, *count)));
+        all.filter(|(_, count)| Some(*count) > self.highest)
+    }
+
+    fn is_certain(&self, count: i32) -> bool {
+        u64::from(count.unsigned_abs()).saturating_pow(self.keys.len() as u32) >= ODDS
+    }
+
+    /// Returns true if the keys were certainly placed by a known hash.
+    pub fn is_hashed(&self) -> bool {
+        self.pairs().any(|(_, count)| self.is_certain(count))
+    }
+
+    /// Returns the most likely number of partitions, or `None` if no known hash has placed the keys.
+    pub fn likely_count(&self) -> Option<i32> {
+        if self.highest == Some(0) {
+            return Some(1);
+        }
+        let likely =
+            self.pairs().filter(|(_, it)| *it <= MAX_GUESSED_COUNT || self.is_certain(*it));
+        likely.min_by_key(|(hash, count)| (*hash != self.usual, *count)).map(|(_, count)| count)
+    }
+
+    /// Returns true if producers would put each key where it is now, in a topic with `count` partitions.
+    pub fn suits(&self, count: i32) -> bool {
+        let fits = |(hash, it)| it == count && (hash == self.usual || self.is_certain(count));
+        if !self.has_keys() || self.pairs().any(fits) {
+            return true;
+        }
+        // With a custom partitioner, only the highest partition tells the number.
+        self.likely_count().or_else(|| self.highest.map(|it| it.saturating_add(1))) == Some(count)
+    }
+
+    /// Returns the hash that has certainly placed the keys, if that is not the usual one. `count` is the
+    /// number of partitions, if it is known.
+    pub fn other_hash(&self, count: Option<i32>) -> Option<KeyHash> {
+        let pairs = || self.pairs().filter(|(_, it)| count.is_none_or(|count| count == *it));
+        let (hash, _) = pairs().find(|(_, count)| self.is_certain(*count))?;
+        pairs().all(|(it, _)| it != self.usual).then_some(hash)
+    }
+}
