@@ -143,7 +143,7 @@ impl Service {
     ) -> Option<()> {
         stream.set_nodelay(true).ok()?;
         let broker = match &self.access {
-            Access::Broker(broker) => Some(broker),
+            Access::Broker(broker, _) => Some(broker),
             Access::Standalone(_) => None,
         };
         let (stream, peer) = within(TIMEOUT, open_http(tls, stream, address, broker)).await??;
@@ -165,7 +165,7 @@ impl Service {
             );
         }
         if request.uri.path() == ottla_client::services::INSTANCE_PATH
-            && let Access::Broker(broker) = &self.access
+            && let Access::Broker(broker, _) = &self.access
             && let Some(own) = broker.parts.services.get().and_then(|it| it.registry.as_ref())
         {
             return probed(Ok(own.instance.clone()));

@@ -121,7 +121,7 @@ fn load_without_lookup(sources: &Sources) -> Result<Config, Failure> {
     // A pipe can be read only once.
     let file = sources.file.as_deref().filter(|file| file.is_file());
     if let Some(Ok(text)) = file.map(crate::text_file::read_properties_text) {
-        crate::report_paths(&text, console.spelling);
+        crate::report_paths(&text, crate::Spelling::Kafka);
     }
     let config = Flags { skips_lookup: true, ..Flags::default() }.load(sources);
     config.map_err(|error| Failure::Message(error.to_string()))
