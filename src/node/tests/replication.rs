@@ -49,6 +49,7 @@ fn platform() -> Platform {
         disk: RealDisk::shared(),
         clock: SystemClock::shared(),
         random: Random::from_seed(2),
+        boot_id: None,
         descriptors: 1000,
         transport: Arc::new(Tcp),
         secure: Default::default(),
