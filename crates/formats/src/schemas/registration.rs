@@ -49,10 +49,9 @@ impl Registration {
     }
 
     pub fn load(subject: &str, loader: Loader, type_name: Option<&str>) -> Result<Self, String> {
-        let single = loader.single_file().filter(|file| {
-            type_name.is_none() && file.damage.is_none() && !file.text.trim().is_empty()
-        });
-        let Some((format, text)) = single.map(|file| (file.format, file.text.clone())) else {
+        let single =
+            loader.single_file().filter(|(_, text)| type_name.is_none() && !text.trim().is_empty());
+        let Some((format, text)) = single else {
             return Self::of_project(subject, &loader.load(type_name)?);
         };
         // The registry is the judge of a file that needs no other. It may know more than our parsers.

@@ -121,7 +121,8 @@ fn abort(
         write_marker(open, FENCING_EPOCH, false)?;
         let OpenTransaction { partition, start, .. } = open;
         warn!(
-            "Aborted the transaction of producer {id} that began at offset {start} of {partition},              and fenced the producer: a crash has taken the state of that transaction"
+            "Aborted the transaction of producer {id} that began at offset {start} of {partition}, \
+             and fenced the producer: a crash has taken the state of that transaction"
         );
     }
     Ok(())
@@ -157,7 +158,9 @@ fn warn_about(id: ProducerId, producer: &Producer, doubt: &Doubt) {
         let OpenTransaction { partition: name, start, .. } = open;
         let TopicPartition { topic, partition } = name;
         warn!(
-            "The transaction of producer {id} hangs in {name}, and blocks read_committed consumers.              It may have been committed, because {reason}. To give up its records, run              `ottla transactions abort --topic {topic} --partition {partition} --start-offset {start}`"
+            "The transaction of producer {id} hangs in {name}, and blocks read_committed consumers. \
+             It may have been committed, because {reason}. To give up its records, run \
+             `ottla transactions abort --topic {topic} --partition {partition} --start-offset {start}`"
         );
     }
 }
