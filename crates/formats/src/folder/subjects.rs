@@ -19,7 +19,7 @@ use super::{
 };
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
-use crate::schemas::loader::text_to_register;
+use crate::schemas::loader::text_of;
 use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
 
 const ENDINGS: [(&str, Format); 3] =
@@ -200,7 +200,7 @@ impl Subjects {
         let Some(number) = line.version else { return Ok(()) };
         if let Some(path) = line.file.as_ref().map(|it| folder.join(it)) {
             let format = line.format(&path)?;
-            let text = read_text(&path, &|bytes| text_to_register(format, bytes))?;
+            let text = read_text(&path, &|bytes| text_of(format, bytes))?;
             line.schema = Some(stored_text(format, &text).map_err(|it| in_file(&path, it))?);
             line.schema_type = Some(format.name().into());
         }

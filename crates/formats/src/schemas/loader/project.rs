@@ -79,11 +79,6 @@ impl Project {
 
     /// The references, each after those that it uses, and then the schema itself.
     pub fn units(&self) -> Result<Vec<Unit>, String> {
-        for Member { file, .. } in &self.members {
-            if let Some(reason) = &file.damage {
-                return Err(file.error(reason));
-            }
-        }
         if self.format() == Format::Avro {
             let others = self.members.iter().filter(|it| it.file.path != self.main().path);
             let outer = others.flat_map(|it| it.file.types()).filter(|it| !it.is_nested);
