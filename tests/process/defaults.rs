@@ -42,7 +42,7 @@ impl Project {
 
 #[test]
 fn old_records_stay_unless_the_broker_is_temporary_or_a_retention_is_set() {
-    let script = r#"echo '{"value": "old", "timestamp": "2020-01-01T00:00:00Z"}' | $o produce t --json
+    let script = r#"echo '{"value": "old", "timestamp": "2020-01-01T00:00:00Z"}' | $o produce t --json --allow old-timestamps
                     $o faults run-retention >&2
                     $o consume t -e
                     $o configs --describe --topic t --all | grep -o ' retention.ms=[-0-9]*'"#;
@@ -120,7 +120,7 @@ fn a_reload_gives_no_schema_an_id_that_was_used_unless_the_seed_pins_it() {
 
     // The id 2 was only in the deleted registry. Resets and restarts keep the new id.
     project.write("seed/schemas/a-value.avsc", r#""long""#);
-    let with_reset = format!("{read}; echo 8 | $o produce a; $o faults reset >&2; {read}");
+    let with_reset = format!("{read}; echo 8 | $o produce a --raw value; $o faults reset >&2; {read}");
     assert_eq!(project.run(flags, &with_reset).0, "3\n7\n3\n7\n");
     let (out, errors) = project.run(flags, read);
     assert!(out == "3\n7\n" && !errors.contains("seed"), "{out}{errors}");
