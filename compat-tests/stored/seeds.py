@@ -4,6 +4,7 @@ An archive has a folder that is `written` by hand, one that the release has `exp
 Since 22a106d, it also has an export with `decoded` records. Since 59a5dbf, one of its offsets has the metadata of Kafka Streams."""
 
 import json
+import re
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -121,6 +122,10 @@ def served_facts(binary: Path, node: dict[str, Any]) -> Iterator[str]:
     for topic in json.loads(ask("topics", "--describe")):
         if not topic["name"].startswith("_"):
             records = [json.loads(line) for line in ask("consume", topic["name"], "--stop-at-end").splitlines()]
+            # A seed suspends the retention that a topic has stored, which is then reported only as a synonym.
+            described = tool(binary, "configs", "--describe", "--topic", topic["name"], "--bootstrap-server", node["bootstrap_servers"]).stdout
+            if stored := re.search(r"DYNAMIC_TOPIC_CONFIG:retention\.ms=(-?\d+)", described):
+                topic["configs"]["retention.ms"] = stored[1]
             yield f"topic {topic['name']} has {topic['partition_count']} partitions, {len(records)} records and {topic['configs']}"
             for record in records:
                 time = record["timestamp"] if record["timestamp"] <= LAST_FIXED_TIMESTAMP else "loaded"
