@@ -57,16 +57,17 @@ pub fn wants_all() -> bool {
     std::env::var_os("PLANTED").is_some()
 }
 
-/// Each error fails one of so many seeds, and the first such seed with one of the texts in its message.
+/// Each error fails one of so many seeds with one of the texts in its message. An error can break other
+/// rules too, and which one it breaks first depends on the seed.
 pub fn expect_found(all: &[(Planted, u64)], texts: &[&str], run: fn(u64, Planted) -> World) {
     for &(planted, most) in all {
-        let failure = |seed| Some((seed, catch_unwind(|| drop(run(seed, planted))).err()?));
-        let Some((seed, panic)) = (0..most).find_map(failure) else {
-            panic!("{planted:?} is not found")
+        let finds_it = |seed: &u64| {
+            let panic = catch_unwind(|| drop(run(*seed, planted))).err();
+            let message = panic.and_then(|panic| panic.downcast::<String>().ok());
+            message.is_some_and(|message| texts.iter().any(|text| message.contains(text)))
         };
-        let message = panic.downcast::<String>().unwrap();
+        let Some(seed) = (0..most).find(finds_it) else { panic!("{planted:?} is not found") };
         println!("{planted:?}: seed {seed}");
-        assert!(texts.iter().any(|text| message.contains(text)), "{planted:?}: {message}");
     }
 }
 
