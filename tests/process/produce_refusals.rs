@@ -146,6 +146,15 @@ fn schema_ids_of_another_cluster_are_not_kept() {
 }
 
 #[test]
+fn plain_json_is_compared_with_the_brokers_own_registry() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    refuses(&registry.tools.run("produce t", ZOE), "--subject t-value");
+    registry.tools.run("produce t --raw value", ZOE).ok();
+    registry.tools.run("produce u", ZOE).ok();
+}
+
+#[test]
 fn a_message_is_assumed_only_if_the_record_fits_no_other() {
     let registry = Registry::start();
     registry.run("schemas register s - -t protobuf", PROTOBUF).ok();
@@ -157,7 +166,9 @@ fn a_message_is_assumed_only_if_the_record_fits_no_other() {
 fn keys_are_hashed_as_the_topics_other_producers_do() {
     let tools = Tools::start(&[]);
     // These partitions are those that librdkafka chooses.
-    for (name, expected) in [("consistent", "@CRC"), ("fnv1a", "@FNV"), ("murmur2", "@MUR")] {
+    for (name, expected) in
+        [("consistent", "2240333300"), ("fnv1a", "1032325454"), ("murmur2", "1225145235")]
+    {
         tools.out(&format!("topics create {name} --partitions 6"));
         tools.run(&format!("produce {name} -K : -X partitioner={name}"), &keyed(10)).ok();
         let partitions = placement(&tools, name).into_iter().map(|mut it| it.pop().unwrap());
@@ -249,6 +260,9 @@ fn arguments_that_would_be_ignored_are_usage_errors() {
     registry.run("schemas register s - -t avro", AVRO).ok();
     for (flags, named) in [
         ("--json --lines", "--lines"),
+        ("--json --cr-lines", "--cr-lines"),
+        ("-z gzip -X compression.type=zstd", "--compression"),
+        ("-p 0 -X partitioner=fnv1a", "--partition"),
         ("--key-subject s", "--key-separator"),
         ("-s s --message P", "--message"),
         ("-s s --raw value", "--raw value"),

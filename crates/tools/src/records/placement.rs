@@ -80,7 +80,11 @@ impl Placement {
 
     /// Returns true if producers would put each key where it is now, in a topic with `count` partitions.
     pub fn suits(&self, count: i32) -> bool {
-        let fits = |(hash, it)| it == count && (hash == self.usual || self.is_certain(count));
+        // Another hash can fit a few keys by chance, but so can the usual one with more partitions.
+        let is_simplest = || self.likely_count().is_some_and(|likely| likely >= count);
+        let fits = |(hash, it)| {
+            it == count && (hash == self.usual || self.is_certain(count) || is_simplest())
+        };
         if !self.has_keys() || self.pairs().any(fits) {
             return true;
         }
@@ -94,5 +98,40 @@ impl Placement {
         let pairs = || self.pairs().filter(|(_, it)| count.is_none_or(|count| count == *it));
         let (hash, _) = pairs().find(|(_, count)| self.is_certain(*count))?;
         pairs().all(|(it, _)| it != self.usual).then_some(hash)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the evidence of so many keys, which a hash has placed in `count` partitions.
+    fn placed(hash: KeyHash, count: u32, keys: std::ops::Range<u32>) -> Placement {
+        let mut placement = Placement::new(KeyHash::Murmur2, 1);
+        for key in keys.map(|number| format!("user-{number}")) {
+            placement.add(Some(key.as_bytes()), (hash.of(key.as_bytes()) % count).cast_signed());
+        }
+        placement
+    }
+
+    #[test]
+    fn enough_keys_show_the_hash_and_the_number_of_partitions() {
+        for hash in KeyHash::ALL {
+            for count in [2, 3, 6, 12, 50, 1000] {
+                let placement = placed(hash, count, 0..40);
+                let count = count.cast_signed();
+                assert_eq!(placement.likely_count(), Some(count));
+                assert!(placement.suits(count) && !placement.suits(count * 3));
+                assert_eq!(placement.other_hash(None), (hash != KeyHash::Murmur2).then_some(hash));
+            }
+        }
+    }
+
+    #[test]
+    fn a_few_keys_suit_a_topic_with_as_many_partitions_as_their_source() {
+        let suits = |hash, first| placed(hash, 6, first..first + 3).suits(6);
+        assert!((0..200).all(|first| suits(KeyHash::Murmur2, first)));
+        // Some of these keys would have the same partitions in a smaller topic.
+        assert!((0..200).filter(|first| suits(KeyHash::Crc32, *first)).count() > 150);
     }
 }

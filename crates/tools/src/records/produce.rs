@@ -22,8 +22,9 @@ use super::record_checks::RecordChecks;
 use super::record_sender::{RecordSender, SenderProgress};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
-use crate::schemas::options::EncodingOptions;
-use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
+use crate::client_config::property::Source;
+use crate::schemas::options::{EncodingOptions, adviser_of_broker};
+use crate::{Console, Failure, Given, Properties, Syntax, Tool, lookup, set};
 
 /// Brokers do not tell whether they are creating a topic, so only time does.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +79,7 @@ pub struct RecordOptions {
     #[arg(long, group = "framing", conflicts_with = "json")]
     pub lines: bool,
     /// Write each line as one record, and treat a lone carriage return as a line ending too.
-    #[arg(long, group = "framing")]
+    #[arg(long, group = "framing", conflicts_with = "json")]
     pub cr_lines: bool,
     /// Use this key for all records.
     #[arg(short, long)]
@@ -190,6 +191,27 @@ impl Options {
         Ok(encoders.into_iter().map(|encoder| encoder.with_notation(Notation::Avro)).collect())
     }
 
+    /// Fails if an option would make a setting after `-X` pointless.
+    fn refuse_overridden_settings(&self, properties: &Properties) -> Result<(), Failure> {
+        for setting in properties.iter().filter(|it| it.source == Source::Typed) {
+            let option = match setting.key.as_str() {
+                "compression.type" | "compression.codec"
+                    if self.compression.as_ref().is_some_and(|codec| *codec != setting.value) =>
+                {
+                    "--compression"
+                }
+                "partitioner" | "partitioner.class" | "partitioner.ignore.keys"
+                    if self.records.partition.is_some() =>
+                {
+                    "--partition"
+                }
+                _ => continue,
+            };
+            return Err(Failure::Usage(format!("-X {} cannot be used with {option}", setting.key)));
+        }
+        Ok(())
+    }
+
     /// Also returns the most bytes of an item. A missing topic is not created yet.
     fn connect(
         &self,
@@ -198,6 +220,7 @@ impl Options {
         let options = &self.records;
         let topic = self.topic();
         let mut properties = self.cluster.properties()?;
+        self.refuse_overridden_settings(&properties)?;
         set(&mut properties, "compression.type", self.compression.as_ref());
         let mut config = ClientConfig::new(&properties);
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
@@ -210,8 +233,10 @@ impl Options {
         let adviser = self.encoding.adviser(cluster.is_default(), &mut config);
         let copier = self.encoding.copier(topic, &mut config)?;
         let registry = self.encoding.target_registry(&config);
+        let registry_config = config.clone();
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
+        let adviser = adviser.or_else(|| adviser_of_broker(&mut client, registry_config));
         if !cluster.is_default() {
             console.note(&format!("Writing to {topic} at {cluster}."));
         }
@@ -259,6 +284,8 @@ fn partitioner(config: &ClientConfig, of_java: Partitioner) -> Result<Partitione
         }
         None => Ok(of_java),
         Some(Some(named)) if of_java == Partitioner::Default => Ok(named),
+        // As with other settings, Java's spelling wins in a file.
+        Some(Some(_)) if config.source("partitioner") != Source::Typed => Ok(of_java),
         Some(Some(_)) => Err(Failure::Usage(
             "partitioner cannot be used with partitioner.class or partitioner.ignore.keys".into(),
         )),

@@ -30,6 +30,8 @@ use crate::{Console, Failure};
 const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its records are to be \
     stored: --subject SUBJECT for Confluent's deserializers, --schema-file FILE as plain Avro, or \
     --documents as JSON. `ottla schemas register` and --schema-file also take the container itself";
+/// Encoding is slow, and the start of the input shows what is wrong with all of its values.
+const ENCODED_PREVIEW_BYTES: usize = 1 << 20;
 
 pub struct RecordSender<'s> {
     pub options: &'s RecordOptions,
@@ -109,6 +111,8 @@ impl ItemSender for RecordSender<'_> {
     ) -> Result<(), Failure> {
         let now = producer.client().clock().wall();
         let mut highest_place = Place::default();
+        let has_encoded_values = self.has_encoders && !self.options.json;
+        let mut bytes_left = if has_encoded_values { ENCODED_PREVIEW_BYTES } else { usize::MAX };
         let mut check = |Item { place, text, schema }: Item<'_>, is_unterminated| {
             if producer.client().is_stopping() {
                 return Err(Stop::from(ClientError::Stopped));
@@ -129,7 +133,11 @@ impl ItemSender for RecordSender<'_> {
         };
         let check_all = || {
             while let piece @ [_, ..] = input.fill_buf()? {
+                if bytes_left == 0 {
+                    return Ok(());
+                }
                 let len = piece.len();
+                bytes_left = bytes_left.saturating_sub(len);
                 reader.push(piece, &mut |item| check(item, false))?;
                 input.consume(len);
             }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use ottla_client::Client;
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
 use ottla_schemas::Format;
@@ -11,13 +12,13 @@ use ottla_schemas::Format;
 use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
 use super::copier::Copier;
 use crate::client_config::ClientConfig;
-use crate::target::REGISTRY_SETTING;
+use crate::target::{REGISTRY_SETTING, services};
 use crate::{Console, Failure};
 
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// For a look-up that the user has not asked for.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
+const ADVISER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub type Registry = RegistryClient<'static>;
 
@@ -64,6 +65,12 @@ pub fn registry_of_target(
         Some(urls) => Ok(Registry::remote(remote_registry(urls, own)?, TIMEOUT)),
         None => registry_of_brokers(client.clone(), own, TIMEOUT),
     }
+}
+
+/// Returns the broker's own registry, for a command that has no other [adviser](EncodingOptions::adviser).
+pub fn adviser_of_broker(client: &mut Client, mut config: ClientConfig) -> Option<Registry> {
+    let url = services::own_registry(client, &config, ADVISER_TIMEOUT)?;
+    Some(Registry::remote(remote_registry(&url, &mut config).ok()?, ADVISER_TIMEOUT))
 }
 
 impl From<RegistryError> for Failure {
@@ -188,7 +195,7 @@ impl EncodingOptions {
         }
         // The user has not asked for this look-up, so warnings about it would only confuse.
         let earlier_warnings = config.warnings.len();
-        let registry = self.registry.client_within(config, WARNING_TIMEOUT);
+        let registry = self.registry.client_within(config, ADVISER_TIMEOUT);
         config.warnings.truncate(earlier_warnings);
         registry.ok()
     }

@@ -134,6 +134,22 @@ pub(crate) fn find(
     })
 }
 
+/// Returns the URL of the registry that the client's broker serves itself, if it can be reached. Unlike
+/// [`find`], this needs no second connection to the broker.
+pub(crate) fn own_registry(
+    client: &mut Client,
+    config: &ClientConfig,
+    timeout: Duration,
+) -> Option<String> {
+    let settings = config.connection(CLIENT_ID).ok()?;
+    let Answer::Broker(host, announcement) = ask_with(client, &settings) else { return None };
+    let announced = announcement?.registry?;
+    let (host, port) = candidates(&announced, &host, None).find(|(host, port)| {
+        instance_at(host, *port, timeout).as_ref() == Some(&announced.instance)
+    })?;
+    Some(format!("{}://{}", announced.scheme(), HostPort(&host, port)))
+}
+
 fn is_refused(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { source, .. } if source.kind() == std::io::ErrorKind::ConnectionRefused)
 }
@@ -155,8 +171,11 @@ fn candidates(
 }
 
 fn ask(settings: ClientSettings) -> Answer {
-    let map = settings.address_map.clone();
-    let mut client = Client::new(settings, SystemClock::shared(), Box::new(|_| {}));
+    ask_with(&mut Client::new(settings.clone(), SystemClock::shared(), Box::new(|_| {})), &settings)
+}
+
+fn ask_with(client: &mut Client, settings: &ClientSettings) -> Answer {
+    let map = &settings.address_map;
     let connection = match client.any() {
         Ok(connection) => connection,
         Err(error) => return Answer::Failed(error),
