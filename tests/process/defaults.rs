@@ -120,7 +120,8 @@ fn a_reload_gives_no_schema_an_id_that_was_used_unless_the_seed_pins_it() {
 
     // The id 2 was only in the deleted registry. Resets and restarts keep the new id.
     project.write("seed/schemas/a-value.avsc", r#""long""#);
-    let with_reset = format!("{read}; echo 8 | $o produce a --raw value; $o faults reset >&2; {read}");
+    let with_reset =
+        format!("{read}; echo 8 | $o produce a --raw value; $o faults reset >&2; {read}");
     assert_eq!(project.run(flags, &with_reset).0, "3\n7\n3\n7\n");
     let (out, errors) = project.run(flags, read);
     assert!(out == "3\n7\n" && !errors.contains("seed"), "{out}{errors}");

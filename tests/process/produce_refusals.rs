@@ -52,6 +52,9 @@ fn other_formats_are_not_cut_into_lines() {
         ("", "\n\x04Oslo", "--file"),
         ("", "\0\x01\n", "--file"),
         ("", "[{\"a\":1}]\n", "--array"),
+        ("", "[ {\"a\":1} ]\n", "--array"),
+        ("", "{}\n{\"a\": {}\n}\n", "--documents"),
+        ("", "<order><id>1</id>\n</order>\n", "--file"),
         ("", "{\"key\":\"k\",\"value\":\"v\"}\n", "--json"),
     ] {
         refuses(&tools.run(&format!("produce t {flags}"), input), way_out);
@@ -63,6 +66,16 @@ fn other_formats_are_not_cut_into_lines() {
     }
     assert_eq!(tools.run("consume t -e", "").out, "");
     tools.run("produce fix", "8=FIX\x019=5\n\x1b[1mbold\n<a>b</a>\n").ok();
+}
+
+#[test]
+fn a_missing_file_or_partition_is_noticed_before_the_topic_is_created() {
+    let (tools, directory) = (Tools::start(&[]), tempfile::tempdir().unwrap());
+    std::fs::write(directory.path().join("first"), "a").unwrap();
+    let mut command = tools.command("produce t --file first missing");
+    finish(command.current_dir(&directory), "").fails(1, "missing: ");
+    tools.run("produce t -p 3", "a").fails(2, "topics create t --partitions 4");
+    assert_eq!(tools.out("topics list").trim(), "");
 }
 
 #[test]
@@ -79,6 +92,7 @@ fn a_copy_does_not_split_keys() {
         refuses(&target.run(&format!("produce {topic} --json"), &two), "placed for 2");
     }
     assert_eq!(target.out("topics list"), "six\ntwo\n");
+    refuses(&target.run("produce two --json --key same", &two), "replaced by --key");
     target.run("produce two --json", &two).ok();
     target.run("produce six --json --repartition", &two).ok();
     for topic in ["two", "six"] {

@@ -435,11 +435,14 @@ fn a_copy_names_what_it_cannot_keep() {
         assert_eq!(records(&target.tools, topic), records(&source.tools, topic));
     }
     target.run("schemas register taken-value - -t avro", "\"int\"").ok();
-    copy(&source, "t", &target, "taken --raw key").fails(1, "compatibility level in the target");
+    // The target has the topic t too, so only its address tells it from the source.
+    copy(&source, "t", &target, "taken --raw key").fails(1, "--bootstrap-server names the target");
+    let address = &target.tools.0.address;
+    let copy = |flags: &str| copy(&source, "t", &target, &format!("{flags} -b {address}"));
+    copy("taken --raw key").fails(1, "compatibility level in the target");
     assert!(!target.out("topics list").contains("taken"));
     target.out("topics create late --config message.timestamp.type=LogAppendTime");
-    copy(&source, "t", &target, "late --raw key").fails(1, "replaces timestamps");
-    copy(&source, "t", &target, "late --raw key --allow new-timestamps").ok();
-    let settings = "late --schemas-from-config /missing";
-    copy(&source, "t", &target, settings).fails(1, "/missing");
+    copy("late --raw key").fails(1, "replaces timestamps");
+    copy("late --raw key --allow new-timestamps").ok();
+    copy("late --schemas-from-config /missing").fails(1, "/missing");
 }

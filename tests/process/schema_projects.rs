@@ -95,7 +95,7 @@ fn imports_are_found_and_any_message_can_be_chosen() {
     );
     project.refuses("api", "acme/money.proto is ambiguous");
     let line = "produce t --schema-file api/shop/order.proto";
-    assert!(project.run(line, "{}").err.contains("no file defines its type"));
+    assert!(project.run(line, "{}").err.contains("acme/money.proto is ambiguous"));
     project.run(line, r#"{"item":{"price":"text"}}"#).fails(1, "no file defines its type");
     assert!(project.encoded("api -I old", json).ends_with("\x10\x05"));
 }

@@ -76,6 +76,17 @@ impl CopyTarget {
             return Ok(());
         }
         let topic = &self.topic;
+        if self.is_new
+            && let Some(partition @ 1..) = self.fixed_partition
+            && let Some(count) = default_count(&mut producer.client().fork(), topic)
+            && partition >= count
+        {
+            return Err(Failure::Usage(format!(
+                "{topic} does not exist, and would get no partition {partition}. Run `ottla topics \
+                 create {topic} --partitions {}` first",
+                partition.saturating_add(1)
+            )));
+        }
         producer.connect().map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Failure::Message(format!(
                 "Topic '{topic}' does not exist, and the broker has not created it. Run `ottla \

@@ -37,16 +37,16 @@ impl LineDoubts {
         };
         let doubt = if !is_whole_input && is_binary(line.text) {
             "it is not text in UTF-8, and would be cut at each line break. --file writes a file whole"
-        } else if is_unfinished() {
+        } else if matches!(value, b"}" | b"]") || is_unfinished() {
             "it is only a part of a JSON document. --documents writes a record for each document, and \
              --array for each item of an array"
-        } else if self.is_in_xml && !value.is_empty() {
+        } else if self.is_in_xml && !value.is_empty() || matches!(value, [b'<', b'/', .., b'>']) {
             "it is only a part of an XML document. --file writes a file whole"
         } else if line.text.contains(&b'\r') && has_cr_lines(line.text) {
             "it has carriage returns, and would stay one record. --cr-lines ends a record at each"
         } else if is_first && JsonRecord::is_likely(line.text) {
             EXPORTED
-        } else if is_first && !self.has_schema && line.text.trim_ascii().starts_with(b"[{") {
+        } else if is_first && !self.has_schema && opens_array_of_objects(line.text) {
             "it is an array, and would stay one record. --array writes a record for each item"
         } else {
             self.is_in_xml |= is_first && opens_xml(value);
@@ -64,6 +64,10 @@ fn is_binary(line: &[u8]) -> bool {
     let has_control =
         line.iter().fold(false, |found, it| found | matches!(it, 0 | 2..=8 | 14..=26));
     has_control || str::from_utf8(line).is_err()
+}
+
+fn opens_array_of_objects(line: &[u8]) -> bool {
+    line.trim_ascii().strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii().starts_with(b"{"))
 }
 
 /// Returns true if the line has only a declaration or opening tags.

@@ -119,6 +119,10 @@ impl Tool for Options {
         if !options.json && options.allow.iter().any(|it| it.needs_json()) {
             return Err(Failure::Usage("this value of --allow needs --json".into()));
         }
+        for path in &options.file {
+            // Opening a named pipe twice would lose its contents.
+            path.metadata().map_err(|error| unreadable(path, &error))?;
+        }
         let file = self.open_input()?;
         let origin = match (&file, &options.file[..]) {
             (Some(file), _) => Origin::Input(file),
@@ -164,7 +168,7 @@ impl Options {
         };
         let file =
             if path.is_dir() { Err(io::ErrorKind::IsADirectory.into()) } else { File::open(path) };
-        file.map(Some).map_err(|error| Failure::Message(format!("{}: {error}", path.display())))
+        file.map(Some).map_err(|error| unreadable(path, &error))
     }
 
     fn encoders(
@@ -273,6 +277,10 @@ impl Options {
             if options.json || options.array || has_encoders { MAX_EXPANSION } else { 1 };
         Ok((producer, sender, max_bytes.saturating_mul(expansion)))
     }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    Failure::Message(format!("{}: {error}", path.display()))
 }
 
 /// Returns the partitioner that librdkafka's setting names, or else the one of Java's settings.

@@ -236,14 +236,17 @@ impl<'c> RecordChecks<'c> {
                 )
             })?;
         }
-        if self.has_new_key_ids && count > 1 {
-            Allow::SplitKeys.require(allowed, &|| {
-                "the keys get other schema ids, so new records of a key would go to another partition \
-                 than its copies. --repartition lets the new keys decide"
-                    .into()
-            })?;
-        }
-        Ok(())
+        let change = match &self.options.key {
+            Some(_) if self.placement.likely_count().is_none() => "are replaced by --key",
+            _ if self.has_new_key_ids && count > 1 => "get other schema ids",
+            _ => return Ok(()),
+        };
+        Allow::SplitKeys.require(allowed, &|| {
+            format!(
+                "the keys {change}, so new records of a key would go to another partition than its \
+                 copies. --repartition lets the new keys decide"
+            )
+        })
     }
 
     /// Returns true if records without a key were copied, and leave some of `count` partitions unused.
