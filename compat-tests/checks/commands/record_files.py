@@ -58,11 +58,11 @@ class Desk:
             require(status == 200 and not step["stopped"] and not step["failed"], f"{topic}: {status} {step}")
             fields["state"] = step["state"]
 
-    def restores(self, source, topic, data, doubt=None):
+    def restores(self, source, topic, data, doubt=None, flags=""):
         """Both ways must give the records of the source, the upload with other times. The command refuses at first if there is a doubt."""
         if doubt:
             expect(doubt, self.ottla(f"produce {topic} --json", data, code=1).stderr)
-        self.ottla(f"produce {topic} --json" + " --allow inexact" * bool(doubt), data)
+        self.ottla(f"produce {topic} --json {flags}" + " --allow inexact" * bool(doubt), data)
         self.client("are_equal", self.broker.address, source, topic)
         self.upload(f"{topic}-up", data, "records", 97, partitions=3)
         first, second = ([self.ottla(f"consume {name} -e -p {at} -f %K%k%S%s%h").stdout for at in range(3)] for name in (source, f"{topic}-up"))
@@ -166,7 +166,8 @@ def files_like_those_of_web_uis(desk):
         desk.restores("text-shown", ui, text[ui], "only the text that it shows")
         expect("U\\+FFFD", str(post(desk.page, "upload", name=ui, data=base64.b64encode(binary[ui]), format="records", check="true")))
     desk.restores("text-shown", "console", text["console"])
-    desk.restores("binary-shown", "console-raw", binary["console-raw"])
+    # Some of these bytes look like schema ids, and the file does not say which topic they are from.
+    desk.restores("binary-shown", "console-raw", binary["console-raw"], flags="--raw key,value")
     expect("Include raw data", desk.ottla("produce console --json", binary["console"], code=1).stderr)
     newest_first = json.dumps(json.loads(text["console"])[::-1]).encode()
     expect("newest records first", desk.ottla("produce reversed --json", newest_first, code=1).stderr)
@@ -221,7 +222,7 @@ def large_records_take_little_memory(desk):
         desk.ottla("schemas list")
         before = peak_bytes(pid)
         # Without escapes, so that it fits into a form.
-        form = f"name=large&records={record}" + f"&subject={subject}" * bool(subject)
+        form = f"name=large&record={record}" + f"&subject={subject}" * bool(subject)
         response = desk.run("curl", "-sS", "-H", "ottla-view: 1", "--data-binary", "@-", f"{desk.page}/api/produce", data=form.encode())
         expect("more than 1000000 bytes", response.stdout.decode())
         by_page = peak_bytes(pid) - before
