@@ -93,26 +93,27 @@ class RecordTasks:
         values = [{"city": "Oslo", "total": 5, "items": [{"sku": "a"}]}, {"city": "Lima", "total": 120}, {"city": "Trinidad and Tobago", "paid": True}]
         self.tasks.write("cities", [{"key": f"k{at}", "value": json.dumps(one), "headers": [{"key": "try", "value": str(at * 5)}]} for at, one in enumerate(values)])
         for field, offsets in [("city=Oslo or total>100", [0, 1]), ("$.city=Oslo", [0]), ("city='Oslo'", [0]), (".items[0]['sku'] == “a” && total<>6", [0]),
-                               ("city=Trinidad and Tobago", [2]), ("paid=True", [2]), ("=Oslo", 400), ("a" * 20000, 400),
+                               ('city="Trinidad and Tobago"', [2]), ("paid=True", [2]), ("=Oslo", 400), ("a" * 20000, 400),
                                ("city=Oslo && total", [0])]:
             same([field, self.found("cities", field=field)], [field, offsets])
-        for field in ["city=Oslo, total=5", "(paid)", "city=Oslo&total>1", 'city="Oslo', 'items=["a","b"]']:
-            same([field, self.found("cities", field=field)], [field, []])
-        self.page.go("topics/cities?field=city!=Oslo,total=5", "was taken as one condition. Join conditions")
+        for field in ["city=Oslo, total=5", "(paid)", "city=Oslo&total>1", 'city="Oslo', 'items=["a","b"]', "city=Trinidad and Tobago", "total>"]:
+            same([field, self.found("cities", field=field)], [field, 400])
+        self.page.go("topics/cities?field=city!=Oslo,total=5", "cannot follow here. Join conditions")
         for route, field, status in [("count", "city!=Oslo", 200), ("count", "city!=Oslo,total=5", 400), ("resend", "city!=Oslo,total=5", 400)]:
             same(post(self.page.address, route, topic="cities", name="cities", partition=0, start=0, end=3, field=field)[0], status)
         texts = ["/a?b=1&c=2", "CN=a,O=b", "a b=c", "x or y=1", "'quoted'", "[1]"]
         self.tasks.write("notes", [{"value": json.dumps({"note": text})} for text in texts])
         for offset, text in enumerate(texts):
-            same([text, self.found("notes", field=f"note={text}")], [text, [offset]])
-        same(self.found("notes", field="note!=/a?b=1&c=2"), [1, 2, 3, 4, 5])
+            same([text, self.found("notes", field=f"note={json.dumps(text)}")], [text, [offset]])
+        same(self.found("notes", field="note!='/a?b=1&c=2'"), [1, 2, 3, 4, 5])
         same(self.found("cities", header="try > 6 or try='0'"), [0, 2])
         same(self.found("cities", key='"k1"'), [1])
-        self.page.go("topics/cities?field=city:Oslo", "None of these records has a field named “city:Oslo”")
+        self.page.go("topics/cities?field=citi=Oslo", "None of these records has a field named “citi”")
+        self.page.go("topics/cities?field=city>5", "city has another type")
         self.search("cities", field=f"city=‘{MARKUP}*’")
         self.page.see("No record matches", f'read as city = "{MARKUP}*"')
         self.look("no-match")
-        for header, note in [("try=0,b=2", "Join conditions with"), ("try: 0", "a header named “try: 0”")]:
+        for header, note in [("try=0,b=2", "Join conditions with"), ("try: 0", "“try:” has no operator")]:
             self.search("cities", header=header)
             self.page.see(note)
 

@@ -32,9 +32,8 @@ fn only_records_that_pass_all_filters_are_printed_and_counted() {
         assert_eq!((done.code, &*done.out, &*done.err), (Some(0), offsets, ""), "{filters}");
     }
     let typo = tools.run("consume t -e --where citi=Oslo --where total>1", "");
-    assert_eq!(typo.err, "Warning: none of the searched records has a JSON field named 'citi'.\n");
-    let ambiguous = tools.run("consume t -e --where city=Oslo,total=120", "");
-    assert!(ambiguous.err.contains("was taken as one condition"), "{ambiguous:?}");
+    typo.fails(1, "None of the searched records has a JSON field named 'citi'.");
+    tools.run("consume t -e --where city=Oslo,total=120", "").fails(2, "Join conditions");
     tools.run("consume t -e --where =Oslo", "").fails(2, "The name of a field is missing");
     for group in ["--group g", "-X group.id=g"] {
         tools.run(&format!("consume t -e --key bob {group}"), "").fails(2, "would skip");

@@ -14,6 +14,7 @@ mod client_settings;
 #[cfg(unix)]
 mod cluster;
 mod console_schemas;
+mod consume;
 mod data_directory;
 #[cfg(unix)]
 mod defaults;

@@ -184,7 +184,7 @@ fn a_header_names_schema_and_message_until_the_record_is_encoded_again() {
 }
 
 #[test]
-fn what_cannot_be_decoded_is_printed_as_it_is() {
+fn what_cannot_be_decoded_is_printed_as_it_is_only_on_request() {
     let registry = Registry::start();
     registry.run("schemas register t-value - -t avro", AVRO).ok();
     let others = "plain\n\0\0\0\0\x63unknown\n\0\0\0\0\x01\x7ecut\n";
@@ -192,12 +192,13 @@ fn what_cannot_be_decoded_is_printed_as_it_is() {
     registry.run("produce t --lines --raw value", &all).ok();
     let done = registry.run("consume t -e -d", "");
     assert!(done.err.contains("offset 1 of t-0") && done.err.contains("offset 2"), "{done:?}");
-    assert_eq!(done.ok(), format!("{others}{ZOE}"));
+    assert_eq!((done.code, &*done.out), (Some(1), ZOE));
+    assert_eq!(registry.out("consume t -e -d --partial"), format!("{others}{ZOE}"));
 
     // The port for Kafka's protocol is no registry.
     let wrong = format!("--schema-registry http://me:secret@{}", registry.tools.0.address);
-    let done = registry.run(&format!("consume t -e {wrong}"), "");
-    assert!(done.code == Some(1) && done.out == all && !done.err.contains("secret"), "{done:?}");
-    assert!(registry.out(&format!("consume t -e {wrong},{}", registry.url)).ends_with(ZOE));
+    let done = registry.run(&format!("consume t -e --partial {wrong}"), "");
+    assert!(done.code == Some(1) && done.out == "plain\n" && !done.err.contains("secret"), "{done:?}");
+    assert!(registry.out(&format!("consume t -e --partial {wrong},{}", registry.url)).ends_with(ZOE));
     registry.run(&format!("produce t {wrong}"), ZOE).fails(1, "cannot be used");
 }

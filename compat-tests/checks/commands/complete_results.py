@@ -132,6 +132,13 @@ def consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile(source: Changi
     require_all_keys(source.run(f"consume {topic} --stop-at-end --json", lambda: source.update_and_compact(topic)).stdout)
 
 
+def consume_up_to_an_offset_gets_every_key_or_names_the_partition(source: ChangingCluster) -> None:
+    far, near = source.create("far", COMPACTED), source.create("near", COMPACTED)
+    require_all_keys(source.run(f"consume {far} --until-offset 1000000 --json", lambda: source.update_and_compact(far)).stdout)
+    expect(r"near-\d may lack keys", source.run(f"consume {near} --until-offset 500", lambda: source.update_and_compact(near), code=1).stderr)
+    source.run(f"consume {near} --until-offset 500", lambda: None)
+
+
 def consume_prints_only_the_last_records_of_a_busy_compacted_topic(source: ChangingCluster) -> None:
     topic = source.create("busy", COMPACTED)
     source.update_and_compact(topic)
@@ -273,6 +280,7 @@ def produce_stores_no_duplicates_when_the_only_replica_restarts(binary: Path, di
 
 
 CLUSTER_STEPS = [export_gets_every_key_of_a_topic_that_is_compacted_meanwhile, consume_gets_every_key_of_a_topic_that_is_compacted_meanwhile,
+                 consume_up_to_an_offset_gets_every_key_or_names_the_partition,
                  consume_prints_only_the_last_records_of_a_busy_compacted_topic, export_names_a_changelog_that_is_compacted_meanwhile,
                  export_names_records_that_are_deleted_meanwhile, consume_names_records_that_are_deleted_meanwhile]
 SINGLE_BROKER_STEPS = [a_member_stays_in_its_group_while_its_pipe_is_full, consume_waits_for_a_response_that_is_still_arriving,

@@ -75,20 +75,19 @@ def a_replay_sends_only_what_a_filter_surely_means(visit: Visit) -> None:
     records = [{"value": value, "headers": [{"key": name, "value": text} for name, text in value.items()]} for value in values]
     visit.broker.run("produce sales --json", "\n".join(map(json.dumps, records)))
     visit.broker.run("topics create copies")
-    for text, offsets, has_note, is_sent in [
-            ("city!=Oslo and coupon", [1], True, True), ("coupon and city!=Oslo", [1], False, True), ("city=Trinidad and Tobago", [3], True, True),
-            ("city!='Trinidad and Tobago'", [0, 1, 2], False, True), ("city=Lima or coupon", [0, 1, 2], True, False),
-            ("city='Lima' or coupon", [0, 1, 2], False, True), ("city!=Oslo and", [0, 1, 2, 3], True, False)]:
+    for text, offsets in [
+            ("city!='Oslo' and coupon", [1]), ("coupon and city!=Oslo", [1]), ("city!='Trinidad and Tobago'", [0, 1, 2]), ("city='Lima' or coupon", [0, 1, 2]),
+            ("city=Trinidad and Tobago", []), ("city=Lima or coupon", []), ("city!=Oslo and", [])]:
         for kind in "field", "header":
             fields = {kind: text, "topic": "sales", "from": "oldest", "name": "copies", "partition": 0, "start": 0, "end": len(values)}
-            page = post(visit.address, "records", **fields)[1]
-            same([text, [one["offset"] for one in page["records"]], "field_note" in page], [text, offsets, has_note])
+            status, page = post(visit.address, "records", **fields)
+            same([text, [one["offset"] for one in page["records"]] if page else status], [text, offsets or 400])
             before = count(visit.broker, "copies")
-            same([text, post(visit.address, "resend", **fields)[0]], [text, 200 if is_sent else 400])
-            same(count(visit.broker, "copies") - before, len(offsets) if is_sent else 0)
-    open_replay(visit, "sales", field="city!=Oslo and coupon")
-    visit.see("1 record will be written to sales", 'can mean city!="Oslo" and coupon, or city!="Oslo and coupon"')
-    visit.inspect("two-readings")
+            same([text, post(visit.address, "resend", **fields)[0]], [text, 200 if offsets else 400])
+            same(count(visit.broker, "copies") - before, len(offsets))
+    open_replay(visit, "sales", field="city!='Oslo' and coupon")
+    visit.see("1 record will be written to sales", 'read as city != "Oslo" and coupon')
+    visit.inspect("filtered-replay")
 
 
 def columns_are_offered_for_values_that_the_list_cuts(visit: Visit) -> None:

@@ -88,4 +88,10 @@ impl Schema {
         let Parsed::Protobuf(schema) = &self.0 else { return Ok(()) };
         schema.check_message(payload)
     }
+
+    /// Fails for a Protobuf record with a field that its message lacks, which decoding would leave out.
+    pub fn check_fields(&self, payload: &[u8]) -> Result<()> {
+        let Parsed::Protobuf(schema) = &self.0 else { return Ok(()) };
+        schema.check(payload)
+    }
 }

@@ -72,9 +72,19 @@ impl Loss {
 pub struct CatchUp {
     needed_end: i64,
     extensions: u32,
+    /// The reader was never meant to get the records between its end and this offset.
+    first_log_end: i64,
+    /// The end must not move beyond this offset.
+    limit: Option<i64>,
 }
 
 impl CatchUp {
+    /// Creates the state for a reader that must stop at `limit` at the latest. `log_end` is the last stable
+    /// offset at its start, so only keys that are updated later count as missing.
+    pub fn limited(log_end: i64, limit: i64) -> Self {
+        Self { first_log_end: log_end, limit: Some(limit), ..Self::default() }
+    }
+
     /// Looks at the batches of a response before they are read. Returns true if compaction has removed
     /// records among them.
     pub fn note(&mut self, fetched: &Fetched) -> bool {
@@ -87,19 +97,19 @@ impl CatchUp {
 
     /// Returns true if a reader that stops at `end` may miss keys.
     pub fn is_needed(&self, end: i64) -> bool {
-        self.needed_end > end
+        self.needed_end > end.max(self.first_log_end)
     }
 
     /// Returns the offset at which a reader that has reached `end` may stop, which is `end` if no key can
     /// be missing.
     ///
     /// # Errors
-    /// Fails with [`Loss::Compacted`] if the end has moved too often.
+    /// Fails with [`Loss::Compacted`] if the end has moved too often, or would pass its limit.
     pub fn extend(&mut self, end: i64) -> Result<i64, Loss> {
         if !self.is_needed(end) {
             return Ok(end);
         }
-        if self.extensions == MAX_EXTENSIONS {
+        if self.extensions == MAX_EXTENSIONS || self.limit.is_some_and(|it| self.needed_end > it) {
             return Err(Loss::Compacted);
         }
         self.extensions += 1;

@@ -7,8 +7,10 @@
 mod assignor;
 mod fetcher;
 mod heartbeat_thread;
+mod late;
 mod losses;
 mod member;
+mod open_transactions;
 mod ranges;
 mod tails;
 #[cfg(test)]
@@ -25,9 +27,11 @@ use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
 use self::heartbeat_thread::HeartbeatThread;
+pub use self::late::LateRecords;
 pub use self::losses::{CatchUp, Loss, Losses};
 pub use self::member::Event;
 use self::member::{Member, Request, Response};
+pub use self::open_transactions::OpenTransactions;
 pub use self::ranges::RangeReader;
 pub use self::tails::TailSearch;
 use super::fetch::Fetched;
@@ -200,6 +204,7 @@ pub struct Consumer {
     created: Duration,
     /// When the last delay by a quota ends.
     throttled_until: Duration,
+    prints_losses: bool,
 }
 
 impl Consumer {
@@ -222,6 +227,7 @@ impl Consumer {
             heartbeat_thread: None,
             metadata_version: 0,
             throttled_until: Duration::ZERO,
+            prints_losses: true,
         })
     }
 
@@ -235,20 +241,22 @@ impl Consumer {
         self.fetcher.seek(name, offset);
     }
 
-    /// Reads nothing from `ends` on, and nothing of other partitions. `starts` are the log start offsets
-    /// at the same time; [`Self::losses`] ignores records that were deleted before then.
-    pub fn stop_at(
-        &mut self,
-        starts: SortedMap<TopicPartition, i64>,
-        ends: SortedMap<TopicPartition, i64>,
-    ) {
+    /// Leaves it to the caller to report [`Self::losses`], which the consumer otherwise prints. `starts`
+    /// are the log start offsets at this time, and records that were deleted earlier do not count as lost.
+    pub fn watch_for_losses(&mut self, starts: SortedMap<TopicPartition, i64>) {
         self.fetcher.starts = starts;
-        self.fetcher.ends = Some(ends);
+        self.prints_losses = false;
     }
 
-    /// Reads beyond the ends of [`Self::stop_at`] where compaction could otherwise hide keys.
-    pub fn catch_up_with_compaction(&mut self) {
-        self.fetcher.catch_ups = Some(SortedMap::new());
+    /// Reads nothing from `ends` on, and nothing of other partitions. Where compaction could hide keys, an
+    /// end moves as far as its [`CatchUp`] allows.
+    pub fn stop_at(
+        &mut self,
+        ends: SortedMap<TopicPartition, i64>,
+        catch_ups: SortedMap<TopicPartition, CatchUp>,
+    ) {
+        self.fetcher.ends = Some(ends);
+        self.fetcher.catch_ups = Some(catch_ups);
     }
 
     /// Keeps the consumer in its group however long the caller blocks, for example on a full pipe.
@@ -268,6 +276,11 @@ impl Consumer {
     /// True if it has partitions, and knows where it reads each.
     pub fn is_positioned(&self) -> bool {
         self.fetcher.is_positioned()
+    }
+
+    /// Returns true if it reads as a member of a group.
+    pub fn is_in_group(&self) -> bool {
+        self.member.is_some()
     }
 
     /// True if it waits for the coordinator to give it partitions.
@@ -392,6 +405,11 @@ impl Consumer {
         &self.fetcher.losses
     }
 
+    /// Returns the losses since the last call, and forgets them.
+    pub fn take_losses(&mut self) -> Losses {
+        std::mem::take(&mut self.fetcher.losses)
+    }
+
     /// Returns false if the time is up. Records that arrive meanwhile are fetched again later.
     fn wait_for_member(
         &mut self,
@@ -452,7 +470,9 @@ impl Consumer {
         self.follow_metadata()?;
         self.update_heartbeat_thread();
         for warning in std::mem::take(&mut self.fetcher.warnings) {
-            self.session.client.report(&warning);
+            if self.prints_losses {
+                self.session.client.report(&warning);
+            }
         }
         if !self.may_read() {
             fetched.clear();

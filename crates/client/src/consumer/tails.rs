@@ -29,6 +29,8 @@ pub struct TailSearch {
     oldest_found: i64,
     /// These are the offsets of the newest records in the current window, at most `missing` of them.
     found_in_window: VecDeque<i64>,
+    /// If this is set, only records with an earlier timestamp count.
+    before_millis: Option<i64>,
 }
 
 impl TailSearch {
@@ -40,7 +42,13 @@ impl TailSearch {
             missing: count,
             offsets_per_record: 1,
             found_in_window: VecDeque::new(),
+            before_millis: None,
         }
+    }
+
+    /// Counts only the records whose timestamp is before this time, if one is given.
+    pub fn before(self, millis: Option<i64>) -> Self {
+        Self { before_millis: millis, ..self }
     }
 
     /// Starts the search with a larger window, for a partition that is known to have offsets without
@@ -102,7 +110,9 @@ impl RangeReader {
                 let Some(tail) = round.get_mut(&name) else { continue };
                 let read = fetched.and_then(|mut fetched| {
                     fetched.read(|record, _| {
-                        tail.add_record(record.offset.0);
+                        if tail.before_millis.is_none_or(|it| record.timestamp.0 < it) {
+                            tail.add_record(record.offset.0);
+                        }
                         Ok(true)
                     })
                 });

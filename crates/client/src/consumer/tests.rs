@@ -104,6 +104,18 @@ fn the_end_moves_only_if_records_were_compacted_and_the_log_has_grown() {
 }
 
 #[test]
+fn an_end_with_a_limit_is_a_loss_only_if_newer_values_may_lie_beyond_it() {
+    for (log_end, limit, remaining, is_lost) in
+        [(10, 99, 5, false), (10, 12, 0, true), (12, 10, 0, true), (15, 10, 0, false)]
+    {
+        let (mut fetcher, name) = bounded_fetcher(7);
+        fetcher.catch_ups = Some([(name, CatchUp::limited(log_end, limit))].into());
+        deliver(&mut fetcher, [7, 9], 15);
+        assert_eq!((fetcher.remaining(), !fetcher.losses.is_empty()), (Some(remaining), is_lost));
+    }
+}
+
+#[test]
 fn a_reader_that_never_gets_ahead_of_the_cleaner_names_the_partition() {
     let (mut fetcher, name) = bounded_fetcher(2);
     let mut end = 10;

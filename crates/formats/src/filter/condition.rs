@@ -5,37 +5,55 @@
 //! all        = condition { and condition }
 //! condition  = path [ operator value ]
 //! operator   = "=" | "==" | "!=" | "<>" | "<" | "<=" | ">" | ">="
-//! path       = [ quoted ] text up to an operator, and, or
-//! value      = quoted | text up to and, or
+//! path       = [ "." ] [ name ] { "." name | "[" [ digits | "*" | quoted ] "]" }
+//! name       = quoted | letters, digits and _ - $ @ # / :
+//! value      = quoted | word { word }
+//! word       = text without blanks and = < > ( ) [ ] { } , ; & | * ~ ! "
 //! and        = "&&" | "and" between blanks, in any case
 //! or         = "||" | "or" between blanks, in any case
 //! ```
 //!
-//! A condition ends at the same place whatever follows it, so the order of conditions does not matter.
-//! `readings.rs` deals with values that lack the quotes which they need.
+//! A text has one reading, or it is a syntax error. These forms are errors too, because people write
+//! them with another meaning in mind:
+//!
+//! - `and`, `or` or `not` as a path, or as a word of a value;
+//! - `city:Oslo`, a path with a colon and no operator;
+//! - `total>10k`, a bound that begins like a number or a time but is neither;
+//! - `title=War and Peace`, a text without quotes that a word joins to a mere path.
 
-use std::cmp::Ordering;
 use std::fmt;
 
-use serde::de::IgnoredAny;
+use super::comparison::{Comparison, Operand};
 
 const MAX_CONDITIONS: usize = 16;
-/// Spellings and their meanings. Longer ones first, as `<=` begins with `<`.
-const OPERATORS: [(&str, &str); 7] =
-    [("!=", "!="), ("<>", "!="), ("<=", "<="), (">=", ">="), ("=", "="), ("<", "<"), (">", ">")];
-const OPERATOR_STARTS: [char; 4] = ['!', '<', '>', '='];
+/// Each spelling of an operator, with its meaning.
+const OPERATORS: [(&str, &str); 8] = [
+    ("=", "="),
+    ("==", "="),
+    ("!=", "!="),
+    ("<>", "!="),
+    ("<", "<"),
+    ("<=", "<="),
+    (">", ">"),
+    (">=", ">="),
+];
+/// Operators consist of these characters, including those of other languages, such as `=~`.
+const OPERATOR_CHARACTERS: &str = "=<>!~^*";
+const CHARACTERS_THAT_NEED_QUOTES: &str = "=<>()[]{},;&|*~!\"";
+const KEYWORDS: [&str; 3] = ["and", "or", "not"];
 /// Phones type the curly ones.
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
+/// A `Condition` tests one field or header.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Condition {
+    /// This is the path as it was written.
     pub path: String,
-    /// Empty if the field only has to exist.
-    operator: &'static str,
-    value: String,
+    /// This is `None` if the field only has to exist.
+    pub comparison: Option<Comparison>,
 }
 
-/// Holds if all conditions of one of its lists do.
+/// An `Expression` holds if all conditions of one of its lists do.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Expression(Vec<Vec<Condition>>);
 
@@ -45,261 +63,222 @@ enum Joint {
     Or,
 }
 
-/// Why a text may have been meant otherwise than the grammar reads it.
-pub struct Doubt {
-    pub text: String,
-    /// Records can match that were not meant.
-    pub matches_too_many: bool,
-}
-
-#[derive(Default)]
-pub struct Parser {
-    /// Departs from the grammar: after `=`, a value goes on until a comparison follows.
-    pub takes_long_values: bool,
-    pub doubts: Vec<Doubt>,
-}
-
-impl Parser {
-    pub fn parse(&mut self, mut text: &str) -> Result<Expression, &'static str> {
+impl Expression {
+    /// Parses a filter. The error is a sentence for the user, without its full stop.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let mut any = Vec::new();
-        let mut all = Vec::new();
+        let mut all = Vec::<Condition>::new();
+        let mut rest = text.trim();
+        let mut joining_word = None;
+        let mut previous_text: Option<String> = None;
         for _ in 0..MAX_CONDITIONS {
-            let (path, operator, rest) = take_path_and_operator(text.trim())?;
-            let (value, rest) = match operator {
-                "" => (String::new(), rest),
-                _ => self.take_value(&path, operator, rest)?,
-            };
-            all.push(Condition { path, operator, value });
-            if rest.is_empty() {
-                any.push(all);
-                return Ok(Expression(any));
+            let (condition, after) = take_condition(rest.trim_start())?;
+            if let (Some(text), Some(word), None) =
+                (&previous_text, joining_word, &condition.comparison)
+            {
+                let name = &condition.path;
+                return Err(format!(
+                    "It is unclear where the value ends. Write \"{text} {word} {name}\" for one \
+                     value, or \"{text}\" {word} {name} for two conditions"
+                ));
             }
-            let (joint, rest) = take_joint(rest).ok_or("“and” or “or” must follow the quotes")?;
+            previous_text = condition.comparison.as_ref().and_then(|it| it.operand.bare_text());
+            all.push(condition);
+            if after.is_empty() {
+                any.push(all);
+                return Ok(Self(any));
+            }
+            let (joint, spelling, after) = take_joint(after).ok_or_else(|| {
+                format!(
+                    "“{:.40}” cannot follow here. Join conditions with “and” or “or”, and put quotes \
+                     around a name or value that has special characters",
+                    after.trim_start()
+                )
+            })?;
             if joint == Joint::Or {
                 any.push(std::mem::take(&mut all));
             }
-            text = rest;
+            joining_word = Some(spelling).filter(|it| is_keyword(it));
+            rest = after;
         }
-        Err("There are more than 16 conditions")
+        Err(format!("There are more than {MAX_CONDITIONS} conditions"))
     }
 
-    fn take_value<'t>(
-        &mut self,
-        path: &str,
-        operator: &str,
-        text: &'t str,
-    ) -> Result<(String, &'t str), &'static str> {
-        if let Some(quoted) = take_quoted(text.trim_start()) {
-            return Ok(quoted);
-        }
-        let (value, rest) = text.split_at(joint_position(text));
-        let value = value.trim();
-        if let Some(advice) = advice_for(value) {
-            let text = format!("“{path}{operator}{value}” was taken as one condition. {advice}.");
-            self.doubts.push(Doubt { text, matches_too_many: operator != "=" });
-        } else if operator != "=" && [",", ";", " & ", " | "].iter().any(|it| value.contains(it)) {
-            // Names such as `Smith, John` are too common to be refused.
-            let text =
-                format!("“{value}” was taken as one value. Only “and” and “or” join conditions.");
-            self.doubts.push(Doubt { text, matches_too_many: false });
-        }
-        let (names, has_or) = names_at_start(rest);
-        let is_bound = operator.contains(['<', '>']) && value.parse::<f64>().is_ok();
-        if names.is_empty() || is_bound {
-            return Ok((value.to_owned(), rest));
-        }
-        let long = format!("{value}{names}").trim_start().to_owned();
-        let taken = if operator == "=" { "both ways" } else { "the first way" };
-        let text = format!(
-            "“{path}{operator}{long}” can mean {path}{operator}{}{names}, or {path}{operator}{}. \
-             It is read {taken}. Add the quotes to choose.",
-            serde_json::Value::from(value),
-            serde_json::Value::from(long.as_str()),
-        );
-        // After `and`, a record matches only if it has such a field, or that whole value.
-        self.doubts.push(Doubt { text, matches_too_many: has_or });
-        Ok(match self.takes_long_values && operator == "=" {
-            true => (long, &rest[names.len()..]),
-            false => (value.to_owned(), rest),
-        })
-    }
-}
-
-impl Expression {
-    /// The whole text as one condition, as in `url!=/a?b=1&c=2`.
-    pub fn literal(text: &str) -> Option<Self> {
-        let (path, rest) = text.split_at(text.find(OPERATOR_STARTS).unwrap_or(text.len()));
-        let path = Some(path.trim()).filter(|it| !it.is_empty())?.to_owned();
-        let (spelling, operator) = match rest {
-            "" => ("", ""),
-            _ => OPERATORS.into_iter().find(|(spelling, _)| rest.starts_with(spelling))?,
-        };
-        let value = rest[spelling.len()..].trim_start_matches('=').trim().to_owned();
-        Some(Self(vec![vec![Condition { path, operator, value }]]))
-    }
-
-    /// With any other operator, a text that was meant otherwise can match many records.
-    pub fn is_equality(&self) -> bool {
-        self.conditions().all(|it| it.operator == "=")
-    }
-
+    /// Returns all conditions, in the order in which they were written.
     pub fn conditions(&self) -> impl Iterator<Item = &Condition> {
         self.0.iter().flatten()
     }
 
-    pub fn holds(&self, is_met: &dyn Fn(&Condition) -> bool) -> bool {
-        self.0.iter().any(|all| all.iter().all(is_met))
+    /// Returns true if the expression holds, given the result of each of its [`Self::conditions`].
+    pub fn holds(&self, mut results: &[bool]) -> bool {
+        debug_assert_eq!(results.len(), self.conditions().count());
+        self.0.iter().any(|all| {
+            let (own, later) = results.split_at(all.len());
+            results = later;
+            !own.contains(&false)
+        })
     }
 }
 
-/// Shows where each value begins and ends.
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.comparison {
+            Some(Comparison { operator, operand }) => {
+                write!(f, "{} {operator} {operand}", self.path)
+            }
+            None => f.write_str(&self.path),
+        }
+    }
+}
+
 impl fmt::Display for Expression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let one = |Condition { path, operator, value }: &Condition| match *operator {
-            "" => path.clone(),
-            _ => format!("{path} {operator} {}", serde_json::Value::from(value.as_str())),
+        let joined = |all: &Vec<Condition>| {
+            Vec::from_iter(all.iter().map(|it| it.to_string())).join(" and ")
         };
-        let any = self.0.iter().map(|all| Vec::from_iter(all.iter().map(one)).join(" and "));
-        f.write_str(&Vec::from_iter(any).join(" or "))
+        f.write_str(&Vec::from_iter(self.0.iter().map(joined)).join(" or "))
     }
 }
 
-fn take_joint(text: &str) -> Option<(Joint, &str)> {
+fn is_keyword(word: &str) -> bool {
+    KEYWORDS.iter().any(|it| it.eq_ignore_ascii_case(word))
+}
+
+/// Splits a text after the characters at its start that `belongs` accepts.
+fn take_while(text: &str, belongs: fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|it| !belongs(it)).unwrap_or(text.len()))
+}
+
+/// Returns the joint at the start, its spelling, and what follows it.
+fn take_joint(text: &str) -> Option<(Joint, &str, &str)> {
     let trimmed = text.trim_start();
     let joints = [("&&", Joint::And), ("||", Joint::Or), ("and", Joint::And), ("or", Joint::Or)];
     joints.into_iter().find_map(|(word, joint)| {
         let (start, rest) = trimmed.split_at_checked(word.len())?;
-        let is_apart = trimmed.len() < text.len() && rest.starts_with(char::is_whitespace);
-        let is_symbol = word.starts_with(['&', '|']);
-        (start.eq_ignore_ascii_case(word) && (is_apart || is_symbol)).then_some((joint, rest))
+        let is_apart =
+            trimmed.len() < text.len() && rest.chars().next().is_none_or(char::is_whitespace);
+        let is_joint = start.eq_ignore_ascii_case(word) && (is_apart || !is_keyword(word));
+        is_joint.then_some((joint, start, rest))
     })
 }
 
-/// Where the first joint begins; the end if there is none.
-fn joint_position(text: &str) -> usize {
-    // Only the first of several blanks is tried, or they would take quadratic time.
-    let positions = text.char_indices().map(|(at, _)| at);
-    let mut positions = positions.filter(|at| !text[..*at].ends_with(char::is_whitespace));
-    // Of two in a row the first is text, as in `state = OR and paid`.
-    let joins = |at: &usize| take_joint(&text[*at..]).is_some_and(|it| take_joint(it.1).is_none());
-    positions.find(joins).unwrap_or(text.len())
+fn starts_with_quote(text: &str) -> bool {
+    QUOTES.iter().any(|(open, _)| text.starts_with(*open))
 }
 
-/// The text within the quotes at the start, and what follows them.
+/// Returns the text within the quotes at the start, and what follows them. Only `"` has escapes, which
+/// are those of JSON.
 pub fn take_quoted(text: &str) -> Option<(String, &str)> {
     let (open, close) = QUOTES.into_iter().find(|(open, _)| text.starts_with(*open))?;
-    let mut json = serde_json::Deserializer::from_str(text).into_iter::<String>();
-    if let Some(Ok(value)) = json.next() {
-        return Some((value, &text[json.byte_offset()..]));
+    if open == '"' {
+        let mut json = serde_json::Deserializer::from_str(text).into_iter::<String>();
+        return Some((json.next()?.ok()?, &text[json.byte_offset()..]));
     }
     let (value, rest) = text[open.len_utf8()..].split_once(close)?;
     Some((value.to_owned(), rest))
 }
 
-fn take_path_and_operator(text: &str) -> Result<(String, &'static str, &str), &'static str> {
-    let after_name = take_quoted(text).map_or(text, |(_, rest)| rest);
-    let end =
-        after_name.find(OPERATOR_STARTS).unwrap_or(usize::MAX).min(joint_position(after_name));
-    let (path, rest) = text.split_at(text.len() - after_name.len() + end);
-    let path = path.trim().to_owned();
-    if path.is_empty() {
-        return Err("The name of a field is missing");
-    } else if path.starts_with('(') {
+fn require_quoted(text: &str) -> Result<(String, &str), &'static str> {
+    take_quoted(text).ok_or("A closing quote is missing, or a backslash begins no escape of JSON")
+}
+
+fn take_condition(text: &str) -> Result<(Condition, &str), String> {
+    let after_path = skip_path(text)?;
+    let path = text[..text.len() - after_path.len()].to_owned();
+    if is_keyword(&path) {
+        return Err(format!("“{path}” cannot begin a condition. To negate a comparison, use !="));
+    }
+    let (spelling, rest) =
+        take_while(after_path.trim_start(), |it| OPERATOR_CHARACTERS.contains(it));
+    if spelling.is_empty() {
+        if path.contains(':') && !path.contains(|it| QUOTES.iter().any(|(open, _)| *open == it)) {
+            return Err(format!("“{path}” has no operator. If it is a name, put it in quotes"));
+        }
+        return Ok((Condition { path, comparison: None }, after_path));
+    }
+    let Some((_, operator)) = OPERATORS.into_iter().find(|(known, _)| *known == spelling) else {
+        return Err(format!("“{spelling:.9}” is no operator. Use =, !=, <, <=, > or >="));
+    };
+    let (operand, rest) = take_operand(rest)?;
+    let comparison = Comparison { operator, operand };
+    if comparison.is_ordering()
+        && let Some(text) = comparison.operand.bare_text()
+        && text.trim_start_matches(['-', '+', '.']).starts_with(|it: char| it.is_ascii_digit())
+    {
+        return Err(format!(
+            "“{text}” is neither a number nor a time such as 2026-01-31T12:00Z. To compare it as \
+             text, put it in quotes"
+        ));
+    }
+    Ok((Condition { path, comparison: Some(comparison) }, rest))
+}
+
+/// Returns what follows the name at the start, which is all of `text` if it has none.
+fn skip_name(text: &str) -> Result<&str, &'static str> {
+    if starts_with_quote(text) {
+        return Ok(require_quoted(text)?.1);
+    }
+    Ok(take_while(text, |it| it.is_alphanumeric() || "_-$@#/:".contains(it)).1)
+}
+
+/// Returns what follows the path at the start.
+fn skip_path(text: &str) -> Result<&str, &'static str> {
+    if text.starts_with('(') {
         return Err("Parentheses are not supported; “and” binds more tightly than “or”");
-    } else if !rest.starts_with(OPERATOR_STARTS) {
-        return Ok((path, "", rest));
     }
-    let is_foreign = path.ends_with(['~', '^', '*'])
-        || rest.starts_with("=~")
-        || rest.starts_with("=>")
-        || rest.strip_prefix("=<").is_some_and(|it| !it.contains('>'));
-    let known = OPERATORS.into_iter().find(|(spelling, _)| rest.starts_with(spelling));
-    let (spelling, operator) =
-        known.filter(|_| !is_foreign).ok_or("The operators are =, !=, <, <=, > and >=")?;
-    Ok((path, operator, rest[spelling.len()..].trim_start_matches('=')))
-}
-
-fn compares(text: &str) -> bool {
-    text.contains(['<', '>', '='])
-}
-
-/// For a value without quotes that looks like a slip, or like another query language.
-fn advice_for(value: &str) -> Option<&'static str> {
-    let last_word = value.rsplit_once(char::is_whitespace).unwrap_or_default().1;
-    if QUOTES.iter().any(|(open, _)| value.starts_with(*open)) {
-        Some("A closing quote is missing")
-    } else if value.split_once([' ', ',', ';', '&', '|']).is_some_and(|it| compares(it.1)) {
-        Some("Join conditions with “and” or “or”, or put the value in quotes")
-    } else if ["and", "or"].iter().any(|it| it.eq_ignore_ascii_case(last_word))
-        || value.contains("&&")
-        || value.contains("||")
-    {
-        Some("Add a condition, or put the value in quotes")
-    } else if serde_json::from_str::<Vec<IgnoredAny>>(value).is_ok_and(|list| !list.is_empty()) {
-        Some("Compare the elements of a list, as in tags=a and tags=b")
-    } else {
-        None
+    if text.starts_with("..") {
+        return Err("The name of a field is missing");
+    }
+    let mut rest = skip_name(text.strip_prefix('.').unwrap_or(text))?;
+    loop {
+        if let Some(inner) = rest.strip_prefix('[') {
+            let after = match inner.strip_prefix('*') {
+                Some(after) => after,
+                None if starts_with_quote(inner) => require_quoted(inner)?.1,
+                None => take_while(inner, |it| it.is_ascii_digit()).1,
+            };
+            rest =
+                after.strip_prefix(']').ok_or("Brackets take an index, * or a name in quotes")?;
+        } else if let Some(name) = rest.strip_prefix('.') {
+            rest = skip_name(name)?;
+            if rest.len() == name.len() {
+                return Err("A name must follow each dot");
+            }
+        } else if rest.len() == text.len() {
+            return Err("The name of a field is missing");
+        } else {
+            return Ok(rest);
+        }
     }
 }
 
-/// The conditions that could also be prose, as ` and Peace` after `title=War`, and whether `or` joins one.
-fn names_at_start(text: &str) -> (&str, bool) {
+fn take_operand(text: &str) -> Result<(Operand, &str), String> {
+    if starts_with_quote(text.trim_start()) {
+        let (value, rest) = require_quoted(text.trim_start())?;
+        return Ok((Operand::new(value, true), rest));
+    }
     let mut rest = text;
-    let mut has_or = false;
-    while !rest.trim_start().starts_with(['&', '|'])
-        && let Some((joint, next)) = take_joint(rest)
-        && let (name, after) = next.split_at(joint_position(next))
-        && !compares(name)
-    {
-        has_or |= joint == Joint::Or;
+    while take_joint(rest).is_none() && !starts_with_quote(rest.trim_start()) {
+        let (word, after) = take_while(rest.trim_start(), |it| {
+            !it.is_whitespace() && !CHARACTERS_THAT_NEED_QUOTES.contains(it)
+        });
+        if is_keyword(word) {
+            return Err(format!("A value with the word “{word}” needs quotes"));
+        } else if word.is_empty() {
+            break;
+        }
         rest = after;
     }
-    (&text[..text.len() - rest.len()], has_or)
-}
-
-/// Exact for integers of up to 38 digits.
-fn compare_numbers(a: &str, b: &str) -> Option<Ordering> {
-    match (a.parse::<i128>(), b.parse::<i128>()) {
-        (Ok(a), Ok(b)) => Some(a.cmp(&b)),
-        _ => a.parse::<f64>().ok()?.partial_cmp(&b.parse().ok()?),
-    }
-}
-
-impl Condition {
-    pub fn accepts_json(&self, found: &str) -> bool {
-        match serde_json::from_str::<String>(found) {
-            Ok(text) => self.accepts_text(&text),
-            // Python writes `True`.
-            Err(_) if found == self.value || found == self.value.to_ascii_lowercase() => {
-                self.accepts(Some(Ordering::Equal))
-            }
-            Err(_) => self.accepts(compare_numbers(found, &self.value)),
-        }
-    }
-
-    pub fn accepts_text(&self, text: &str) -> bool {
-        // Headers have numbers as text, and so has Protobuf's JSON its long integers.
-        let as_number =
-            compare_numbers(text, &self.value).filter(|_| self.operator.contains(['<', '>']));
-        self.accepts(as_number.or_else(|| Some(text.cmp(&self.value))))
-    }
-
-    fn accepts(&self, order: Option<Ordering>) -> bool {
-        match (self.operator, order) {
-            ("", _) => true,
-            ("!=", _) => order != Some(Ordering::Equal),
-            (operator, Some(Ordering::Less)) => operator.starts_with('<'),
-            (operator, Some(Ordering::Equal)) => operator.ends_with('='),
-            (operator, Some(Ordering::Greater)) => operator.starts_with('>'),
-            (_, None) => false,
-        }
+    match text[..text.len() - rest.len()].trim_start() {
+        "" => Err("A value is missing, or needs quotes. Write \"\" for an empty text".into()),
+        value => Ok((Operand::new(value.to_owned(), false), rest)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use ottla_system::sys::random::Random;
-    use ottla_system::testing::fuzz::each_seed;
+    use ottla_system::testing::fuzz::{each_seed, fuzz};
 
     use super::*;
 
@@ -307,12 +286,18 @@ mod tests {
         all[random.below(all.len() as u64) as usize]
     }
 
-    /// Appends one of its spellings to `text`.
-    fn condition(random: &Random, text: &mut String) -> Condition {
-        let path = pick(random, &["a", "$.order.id", "items[0].sku", "first name", "'a=b'", "ø"]);
+    /// Draws a condition, and appends one of its spellings to `text`.
+    fn condition(random: &Random, may_be_bare: bool, text: &mut String) -> Condition {
+        let paths = ["a", "$.order.id", "items[0].sku", ".x[*]['y z']", "'a=b'", "ø", "order"];
+        let path = pick(random, &paths).to_owned();
+        *text += &path;
+        if may_be_bare && random.below(4) == 0 {
+            return Condition { path, comparison: None };
+        }
         let (spelling, operator) = pick(random, &OPERATORS);
-        let word = pick(random, &["Oslo", "-1.5", "New York", "order", "android", "Zoë"]);
-        let tricky = format!("{word}{}", pick(random, &[" or b=1", " && ", ", c<2", ")", " "]));
+        let words = ["Oslo", "-1.5", "New York", "order", "android", "O'Neil", "2026-01-31 12:00Z"];
+        let word = pick(random, &words);
+        let tricky = format!("Zoë{}", pick(random, &[" or b=1", " && ", ", c<2", ")", " "]));
         let (open, close) = pick(random, &QUOTES);
         let (value, written) = match random.below(3) {
             0 => (word.to_owned(), word.to_owned()),
@@ -320,28 +305,65 @@ mod tests {
             _ => (format!("\"\\{tricky}"), format!(r#""\"\\{tricky}""#)),
         };
         let blank = || pick(random, &["", " ", "  "]);
-        text.extend([path, blank(), spelling, blank(), &written]);
-        Condition { path: path.into(), operator, value }
+        text.extend([blank(), spelling, blank(), &written]);
+        let is_quoted = value != written;
+        let operand = Operand::new(value, is_quoted);
+        Condition { path, comparison: Some(Comparison { operator, operand }) }
+    }
+
+    fn expression(random: &Random) -> (Expression, String) {
+        let mut text = String::new();
+        let mut any = vec![vec![condition(random, true, &mut text)]];
+        for _ in 0..random.below(5) {
+            let last = any.last().unwrap().last().unwrap().comparison.as_ref();
+            let may_be_bare = last.is_none_or(|it| it.operand.bare_text().is_none());
+            if random.below(2) == 0 {
+                text += pick(random, &[" and ", "  AND ", "&&", " && "]);
+            } else {
+                text += pick(random, &[" or ", " Or  ", "||", " || "]);
+                any.push(Vec::new());
+            }
+            any.last_mut().unwrap().push(condition(random, may_be_bare, &mut text));
+        }
+        (Expression(any), text)
+    }
+
+    fn assert_reads_as_shown(expression: &Expression) {
+        let shown = expression.to_string();
+        assert_eq!(Expression::parse(&shown).map(|it| it.to_string()), Ok(shown));
     }
 
     #[test]
     fn each_spelling_of_an_expression_is_read_as_it() {
         each_seed(2000, |seed| {
-            let random = Random::from_seed(seed);
-            let mut text = String::new();
-            let mut any = vec![vec![condition(&random, &mut text)]];
-            for _ in 0..random.below(5) {
-                if random.below(2) == 0 {
-                    text += pick(&random, &[" and ", "  AND ", "&&", " && "]);
-                } else {
-                    text += pick(&random, &[" or ", " Or  ", "||", " || "]);
-                    any.push(Vec::new());
+            let (expected, text) = expression(&Random::from_seed(seed));
+            assert_eq!(Expression::parse(&text).as_ref(), Ok(&expected), "{text}");
+            assert_reads_as_shown(&expected);
+        });
+    }
+
+    #[test]
+    fn a_malformed_condition_is_an_error_wherever_it_stands() {
+        let malformed = "total>|total=|total=>100|total=<1|a===1|a=~x|a~x|a!b|!a|not x|not x=1|\
+            a=not b|=1|(a=1)|a in (1)|a is null|first name=x|city:Oslo|a=1,b=2|a=1 b=2|a=1;b|\
+            a=/x?b=1&c=2|a=x*|a=[1]|a='x' y|a=x 'y'|a=OR|a=1 and|or a=1|a.|$..a|..a|a[|a[-1]|a.*.b|\
+            a>10k|a>2026-13-01|a=War and Peace|a!=x or b|a=\"\\q\"";
+        each_seed(50, |seed| {
+            let (_, valid) = expression(&Random::from_seed(seed));
+            for bad in malformed.split('|') {
+                for text in [bad.into(), format!("{valid} and {bad}"), format!("{bad} or {valid}")]
+                {
+                    assert!(Expression::parse(&text).is_err(), "{text}");
                 }
-                any.last_mut().unwrap().push(condition(&random, &mut text));
             }
-            let expected = Expression(any);
-            for text in [text, expected.to_string()] {
-                assert_eq!(Parser::default().parse(&text).as_ref(), Ok(&expected), "{text}");
+        });
+        for text in ["", " ", "a='x", "a=1 &&", &["a"; 17].join(" or ")] {
+            assert!(Expression::parse(text).is_err(), "{text}");
+        }
+        assert!(Expression::parse(&["a"; 16].join(" or ")).is_ok());
+        fuzz(700, &[malformed.into()], |bytes| {
+            for parsed in String::from_utf8_lossy(bytes).split('|').flat_map(Expression::parse) {
+                assert_reads_as_shown(&parsed);
             }
         });
     }

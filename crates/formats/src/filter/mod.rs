@@ -2,18 +2,18 @@
 //!
 //! The web UI and `ottla consume` share these filters, so they have the same syntax.
 
+mod comparison;
 mod condition;
 pub mod numbers;
-mod readings;
 mod search;
 
 use ottla_records::record::Record;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use self::condition::{Condition, Doubt, take_quoted};
+use self::comparison::{Field, Fit};
+use self::condition::{Condition, Expression, take_quoted};
 use self::numbers::header_number;
-use self::readings::Readings;
 use self::search::SearchText;
 
 /// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
@@ -37,17 +37,52 @@ pub struct FilterQuery {
     pub field: Option<String>,
 }
 
-/// A parsed [`FilterQuery`], which also remembers the fields that it has not found in any record.
+/// A `Filter` is a parsed [`FilterQuery`]. It remembers which conditions the records could not answer.
 pub struct Filter {
     query: FilterQuery,
     text: SearchText,
-    header: Option<Readings>,
-    field: Option<Readings>,
-    /// How `field` was understood.
-    pub condition: Option<String>,
-    /// The paths of `field` that no record has had so far.
-    pub unseen: Vec<String>,
+    header: Option<Search>,
+    field: Option<Search>,
 }
+
+/// A `Search` is an expression, with the greatest [`Fit`] that each of its conditions has had.
+struct Search {
+    expression: Expression,
+    fits: Vec<Fit>,
+}
+
+impl Search {
+    fn new(text: Option<&str>, advice: &str) -> Result<Option<Self>, String> {
+        let Some(text) = text else { return Ok(None) };
+        let expression = Expression::parse(text).map_err(|reason| format!("{reason}. {advice}"))?;
+        let fits = expression.conditions().map(|_| Fit::Missing).collect();
+        Ok(Some(Self { expression, fits }))
+    }
+
+    /// `each_field` passes all that the record has at a path to its second argument.
+    fn holds(&mut self, each_field: &EachField<'_>) -> bool {
+        let mut results = Vec::new();
+        for (condition, fit) in self.expression.conditions().zip(&mut self.fits) {
+            let mut is_met = false;
+            each_field(&condition.path, &mut |field| {
+                let comparison = condition.comparison.as_ref();
+                let (passes, new_fit) =
+                    comparison.map_or((true, Fit::Compared), |it| it.test(field));
+                is_met |= passes;
+                *fit = new_fit.max(*fit);
+            });
+            results.push(is_met);
+        }
+        self.expression.holds(&results)
+    }
+
+    fn with_fit(&self, wanted: Fit) -> impl Iterator<Item = &Condition> {
+        let all = self.expression.conditions().zip(&self.fits);
+        all.filter(move |(_, fit)| **fit == wanted).map(|(condition, _)| condition)
+    }
+}
+
+type EachField<'e> = dyn Fn(&str, &mut dyn FnMut(Field<'_>)) + 'e;
 
 impl Filter {
     /// Parses a query. The error is a message for the user.
@@ -56,50 +91,47 @@ impl Filter {
         if texts.chain([&query.text]).any(|text| text.len() > MAX_QUERY_BYTES) {
             return Err("A filter has more than 16 KiB.".into());
         }
-        let field =
-            query.field.as_deref().map(Readings::or_literal).transpose().map_err(|reason| {
-                let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
-                format!("{reason}. {advice}")
-            })?;
-        // Any other text can still be the name and the value of a header.
-        let header = query.header.as_deref().and_then(|text| Readings::new(text).ok());
-        let conditions = field.iter().flat_map(|it| it.main.conditions());
-        let unseen = conditions.map(|condition| condition.path.clone()).collect();
-        let condition = field.as_ref().map(|it| it.main.to_string());
+        let advice = "Write the field as in customer.city=Oslo, total>100 or state!=paid.";
+        let field = Search::new(query.field.as_deref(), advice)?;
+        let advice = "Write the header as in trace, source=shop or retry>3.";
+        let header = Search::new(query.header.as_deref(), advice)?;
         let text = SearchText::new(&query.text);
-        Ok(Self { query, text, header, field, condition, unseen })
+        Ok(Self { query, text, header, field })
     }
 
-    fn doubts(&self) -> impl Iterator<Item = &Doubt> {
-        self.field.iter().chain(&self.header).flat_map(|it| &it.doubts)
+    /// Returns the filter for fields as it was parsed.
+    pub fn condition(&self) -> Option<String> {
+        Some(self.field.as_ref()?.expression.to_string())
     }
 
-    /// What may have been meant otherwise, in the filters for fields and headers.
-    pub fn note(&self) -> Option<String> {
-        let texts = Vec::from_iter(self.doubts().map(|it| it.text.as_str()));
-        (!texts.is_empty()).then(|| texts.join(" "))
+    /// Returns the paths of the fields that no record has had so far.
+    pub fn unseen(&self) -> Vec<String> {
+        let conditions = self.field.iter().flat_map(|it| it.with_fit(Fit::Missing));
+        conditions.map(|it| it.path.clone()).collect()
     }
 
-    /// For a replay, which must not write the many records that a misread comparison can match.
-    pub fn check_unambiguous(&self) -> Result<(), String> {
-        match self.doubts().find(|it| it.matches_too_many) {
-            Some(doubt) => Err(doubt.text.clone()),
-            None => Ok(()),
+    /// Returns true if a condition only asks whether the field exists, so that the user knows it to be
+    /// optional.
+    pub fn tests_existence(&self, path: &str) -> bool {
+        let mut conditions = self.field.iter().flat_map(|it| it.expression.conditions());
+        conditions.any(|it| it.path == path && it.comparison.is_none())
+    }
+
+    /// Returns a sentence about the first condition that does not fit the type of its field or header.
+    pub fn type_mismatch(&self) -> Option<String> {
+        let first =
+            |fit| self.field.iter().chain(&self.header).find_map(|it| it.with_fit(fit).next());
+        if let Some(condition) = first(Fit::UnknownUnit) {
+            return Some(format!(
+                "“{condition}” compares a time with numbers, whose unit is unknown. Write the time \
+                 as such a number."
+            ));
         }
-    }
-
-    /// How the filter for headers was understood, for the case that nothing matches.
-    pub fn header_note(&self) -> Option<String> {
-        Some(match Readings::new(self.query.header.as_ref()?) {
-            Ok(header) => {
-                let names = Vec::from_iter(header.main.conditions().map(|it| unquoted(&it.path)));
-                format!(
-                    "Looked for a header named “{}”. Write name or name=value.",
-                    names.join("”, “")
-                )
-            }
-            Err(reason) => format!("“Header” was taken as one name and value. {reason}."),
-        })
+        let condition = first(Fit::OtherType)?;
+        Some(format!(
+            "“{condition}” cannot be tested, because {} has another type in all searched records.",
+            condition.path
+        ))
     }
 
     /// True if the filter accepts every record.
@@ -116,23 +148,28 @@ impl Filter {
         is_protobuf: bool,
     ) -> bool {
         let json = decoded[1].or(record.value).unwrap_or_default();
-        self.unseen.retain(|path| fields(json, path, is_protobuf).is_empty());
+        // A field counts as seen even if the record fails another filter.
+        let has_sought_fields = self.seeks_fields().then(|| self.has_fields(json, is_protobuf));
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
             decoded.into_iter().chain([record.key, record.value]).chain(headers).flatten();
         let mut numbers =
             record.headers.iter().filter_map(|(name, value)| header_number(name, value?));
         self.has_key(record, decoded[0])
-            && self.query.header.as_ref().is_none_or(|text| self.has_header(record, text))
+            && self.has_headers(record)
             && (self.text.is_empty()
                 || all.any(|bytes| self.text.is_in(bytes))
                 || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
-            && self.has_fields(json, is_protobuf)
+            && has_sought_fields.unwrap_or_else(|| self.has_fields(json, is_protobuf))
+    }
+
+    fn seeks_fields(&self) -> bool {
+        self.field.as_ref().is_some_and(|it| it.fits.contains(&Fit::Missing))
     }
 
     /// True if the value need not be decoded: the key does not match, and no field is still looked for.
     pub fn rejects_key(&self, record: &Record<'_>, decoded: Option<&[u8]>) -> bool {
-        self.unseen.is_empty() && !self.has_key(record, decoded)
+        !self.seeks_fields() && !self.has_key(record, decoded)
     }
 
     fn has_key(&self, record: &Record<'_>, decoded: Option<&[u8]>) -> bool {
@@ -144,35 +181,31 @@ impl Filter {
     }
 
     fn has_fields(&mut self, json: &[u8], is_protobuf: bool) -> bool {
-        let Some(field) = &self.field else { return true };
-        let is_met = |condition: &Condition| {
-            fields(json, &condition.path, is_protobuf).iter().any(|it| condition.accepts_json(it))
-        };
-        let Some(reading) = field.matching(&is_met) else { return false };
-        if *reading != field.main {
-            // With `title=War and Peace`, nobody misses a field `Peace` once the book is found.
-            self.unseen.retain(|path| reading.conditions().any(|it| it.path == *path));
-            self.condition = Some(reading.to_string());
-        }
-        true
+        let Some(search) = &mut self.field else { return true };
+        search.holds(&|path, visit| {
+            for found in fields(json, path, is_protobuf) {
+                match serde_json::from_str::<String>(found) {
+                    Ok(text) => visit(Field::Text(&text)),
+                    Err(_) => visit(Field::Json(found)),
+                }
+            }
+        })
     }
 
-    fn has_header(&self, record: &Record<'_>, text: &str) -> bool {
-        let (name, value) = text.split_once('=').map_or((text, None), |it| (it.0, Some(it.1)));
-        let is_value = |it: Option<&[u8]>| value.is_none_or(|value| it == Some(value.as_bytes()));
-        let is_met = |condition: &Condition| {
-            let wanted = unquoted(&condition.path);
-            let mut named = record.headers.iter().filter(|(name, _)| *name == wanted.as_bytes());
-            named.any(|(name, value)| match value {
-                None => condition.accepts_json("null"),
-                Some(bytes) if let Some((_, number)) = header_number(name, bytes) => {
-                    condition.accepts_json(&number)
+    fn has_headers(&mut self, record: &Record<'_>) -> bool {
+        let Some(search) = &mut self.header else { return true };
+        search.holds(&|path, visit| {
+            let wanted = unquoted(path);
+            for (name, value) in record.headers.iter().filter(|it| it.0 == wanted.as_bytes()) {
+                match value {
+                    None => visit(Field::Json("null")),
+                    Some(bytes) if let Some((_, number)) = header_number(name, bytes) => {
+                        visit(Field::Json(&number));
+                    }
+                    Some(bytes) => visit(Field::Text(&String::from_utf8_lossy(bytes))),
                 }
-                Some(bytes) => condition.accepts_text(&String::from_utf8_lossy(bytes)),
-            })
-        };
-        record.headers.iter().any(|it| it.0 == name.as_bytes() && is_value(it.1))
-            || self.header.as_ref().is_some_and(|header| header.matching(&is_met).is_some())
+            }
+        })
     }
 }
 
@@ -276,21 +309,42 @@ mod tests {
     const ORDER: &str = r#"{"id":9007199254740993,"total":12.5,"a.b":true,"long":"25","e":[],"f":94.52706955539223,"note":{"string":"x y"},
         "day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
 
+    fn searched(condition: &str, values: &[&str]) -> Option<(bool, Filter)> {
+        let query = FilterQuery { field: Some(condition.into()), ..FilterQuery::default() };
+        let mut filter = Filter::new(query).ok()?;
+        let matches = values.iter().filter(|it| filter.has_fields(it.as_bytes(), false)).count();
+        Some((matches > 0, filter))
+    }
+
     fn is_met(condition: &str) -> Option<bool> {
-        Some(Readings::new(condition).ok()?.main.holds(&|condition| {
-            let found = fields(ORDER.as_bytes(), &condition.path, false);
-            found.iter().any(|it| condition.accepts_json(it))
-        }))
+        Some(searched(condition, &[ORDER])?.0)
+    }
+
+    #[test]
+    fn a_condition_that_no_record_can_answer_is_named() {
+        let [text, number, time] = [r#"{"a":"x"}"#, r#"{"a":5}"#, r#"{"a":"2026-01-31T12:00Z"}"#];
+        for (condition, values, is_named) in [
+            ("a>1", [text, time], true),
+            ("a>1", [text, number], false),
+            ("a>now", [number, time], true),
+            ("a>2026-01-01", [time, number], true),
+            ("a>2026-01-01", [time, text], false),
+            ("a=y", [number, time], false),
+        ] {
+            let (_, filter) = searched(condition, &values).unwrap();
+            assert_eq!(filter.type_mismatch().is_some(), is_named, "{condition} in {values:?}");
+        }
+        assert_eq!(searched("a=x or b=1", &[text]).unwrap().1.unseen(), ["b"]);
     }
 
     #[test]
     fn fields_are_compared_by_their_type() {
-        let met = "id=9007199254740993;total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02;\
+        let met = "id=9007199254740993;total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02-01;long=25.0;\
                    none=null;items.sku=\"B-2\";items.0.sku!=B-2;items.tags=new;total;total!=x;\
                    long<100;e;f=94.52706955539223;$.items[1].sku='B-2';.items[].tags;\
                    $['a.b']=True;no=1 or total>9;no and no or e";
         met.split(';').for_each(|it| assert_eq!(is_met(it), Some(true), "{it}"));
-        let unmet = "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1;long=025";
+        let unmet = "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1;long=025;long=\"25.0\";note>1";
         unmet.split(';').for_each(|it| assert_eq!(is_met(it), Some(false), "{it}"));
         assert_eq!(["=1", "a!b", ""].map(is_met), [None; 3]);
         ottla_system::testing::fuzz::fuzz(500, &[met.into()], |bytes| {

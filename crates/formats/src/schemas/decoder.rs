@@ -56,11 +56,14 @@ pub struct Decoder<'t> {
     clock: Arc<dyn Clock>,
     deadline: Option<Duration>,
     notation: Notation,
+    rejects_unknown_fields: bool,
     cache: SortedMap<(Part, SchemaId), Lookup>,
     /// The keys of the cache, the oldest first.
     order: VecDeque<(Part, SchemaId)>,
     cached_bytes: usize,
     outage: Option<FailedLookup>,
+    /// After an outage, no subject is looked up before this time.
+    subject_retry_at: Option<Duration>,
 }
 
 impl<'t> Decoder<'t> {
@@ -71,10 +74,12 @@ impl<'t> Decoder<'t> {
             clock,
             deadline: None,
             notation: Notation::Plain,
+            rejects_unknown_fields: false,
             cache: SortedMap::new(),
             order: VecDeque::new(),
             cached_bytes: 0,
             outage: None,
+            subject_retry_at: None,
         }
     }
 
@@ -85,6 +90,28 @@ impl<'t> Decoder<'t> {
 
     pub fn with_notation(self, notation: Notation) -> Self {
         Self { notation, ..self }
+    }
+
+    /// Makes it an error if a Protobuf record has a field that its schema lacks.
+    pub fn reject_unknown_fields(&mut self) {
+        self.rejects_unknown_fields = true;
+    }
+
+    /// Returns true if the registry confirms that it has the subject `TOPIC-key` or `TOPIC-value`.
+    pub fn has_subject(&mut self, part: Part) -> bool {
+        let now = self.clock.monotonic();
+        if self.subject_retry_at.is_some_and(|time| now < time) {
+            return false;
+        }
+        let versions = self.registry.versions(&self.subject(part));
+        if versions.as_ref().is_err_and(RegistryError::is_outage) {
+            self.subject_retry_at = Some(self.clock.monotonic() + RETRY_AFTER);
+        }
+        versions.is_ok()
+    }
+
+    fn subject(&self, part: Part) -> String {
+        format!("{}-{}", self.topic, part.name())
     }
 
     /// Changes the notation of the following records, and keeps the cached schemas.
@@ -106,6 +133,9 @@ impl<'t> Decoder<'t> {
         let schema = self.schema(part, id);
         let json = schema.clone().and_then(|writer| {
             writer.schema.check_message(&payload)?;
+            if self.rejects_unknown_fields {
+                writer.schema.check_fields(&payload)?;
+            }
             let json = writer.schema.decode_as(&payload, self.notation);
             json.map_err(|error| invalid(&error.to_string()))
         });
@@ -140,7 +170,7 @@ impl<'t> Decoder<'t> {
     }
 
     fn fetch(&self, part: Part, id: SchemaId) -> Result<WriterSchema, RegistryError> {
-        let found = self.registry.by_id(id, Some(&format!("{}-{}", self.topic, part.name())))?;
+        let found = self.registry.by_id(id, Some(&self.subject(part)))?;
         let (schema, text_bytes) = self.registry.load(&found)?;
         Ok(WriterSchema { schema, version: found.subject.zip(found.version), text_bytes })
     }

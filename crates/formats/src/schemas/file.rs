@@ -67,8 +67,22 @@ impl SchemaFile {
 
     /// The JSON, and whether the record had an id or a fingerprint in front.
     pub fn decode(&self, bytes: &[u8], notation: Notation) -> Result<(String, bool), String> {
+        self.decode_with(bytes, notation, false)
+    }
+
+    /// Decodes like [`Self::decode`]. With `rejects_unknown_fields`, it is an error if a Protobuf record
+    /// has a field that the schema lacks.
+    pub fn decode_with(
+        &self,
+        bytes: &[u8],
+        notation: Notation,
+        rejects_unknown_fields: bool,
+    ) -> Result<(String, bool), String> {
         let decode = |payload: &[u8]| {
             self.schema.check_message(payload)?;
+            if rejects_unknown_fields {
+                self.schema.check_fields(payload)?;
+            }
             self.schema.decode_as(payload, notation)
         };
         let error = match decode(&[&self.indexes, bytes].concat()) {
@@ -81,6 +95,8 @@ impl SchemaFile {
                 .filter(|(_, payload)| self.is_single_file || payload.starts_with(&self.indexes))
                 .map(|(_, payload)| decode(&payload)),
         };
-        json.and_then(Result::ok).map(|json| (json, true)).ok_or_else(|| error.to_string())
+        // Plain Protobuf never begins like a schema id, so the error of the second attempt says more.
+        let json = json.filter(|it| it.is_ok() || self.message.is_some());
+        json.unwrap_or(Err(error)).map(|json| (json, true)).map_err(|error| error.to_string())
     }
 }

@@ -98,10 +98,9 @@ pub struct Page {
     /// Its fields that none of the searched records has.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unseen: Vec<String>,
+    /// Why a condition does not fit the type of its field or header.
     #[serde(skip_serializing_if = "Option::is_none")]
-    header_note: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    field_note: Option<String>,
+    mismatch: Option<String>,
 }
 
 /// One page of records, ordered by time as far as the order in each partition allows.
@@ -153,11 +152,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = next.collect::<Vec<_>>().join(",");
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
-    let field_note = reader.rows.filter.note();
-    let header_note = reader.rows.filter.header_note();
-    let undecoded = reader.rows.undecoded;
-    let condition = reader.rows.filter.condition;
-    let unseen = reader.rows.filter.unseen;
+    let RowMaker { filter, undecoded, .. } = reader.rows;
     Ok(Page {
         records,
         next,
@@ -166,10 +161,9 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
         left,
         offline,
         undecoded,
-        condition,
-        unseen,
-        header_note,
-        field_note,
+        condition: filter.condition(),
+        unseen: filter.unseen(),
+        mismatch: filter.type_mismatch(),
     })
 }
 

@@ -55,9 +55,8 @@ pub struct Step {
     /// Why a record that names a schema was filtered only by its bytes.
     undecoded: Option<String>,
     origins: OriginCounts,
-    /// How the filter for fields was understood, and what may have been meant otherwise.
+    /// How the filter for fields was understood.
     condition: Option<String>,
-    field_note: Option<String>,
 }
 
 pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
@@ -98,12 +97,7 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     });
     let mut response = json!(flush(producer)?);
     response["next"] = match step {
-        Ok(step) => {
-            if let Some(note) = step.field_note {
-                response["field_note"] = note.into();
-            }
-            step.next.into()
-        }
+        Ok(step) => step.next.into(),
         // What was written must be counted. The next step meets the error again.
         Err(refusal) => after_sent.ok_or(refusal)?.into(),
     };
@@ -139,8 +133,6 @@ fn scan(
     let name = TopicPartition::new(range.topic.as_str(), range.partition);
     let (start, end) = bounds(source, &name, &range)?;
     let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
-    let checked = reader.rows.filter.check_unambiguous();
-    checked.map_err(|reason| Refusal::new(StatusCode::BAD_REQUEST, reason))?;
     if start >= end {
         return Ok(Step { next: range.end, ..Step::default() });
     }
@@ -182,8 +174,7 @@ fn scan(
             break;
         }
     }
-    step.field_note = reader.rows.filter.note();
-    step.condition = reader.rows.filter.condition;
+    step.condition = reader.rows.filter.condition();
     step.undecoded = reader.rows.undecoded;
     Ok(step)
 }

@@ -14,7 +14,7 @@ use std::fmt::{self, Write as _};
 use indexmap::{IndexMap, IndexSet};
 use ottla_types::Sort as _;
 
-pub(crate) use self::decimal::Decimal;
+pub use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
 pub use self::parse::parse;
 pub(crate) use self::parse::{is_number, parse_first, parse_with_comments};

@@ -11,7 +11,6 @@ mod applications;
 mod copy;
 mod decode;
 mod edits;
-mod late;
 mod losses;
 mod offsets;
 mod plan;

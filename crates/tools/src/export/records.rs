@@ -1,7 +1,7 @@
 //! Copies the records of an export's plan. All partitions are read together.
 
 use ottla_client::ClientError;
-use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
+use ottla_client::consumer::{FetchSettings, LateRecords, RangeReader, Reset};
 use ottla_client::offsets::list_offsets;
 use ottla_formats::folder::RECORDS;
 use ottla_formats::folder::names::FileNames;
@@ -9,14 +9,13 @@ use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet};
 
 use super::copy::{Copies, PartitionCopy, TopicCopy};
-use super::late::{self, LateRecords};
 use super::offsets::GroupOffsets;
 use super::plan::{Extent, PartitionPlan};
 use super::snapshot::OffsetSnapshot;
 use super::topics::Topics;
 use super::{Export, listed};
 use crate::Failure;
-use crate::records::range::{Offsets, warn_of_open_transaction};
+use crate::records::range::Offsets;
 
 /// The responses of one round trip have at most this size together, and one partition may use all of it.
 /// Their buffers take up to three times as much, and the export is meant to stay below 100 MB of memory.
@@ -44,6 +43,7 @@ impl Export<'_> {
             copies => copies?,
         };
         self.drop_partial_state(moment, &mut copies);
+        self.report_hidden_records(moment, &copies)?;
         let groups = &moment.offsets;
         let mut without_schemas = Vec::new();
         let mut cut_tables = Vec::new();
@@ -52,11 +52,6 @@ impl Export<'_> {
             self.check_signal()?;
             self.progress.show(format_args!("Writing topic {} of {}", done + 1, topics.len()));
             copy.finish(&mut self.files)?;
-            for PartitionCopy { plan, .. } in
-                copy.partitions.iter().filter(|it| it.plan.late.is_none())
-            {
-                warn_of_open_transaction(&plan.name, plan.log, self.err);
-            }
             if has_registry {
                 self.schema_ids.push((topic.clone(), std::mem::take(&mut copy.schema_ids)));
             } else if copy.schema_ids.values.is_plausible {
@@ -191,7 +186,7 @@ impl Export<'_> {
         reader.set_read_committed(false);
         let mut found = SortedMap::new();
         for PartitionCopy { plan, .. } in copies.values().flat_map(|it| &it.partitions) {
-            if (1..=late::MAX_OFFSETS).contains(&(plan.log.high_watermark - plan.log.end)) {
+            if (1..=LateRecords::MAX_OFFSETS).contains(&(plan.log.high_watermark - plan.log.end)) {
                 reader.add(plan.name.clone(), plan.log.end..plan.log.high_watermark);
                 found.insert(plan.name.clone(), LateRecords::default());
             }
@@ -213,6 +208,22 @@ impl Export<'_> {
         }
         self.copy_ranges(reader, copies)?;
         reader.set_read_committed(true);
+        Ok(())
+    }
+
+    /// Reports the committed records behind open transactions, where the export has not copied them.
+    fn report_hidden_records(
+        &mut self,
+        moment: &OffsetSnapshot,
+        copies: &Copies,
+    ) -> Result<(), Failure> {
+        let partitions = copies.values().flat_map(TopicCopy::partitions_before_failure);
+        let plans = partitions.map(|it| &it.plan).filter(|plan| plan.late.is_none());
+        let readings = plans.map(|plan| (plan.name.clone(), plan.log, plan.range.start)).collect();
+        let gaps = moment.transactions.gaps(&mut self.client, readings, &|_| true);
+        for (name, text) in gaps.map_err(|error| self.fatal("the records", &error))? {
+            self.gap(&format!("all records of {}", name.topic), &text);
+        }
         Ok(())
     }
 

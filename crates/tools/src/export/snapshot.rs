@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use ottla_client::consumer::OpenTransactions;
 use ottla_client::leaders::Results;
 use ottla_client::offsets::LogOffsets;
 use ottla_client::sample::Sample;
@@ -35,6 +36,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(25);
 pub struct OffsetSnapshot {
     /// The start and end offsets of each partition whose records are exported.
     pub logs: Results<LogOffsets>,
+    /// The transactions that were open at the start, and have not ended in time.
+    pub transactions: OpenTransactions,
     /// The committed offsets of the exported groups.
     pub offsets: GroupOffsets,
     /// The metadata that Kafka Streams has committed with its offsets. The metadata of other clients is
@@ -74,6 +77,8 @@ impl Export<'_> {
         sample.groups.retain(|name, _| groups.taken.contains(name));
         let applications = self.choose_applications(all, topics, extents, &mut sample);
         sample.logs.retain(|name, _| extents.contains_key(&*name.topic));
+        let transactions = OpenTransactions::wait(&mut self.client, &mut sample.logs, i64::MAX)
+            .map_err(|error| self.fatal("the records", &error))?;
         let (sample, changes) = self.sample_until_stable(sample, &applications, topics, extents)?;
 
         let mut offsets = GroupOffsets::new();
@@ -100,6 +105,7 @@ impl Export<'_> {
         }
         Ok(OffsetSnapshot {
             logs: sample.logs,
+            transactions,
             offsets,
             metadata,
             applications,

@@ -195,6 +195,11 @@ impl Format {
         matches!(self, Self::Text(format) if format.omits_keys())
     }
 
+    /// Returns true if values are not printed, so that they need not be decoded.
+    pub fn omits_values(&self) -> bool {
+        matches!(self, Self::Text(format) if format.omits_values())
+    }
+
     /// Appends a record, with its delivery count if it has one. If it cannot be read, appends
     /// nothing and returns the message for the user.
     pub fn append(

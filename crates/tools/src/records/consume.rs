@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use clap::{Parser, value_parser};
 use ottla_client::Client;
-use ottla_client::consumer::{Consumer, FetchSettings, Reset, Source};
+use ottla_client::consumer::{Consumer, FetchSettings, Loss, Losses, Reset, Source};
 use ottla_client::groups::committed;
 use ottla_formats::reader::check_partition;
-use ottla_formats::schemas::Decoder;
+use ottla_formats::schemas::{Decoder, Part, SchemaFile};
 use ottla_schemas::Notation;
 use ottla_system::sys::clock::wall_now;
 use ottla_system::sys::thread::{Priority, spawn};
@@ -21,10 +21,10 @@ use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use super::console_consumer::topics;
 use super::console_format::Format;
-use super::decoding::Decoding;
+use super::decoding::{Decoding, Policy};
 use super::filtering::FilterOptions;
 use super::printer::Printer;
-use super::range::{Bounds, Offsets};
+use super::range::{Offsets, Plan, Selection, Window};
 use super::text_format::{TextFormat, template};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
@@ -68,7 +68,8 @@ pub struct Options {
     /// precedence.
     #[arg(short, long, group = "from", value_parser = offset, allow_negative_numbers = true)]
     offset: Option<String>,
-    /// Start at this time: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or milliseconds since 1970.
+    /// Print only records from this time on: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or
+    /// milliseconds since 1970.
     #[arg(long, group = "from", value_name = "TIME", value_parser = time)]
     since: Option<i64>,
     /// Start with the last N records of each partition.
@@ -79,7 +80,7 @@ pub struct Options {
     /// read too, so that no key is missing.
     #[arg(short = 'e', long)]
     stop_at_end: bool,
-    /// Stop before the first record at or after this time, or at the end of the topic. Accepts the
+    /// Print only records before this time, and stop at the end of the topic. Accepts the
     /// formats of --since.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<i64>,
@@ -120,6 +121,10 @@ pub struct Options {
     /// are bytes.
     #[arg(long, help_heading = "Schemas")]
     avro_json: bool,
+    /// Also print the records that cannot be decoded completely: Protobuf without its unknown fields,
+    /// and all others as they are stored.
+    #[arg(long, help_heading = "Schemas")]
+    partial: bool,
     #[command(flatten)]
     registry: RegistryOption,
     #[command(flatten)]
@@ -152,52 +157,45 @@ impl Tool for Options {
         }
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
-        let filtering = self.filters.parse(console.err)?;
+        let filtering = self.filters.parse()?;
         let mut config = ClientConfig::new(&self.properties()?);
         let files = self.files.read(console)?;
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
-        let mut consumer = self.consumer(config, console)?;
+        let is_terminal = self.output().is_none() && io::stdout().is_terminal();
+        let format = self.output_format(is_terminal);
+        self.check_decoding(&format, &files, decodes)?;
+        let (mut consumer, gaps_at_end) = self.consumer(config, console)?;
         // A mistake in the other options must not empty the file.
         let mut file = self.output().map(create).transpose()?;
         let out: &mut dyn io::Write = match &mut file {
             Some(file) => file,
             None => console.out,
         };
-        let console =
-            &mut Console { out, err: console.err, spelling: console.spelling, has_failed: false };
+        let (spelling, has_failed) = (console.spelling, console.has_failed);
+        let own = &mut Console { out, err: console.err, spelling, has_failed };
         let _watch = end_soon_after_signal(consumer.client())?;
-        let is_terminal = self.output().is_none() && io::stdout().is_terminal();
-        let format = match self.json {
-            true => Format::Json,
-            false => Format::Text(TextFormat {
-                key_separator: self.key_separator.clone(),
-                template: self.format.clone(),
-                is_verbose: self.verbose,
-                names_topic: self.names.len() != 1,
-                escapes: is_terminal,
-            }),
-        };
         let mut printer = Printer::new(format, self.max_records, false);
         let clock = Arc::clone(consumer.client().clock());
         let decoder = registry.map(|it| Decoder::new(it, "", clock));
         let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        let policy = match consumer.is_in_group() {
+            is_in_group if self.partial => Policy::Partial { is_in_group },
+            true => Policy::Stop,
+            false => Policy::LeaveOut,
+        };
         printer.decoding =
-            (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation));
+            (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation, policy));
+        // A group ends at offsets instead, because it must not commit records that it has skipped.
+        printer.window = Window::new(self.selection()).filter(|_| !consumer.is_in_group());
         printer.filtering = filtering;
         printer.suggests_decoding = is_terminal && printer.decoding.is_none();
-        let done = self.consume(&mut consumer, &mut printer, console);
+        let done = self.consume(&mut consumer, &mut printer, own);
         let closed = consumer.commit_and_leave();
         done?;
-        if self.stop_at_end && !consumer.losses().is_empty() {
-            for (name, loss) in consumer.losses() {
-                writeln!(console.err, "{}", loss.describe(name))?;
-            }
-            return Err(Failure::message("The output is incomplete, so it is no exact copy."));
-        }
-        closed?.map_or(Ok(()), |line| Err(Failure::Message(line)))?;
-        printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))?;
-        printer.filtering.map_or(Ok(()), |filtering| filtering.finish(console.err))
+        self.finish(consumer.losses(), printer, &gaps_at_end, own)?;
+        console.has_failed = own.has_failed;
+        closed?.map_or(Ok(()), |line| Err(Failure::Message(line)))
     }
 }
 
@@ -230,11 +228,95 @@ impl Options {
         self.offset.as_ref()?.parse().ok()
     }
 
+    fn selection(&self) -> Selection {
+        Selection {
+            offset: self.exact_offset(),
+            until_offset: self.until_offset,
+            since: self.since,
+            until: self.until,
+            last: self.last,
+            stops_at_end: self.stop_at_end,
+        }
+    }
+
+    fn output_format(&self, is_terminal: bool) -> Format {
+        match self.json {
+            true => Format::Json,
+            false => Format::Text(TextFormat {
+                key_separator: self.key_separator.clone(),
+                template: self.format.clone(),
+                is_verbose: self.verbose,
+                names_topic: self.names.len() != 1,
+                escapes: is_terminal,
+            }),
+        }
+    }
+
+    /// Refuses the options about schemas that would have no effect.
+    fn check_decoding(
+        &self,
+        format: &Format,
+        files: &[(Part, SchemaFile)],
+        uses_registry: bool,
+    ) -> Result<(), Failure> {
+        let is_used = |part: Part| {
+            let is_omitted =
+                if part == Part::Key { format.omits_keys() } else { format.omits_values() };
+            !is_omitted || self.filters.reads(part)
+        };
+        let has_file = |part: Part| files.iter().any(|(of, _)| *of == part);
+        let needs_registry = Part::BOTH.into_iter().any(|part| is_used(part) && !has_file(part));
+        let reason = if has_file(Part::Key) && !is_used(Part::Key) {
+            "--key-schema-file has no effect, because keys are not printed. Add --verbose or -K"
+        } else if has_file(Part::Value) && !is_used(Part::Value) {
+            "--schema-file has no effect, because --format has no %s"
+        } else if uses_registry && files.is_empty() && !needs_registry {
+            "decoding has no effect, because --format has neither %k nor %s"
+        } else if self.registry.is_given() && !needs_registry {
+            "--schema-registry has no effect, because the schema files decode all that is printed"
+        } else if self.avro_json
+            && !(uses_registry && needs_registry)
+            && files.iter().all(|(_, file)| file.format() != ottla_schemas::Format::Avro.name())
+        {
+            "--avro-json has no effect, because the schema is not Avro"
+        } else if self.partial && !uses_registry && files.is_empty() {
+            "--partial needs --decode or a schema file"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Usage(reason.into()))
+    }
+
+    /// Refuses a typed client setting that an option would replace with another value.
+    fn check_settings(&self, all: &Properties) -> Result<(), Failure> {
+        let typed = |key: &str| {
+            let last = all.iter().rfind(|it| it.key == key && it.source.file().is_none());
+            last.map(|it| it.value.trim())
+        };
+        if self.group.as_deref().zip(typed("group.id")).is_some_and(|(a, b)| a != b) {
+            return Err(Failure::Usage("--group and -X group.id name different groups".into()));
+        }
+        let start = match &self.offset {
+            _ if self.from_beginning || self.selection().seeks() => Some("earliest"),
+            offset => offset.as_deref(),
+        };
+        let is_replaced = |(start, reset): (&str, &str)| offset(reset).as_deref() != Ok(start);
+        // `none` asks for an error in place of a jump, which also applies after a seek.
+        if start.zip(typed("auto.offset.reset").filter(|it| *it != "none")).is_some_and(is_replaced)
+        {
+            return Err(Failure::Usage(
+                "-X auto.offset.reset has no effect, because an option says where to start".into(),
+            ));
+        }
+        Ok(())
+    }
+
     fn properties(&self) -> Result<Properties, Failure> {
         let mut all = Properties::new();
         // Otherwise a copy of a topic would turn aborted records into real ones.
         set(&mut all, "isolation.level", Some("read_committed"));
         all.extend(self.cluster.properties()?);
+        self.check_settings(&all)?;
         set(&mut all, "group.id", self.group.as_ref());
         let reset = self.offset.as_ref().filter(|_| self.exact_offset().is_none());
         set(&mut all, "auto.offset.reset", reset);
@@ -242,19 +324,19 @@ impl Options {
         Ok(all)
     }
 
-    /// A consumer that knows where to begin and to end.
+    /// Returns a consumer that knows where to begin and to end, and the [`Plan::gaps_at_end`].
     fn consumer(
         &self,
         mut config: ClientConfig,
         console: &mut Console<'_>,
-    ) -> Result<Consumer, Failure> {
+    ) -> Result<(Consumer, Vec<String>), Failure> {
         let usual =
             FetchSettings { reset: Reset::Earliest, creates_topics: false, ..Default::default() };
         let group = config.group()?;
         if group.is_some() {
             self.filters.refuse_in_group()?;
         }
-        let seeks = self.exact_offset().or(self.since).is_some() || self.last.is_some();
+        let seeks = self.selection().seeks();
         let settings = config.fetching(&usual)?;
         if group.is_some() && (seeks || !self.partition.is_empty()) {
             return Err(Failure::Usage(
@@ -264,6 +346,7 @@ impl Options {
                     .into(),
             ));
         }
+        self.selection().check(group.is_none() && !seeks && settings.reset == Reset::Latest)?;
         let source = match self.names.clone() {
             _ if !self.partition.is_empty() => self.ranges(),
             names if names.len() > 1 => {
@@ -284,32 +367,43 @@ impl Options {
             ));
         }
         let names = self.all_partitions(&mut client, &topics)?;
-        let mut bounds =
-            Bounds::look_up(&mut client, &names, settings.read_committed, console.err)?;
-        if let Some(group) = &group {
-            for (name, committed) in committed(&mut client, &group.id)? {
-                bounds.check(&name, committed.offset, console.err);
+        let mut plan =
+            Plan::look_up(&mut client, &names, self.selection(), settings.read_committed)?;
+        match &group {
+            Some(group) => {
+                let offsets = self.committed_offsets(&mut client, &group.id, &plan, console)?;
+                plan.start_in_group(&mut client, &settings, &offsets, console)?;
             }
+            None => plan.start_alone(&mut client, &settings, console)?,
         }
-        let by_time = self.until.map(|millis| bounds.since(&mut client, millis)).transpose()?;
-        for ends in by_time.into_iter().chain(self.until_offset.map(|it| bounds.nearest(it))) {
-            bounds.ends.iter_mut().for_each(|(name, end)| *end = ends[name].min(*end));
-        }
-        let starts = match group {
-            Some(_) => Offsets::new(),
-            None => self.starts(&mut client, &bounds, &settings, console)?,
-        };
+        plan.check_transactions(&mut client, console)?;
         let mut consumer = Consumer::new(client, source, settings, group)?;
-        starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
+        consumer.watch_for_losses(plan.log_starts());
         if self.stop_at_end {
-            consumer.stop_at(bounds.starts, bounds.ends);
-            // A bound or a number of records that the user has named stays as it is.
-            if self.until.is_none() && self.until_offset.is_none() && self.last.is_none() {
-                consumer.catch_up_with_compaction();
-            }
+            consumer.stop_at(plan.ends.clone(), plan.catch_ups());
+        }
+        if !consumer.is_in_group() {
+            plan.starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
         }
         consumer.send_heartbeats_in_background()?;
-        Ok(consumer)
+        Ok((consumer, plan.gaps_at_end))
+    }
+
+    fn committed_offsets(
+        &self,
+        client: &mut Client,
+        group: &str,
+        plan: &Plan,
+        console: &mut Console<'_>,
+    ) -> Result<Offsets, Failure> {
+        let all = committed(client, group)?.into_iter().map(|(name, it)| (name, it.offset));
+        let offsets = Offsets::from_iter(all.filter(|(name, _)| plan.starts.contains_key(name)));
+        if !offsets.is_empty() && (self.from_beginning || self.offset.is_some()) {
+            console.note(
+                "The group continues at its committed offsets. `ottla groups reset-offsets` moves them.",
+            );
+        }
+        Ok(offsets)
     }
 
     /// For a consumer that reads only what it is told to seek.
@@ -359,21 +453,38 @@ impl Options {
         Ok(wanted.map(|partition| TopicPartition::new(topic, partition)).collect())
     }
 
-    fn starts(
+    /// Reports what the output lacks.
+    fn finish(
         &self,
-        client: &mut Client,
-        bounds: &Bounds,
-        settings: &FetchSettings,
+        losses: &Losses,
+        printer: Printer,
+        gaps_at_end: &[String],
         console: &mut Console<'_>,
-    ) -> Result<Offsets, Failure> {
-        match settings.reset {
-            _ if let Some(offset) = self.exact_offset() => bounds.at(offset, console.err),
-            _ if let Some(millis) = self.since => bounds.since(client, millis),
-            _ if let Some(count) = self.last => Ok(bounds.last(client, settings, count)?),
-            Reset::Earliest => Ok(bounds.nearest(0)),
-            Reset::Latest => Ok(bounds.ends.clone()),
-            Reset::ByDuration(millis) => bounds.since(client, (wall_now().0 - millis).max(0)),
-            Reset::None => Err(Failure::Usage("auto.offset.reset=none needs an --offset".into())),
+    ) -> Result<(), Failure> {
+        let has_enough = !printer.wants_more();
+        // With `--last`, records at the end also decide where the output begins.
+        if !has_enough || self.last.is_some() {
+            gaps_at_end.iter().for_each(|text| console.gap(text));
+        }
+        let mut has_losses = false;
+        for (name, loss) in losses {
+            let is_full = printer.window.as_ref().is_some_and(|it| it.is_full(name));
+            if !(is_full && *loss == Loss::Compacted) {
+                console.gap(&loss.describe(name));
+                has_losses = true;
+            }
+        }
+        let is_empty = printer.window.as_ref().is_some_and(Window::is_empty);
+        if is_empty && self.stop_at_end && !has_enough && !console.has_failed {
+            console.note("No record is in this range.");
+        }
+        if let Some(filtering) = printer.filtering {
+            filtering.finish(has_enough, console);
+        }
+        printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console))?;
+        match has_losses {
+            true => Err(Failure::message("The output is incomplete, so it is no exact copy.")),
+            false => Ok(()),
         }
     }
 
@@ -415,6 +526,13 @@ impl Options {
                     "The end of the topic was not reached: nothing arrived for {timeout:?}. {cause}"
                 )));
             };
+            // Without an end, the command may run for days, so it reports each loss at once.
+            if !self.stop_at_end {
+                consumer
+                    .take_losses()
+                    .iter()
+                    .for_each(|(name, loss)| console.gap(&loss.describe(name)));
+            }
             if !fetched.is_empty() {
                 printer.print_all(fetched, consumer, console)?;
                 last_fetched = clock.monotonic();

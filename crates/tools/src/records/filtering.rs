@@ -1,17 +1,15 @@
 //! `ottla consume --key`, `--header` and `--where`: chooses records with the web UI's filters.
 
-use std::io::{self, Write};
-
 use clap::Args;
 use ottla_formats::escape::visible;
 use ottla_formats::filter::numbers::guess_integer;
 use ottla_formats::filter::{Filter, FilterQuery};
 use ottla_formats::schemas::Part;
 use ottla_records::record::Record;
-use ottla_types::TopicPartition;
+use ottla_types::{SortedSet, TopicPartition};
 
-use super::decoding::Decoding;
-use crate::Failure;
+use super::decoding::{Decoded, Decoding, Undecodable};
+use crate::{Console, Failure};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Filters")]
@@ -47,22 +45,19 @@ impl FilterOptions {
         self.key.is_some() || !self.header.is_empty() || !self.conditions.is_empty()
     }
 
-    /// Parses the filters, and warns of any that can be read in two ways. Returns `None` if there
-    /// are no filters.
-    pub fn parse(&self, err: &mut dyn Write) -> Result<Option<Filtering>, Failure> {
+    /// Returns true if a filter looks at this part of a record.
+    pub fn reads(&self, part: Part) -> bool {
+        if part == Part::Key { self.key.is_some() } else { !self.conditions.is_empty() }
+    }
+
+    /// Parses the filters. Returns `None` if there are none.
+    pub fn parse(&self) -> Result<Option<Filtering>, Failure> {
         if !self.is_given() {
             return Ok(None);
         }
-        if self.header.iter().any(|text| text.trim().is_empty()) {
-            return Err(Failure::Usage("--header takes NAME or NAME=VALUE".into()));
-        }
-        let mut filter = |option: &str, query: FilterQuery| -> Result<Filter, Failure> {
-            let filter = Filter::new(query)
-                .map_err(|reason| Failure::Usage(format!("invalid {option}: {reason}")))?;
-            if let Some(note) = filter.note() {
-                writeln!(err, "Warning: {}", visible(&note))?;
-            }
-            Ok(filter)
+        let filter = |option: &str, query: FilterQuery| {
+            Filter::new(query)
+                .map_err(|reason| Failure::Usage(format!("invalid {option}: {}", visible(&reason))))
         };
         let mut filtering = Filtering::default();
         if self.key.is_some() {
@@ -77,17 +72,8 @@ impl FilterOptions {
             let query = FilterQuery { field: Some(text.clone()), ..FilterQuery::default() };
             filtering.conditions.push(filter("--where", query)?);
         }
-        for text in self.conditions.iter().filter(|text| lacks_value(text)) {
-            writeln!(err, "Warning: --where '{}' has no value after its operator.", visible(text))?;
-        }
         Ok(Some(filtering))
     }
-}
-
-/// True for a comparison such as `total>`. `note=` is not one, because it looks for an empty text.
-fn lacks_value(condition: &str) -> bool {
-    let start = condition.find(['<', '>', '=', '"', '\'']).unwrap_or(condition.len());
-    matches!(condition[start..].trim_end(), "<" | "<=" | ">" | ">=")
 }
 
 /// The filters that a record must all pass, and what the user should know about the search.
@@ -109,30 +95,34 @@ impl Filtering {
         name: &TopicPartition,
         record: &Record<'_>,
         mut decoding: Option<&mut Decoding>,
-        err: &mut dyn Write,
-    ) -> bool {
+        console: &mut Console<'_>,
+    ) -> Result<bool, Undecodable> {
         if !self.headers.iter_mut().all(|filter| filter.matches(record, [None, None], false)) {
-            return false;
+            return Ok(false);
         }
+        let has_registry = decoding.as_deref().is_some_and(Decoding::has_registry);
+        let mut decode = |part, console: &mut Console<'_>| match &mut decoding {
+            Some(decoding) => decoding.for_filter(name, record, part, console),
+            None => Ok(None::<Decoded>),
+        };
         if let Some(filter) = &mut self.key {
-            let json = decoding.as_mut().and_then(|it| it.for_filter(name, record, Part::Key, err));
             let integer = || Some(guess_integer(record.key?)?.1);
-            let text = json.map(|it| it.json).or_else(integer);
+            let text = decode(Part::Key, console)?.map(|it| it.json).or_else(integer);
             if !filter.matches(record, [text.as_deref().map(str::as_bytes), None], false) {
-                if text.is_none() {
-                    self.count_if_encoded(record, Part::Key, decoding.as_deref(), err);
+                if text.is_none() && !has_registry {
+                    self.count_if_encoded(record, Part::Key, console);
                 }
-                return false;
+                return Ok(false);
             }
         }
         if self.conditions.is_empty() {
-            return true;
+            return Ok(true);
         }
-        let value = decoding.as_mut().and_then(|it| it.for_filter(name, record, Part::Value, err));
-        if value.is_none() && self.count_if_encoded(record, Part::Value, decoding.as_deref(), err) {
-            return false;
+        let value = decode(Part::Value, console)?;
+        if value.is_none() && !has_registry && self.count_if_encoded(record, Part::Value, console) {
+            return Ok(false);
         }
-        self.searched += 1;
+        self.searched += u64::from(record.value.is_some());
         let json = value.as_ref().map(|it| it.json.as_bytes());
         let is_protobuf = value.as_ref().is_some_and(|it| it.is_protobuf);
         // Every condition sees every value, so that each knows which of its fields never occur.
@@ -140,55 +130,57 @@ impl Filtering {
         for filter in &mut self.conditions {
             is_match &= filter.matches(record, [None, json], is_protobuf);
         }
-        is_match
+        Ok(is_match)
     }
 
-    /// True if this part has a schema id but the user has not asked for decoding, so that a filter
-    /// cannot read it. The warning comes at once, because the command may run until Ctrl-C.
+    /// True if this part has a schema id, so that a filter cannot read it without decoding. The gap is
+    /// reported at once, because the command may run until Ctrl-C.
     fn count_if_encoded(
         &mut self,
         record: &Record<'_>,
         part: Part,
-        decoding: Option<&Decoding>,
-        err: &mut dyn Write,
+        console: &mut Console<'_>,
     ) -> bool {
-        if decoding.is_some_and(Decoding::has_registry) || part.split_stored(record).is_none() {
+        if part.split_stored(record).is_none() {
             return false;
         }
         self.undecoded += 1;
         if self.undecoded == 1 {
             let option = if part == Part::Key { "--key" } else { "--where" };
-            let _ = writeln!(
-                err,
-                "Warning: {option} skips records whose {} is encoded with a schema. Add --decode \
-                 to search them.",
+            console.gap(&format!(
+                "{option} skips records whose {} is encoded with a schema. Add --decode to search them.",
                 part.name()
-            );
+            ));
         }
         true
     }
 
-    /// Warns of fields that no record had, which are usually typing errors. Fails if some records
-    /// could not be searched, because the output may then lack matches.
-    pub fn finish(self, err: &mut dyn Write) -> Result<(), Failure> {
-        if self.searched > 0 {
-            self.warn_of_unseen_fields(err)?;
+    /// Reports the records that could not be searched, and the conditions that no record could answer,
+    /// which are usually typing errors. `has_enough` is true if `--max-records` has ended the search.
+    pub fn finish(self, has_enough: bool, console: &mut Console<'_>) {
+        if self.undecoded > 1 {
+            console.gap(&format!("{} records were not searched.", self.undecoded));
         }
-        match self.undecoded {
-            0 => Ok(()),
-            1 => Err(Failure::message("Error: 1 record was not searched.")),
-            count => Err(Failure::Message(format!("Error: {count} records were not searched."))),
+        if has_enough {
+            return;
         }
-    }
-
-    fn warn_of_unseen_fields(&self, err: &mut dyn Write) -> io::Result<()> {
-        for path in self.conditions.iter().flat_map(|filter| &filter.unseen) {
-            let path = visible(path);
-            writeln!(
-                err,
-                "Warning: none of the searched records has a JSON field named '{path}'."
-            )?;
+        for text in self.headers.iter().chain(&self.conditions).filter_map(Filter::type_mismatch) {
+            console.gap(&visible(&text));
         }
-        Ok(())
+        if self.searched == 0 {
+            return;
+        }
+        let unseen = SortedSet::from_iter(self.conditions.iter().flat_map(Filter::unseen));
+        for path in unseen {
+            let is_optional = self.conditions.iter().any(|it| it.tests_existence(&path));
+            let path = visible(&path);
+            let text = format!("None of the searched records has a JSON field named '{path}'.");
+            if is_optional {
+                console.note(&text);
+            } else {
+                console
+                    .gap(&format!("{text} If it is optional, write '{path} and' before its test."));
+            }
+        }
     }
 }

@@ -7,15 +7,19 @@ use std::sync::Arc;
 use ottla_client::consumer::Consumer;
 use ottla_client::fetch::Fetched;
 use ottla_formats::schemas::Part;
+use ottla_records::record::Record;
+use ottla_types::TopicPartition;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
-use super::decoding::{Decoding, suggest_decoding};
+use super::decoding::{Decoding, Undecodable, suggest_decoding};
 use super::filtering::Filtering;
+use super::range::Window;
 use crate::{Console, Failure};
 
 /// Prints and counts records.
 pub struct Printer {
     format: Format,
+    pub window: Option<Window>,
     pub decoding: Option<Decoding>,
     pub filtering: Option<Filtering>,
     /// True until the user has been told about `--decode`, if a person is reading raw records.
@@ -32,6 +36,7 @@ impl Printer {
         let max_count = max_count.filter(|most| *most >= 0).unwrap_or(i64::MAX);
         Self {
             format,
+            window: None,
             decoding: None,
             filtering: None,
             suggests_decoding: false,
@@ -91,22 +96,21 @@ impl Printer {
             if is_paused || self.count >= self.max_count {
                 return Ok(false);
             }
-            if let Some(filtering) = &mut self.filtering
-                && !filtering.accepts(&name, record, self.decoding.as_mut(), console.err)
-            {
-                is_paused = pauses();
-                return Ok(true);
-            }
+            let [key, value] = match self.select(&name, record, console) {
+                Ok(Some(decoded)) => decoded,
+                skipped => {
+                    if let (Err(reason), Some(decoding)) = (skipped, &mut self.decoding) {
+                        decoding.leave_out(reason, console)?;
+                    }
+                    is_paused = pauses();
+                    return Ok(true);
+                }
+            };
             if self.suggests_decoding && suggest_decoding(record, console.err) {
                 self.suggests_decoding = false;
             }
-            self.count += 1;
-            let (key, value);
             let mut record = *record;
-            if let Some(decoding) = &mut self.decoding {
-                let mut json = |part| decoding.json(&name, &record, part, console.err);
-                key = if self.format.omits_keys() { None } else { json(Part::Key) };
-                value = json(Part::Value);
+            if self.decoding.is_some() {
                 record.key = key.as_deref().map(str::as_bytes).or(record.key);
                 record.value = value.as_deref().map(str::as_bytes).or(record.value);
                 // The registry may have been slow.
@@ -126,6 +130,32 @@ impl Printer {
             }
             Ok(true)
         })
+    }
+
+    /// Returns `None` if the record is not wanted. Otherwise, this counts it, and returns the JSON of its
+    /// key and value where they are decoded.
+    fn select(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<Option<[Option<String>; 2]>, Undecodable> {
+        if self.window.as_mut().is_some_and(|window| !window.admits(name, record)) {
+            return Ok(None);
+        }
+        if let Some(filtering) = &mut self.filtering
+            && !filtering.accepts(name, record, self.decoding.as_mut(), console)?
+        {
+            return Ok(None);
+        }
+        self.count += 1;
+        let Some(decoding) = &mut self.decoding else { return Ok(Some([None, None])) };
+        let mut json = |part, is_omitted| match is_omitted {
+            true => Ok(None),
+            false => decoding.json(name, record, part, console),
+        };
+        let key = json(Part::Key, self.format.omits_keys())?;
+        Ok(Some([key, json(Part::Value, self.format.omits_values())?]))
     }
 
     fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {

@@ -48,6 +48,11 @@ impl TextFormat {
         !(self.is_verbose || self.key_separator.is_some() || self.template.iter().any(has_key))
     }
 
+    /// Returns true if the format prints neither the value nor its length.
+    pub fn omits_values(&self) -> bool {
+        self.template.as_ref().is_some_and(|text| !text.contains("%s") && !text.contains("%S"))
+    }
+
     pub fn append(&self, name: &TopicPartition, record: &Record<'_>, out: &mut Vec<u8>) {
         if let Some(template) = &self.template {
             expand(template.as_bytes(), out, |letter, out| self.field(letter, name, record, out));

@@ -182,7 +182,7 @@ class RecordList {
   }
 
   report() {
-    const { more, left = 0, offline = [], condition, header_note: headerNote, field_note: fieldNote } = this.page ?? {};
+    const { more, left = 0, offline = [], condition, mismatch } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const isFiltered = FILTERS.some(name => this.asked[name]);
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
@@ -199,8 +199,7 @@ class RecordList {
         this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' Click “Produce” to write one.'),
       !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
-      fieldNote && problem(fieldNote),
-      !isBusy && !this.rows.length && headerNote && quiet(headerNote),
+      !isBusy && !this.rows.length && mismatch && problem(mismatch),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'Show records from this offset'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
       this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),

@@ -6,7 +6,7 @@ import { MAX_PARTITIONS as LISTED_PARTITIONS, reloadRecords } from './records.js
 import { count, number, sum } from './values.js';
 
 /** @typedef {{ partition: number, start: number, end: number, since?: number }} OffsetRange */
-/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, origins: Origin[], undecoded?: string, condition?: string, note?: string }} Matches */
+/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, origins: Origin[], undecoded?: string, condition?: string }} Matches */
 
 const MAX_PARTITIONS = 5000; // that the broker describes
 const NAMED_ORIGINS = 5;
@@ -66,7 +66,6 @@ async function countMatches(ranges, query, { signal, progress }) {
     matches.undecoded ||= step.undecoded;
     matches.origins.push(...step.origins);
     matches.condition ||= step.condition;
-    matches.note ||= step.field_note;
     searched += step.next - range.start;
     return step.next;
   });
@@ -133,7 +132,7 @@ export async function sendAllAgain(topic, query) {
     preview: async ({ placing }, shown, task) => {
       const isFirst = !matches;
       matches ??= await countMatches(ranges, query, task);
-      if (!matches.total) throw new Error(`No committed record matches. ${matches.note ?? ''}`);
+      if (!matches.total) throw new Error('No committed record matches.');
       const homes = homesOf(matches, topic);
       // Only the count has seen all records, so no topic is proposed before it.
       if (isFirst && !field.value && homes.length === 1) {
@@ -155,7 +154,7 @@ export async function sendAllAgain(topic, query) {
         !query.partition && partitions.length > LISTED_PARTITIONS && problem(`This covers all ${partitions.length} partitions, also those that the list leaves out.`),
         matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
         homes.some(([home]) => home !== name && home !== topic) && problem(describeHomes(homes)),
-        matches.note ? problem(matches.note) : matches.condition && element('p', {}, 'The filter was read as ', element('code', {}, matches.condition), '.'),
+        matches.condition && element('p', {}, 'The filter was read as ', element('code', {}, matches.condition), '.'),
         matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
       ];
     },

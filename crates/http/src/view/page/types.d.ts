@@ -66,8 +66,8 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; header_note?: string; field_note?: string; unseen?: string[] };
-  count: Step & { origins: Origin[]; condition?: string; field_note?: string };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: string[] };
+  count: Step & { origins: Origin[]; condition?: string };
   sample: { sample: string };
   'schema-types': { types: string[] };
   subject: { versions: number[]; compatibility: string; shown: Version };

@@ -3,9 +3,10 @@
 //! A normal reader skips unknown fields. Here they count as damage, because the writer's own schema knows
 //! every field, and the rest of a string with a wrong length often looks like an unknown field.
 
+use super::well_known::{WellKnown, message_of_url};
 use crate::limits::deeper;
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types};
-use crate::protobuf::wire::{Entry, Reader, WireType, utf8};
+use crate::protobuf::wire::{Entry, Fields, Reader, WireType, utf8};
 use crate::protobuf::{MAX_WIRE_FIELDS, within};
 use crate::{Budget, Result, bail};
 
@@ -28,6 +29,14 @@ impl Checker<'_> {
                 bail!("{} has no field with the number {}", message.name, entry.number);
             };
             self.field(field, entry, depth).map_err(|error| within(&field.name, error))?;
+        }
+        if let Some(WellKnown::Any) = WellKnown::of(message) {
+            let fields = Fields::read(&[Entry::message(bytes)], &mut self.budget)?;
+            if let Some(content) = message_of_url(self.types, fields.string(1)?)
+                && let Some(value) = fields.all(2).last()
+            {
+                self.message(content, value.bytes, depth)?;
+            }
         }
         Ok(())
     }
