@@ -1,7 +1,7 @@
 //! `ottla consume --key`, `--header` and `--where`.
 
 use crate::schemas::{AVRO, Registry, ZOE};
-use crate::tools::Tools;
+use crate::tools::{Tools, finish};
 
 const ORDERS: &str = r#"
 {"key":"alice","value":{"city":"Oslo","total":120},"headers":{"source":"shop","retry":"4"}}
@@ -38,6 +38,29 @@ fn only_records_that_pass_all_filters_are_printed_and_counted() {
     for group in ["--group g", "-X group.id=g"] {
         tools.run(&format!("consume t -e --key bob {group}"), "").fails(2, "would skip");
     }
+}
+
+#[test]
+fn times_and_numbers_are_compared_as_such_and_malformed_filters_are_refused() {
+    let tools = Tools::start(&[]);
+    let records = r#"{"at":"2026-01-31T12:00:12Z","total":"100.0"}
+{"at":"2026-01-31T12:00:12.231Z","total":9}
+{"at":"2026-01-31T13:00:00+02:00","total":1e2}"#;
+    tools.run("produce t", records).ok();
+    let run = |filter: &str| finish(tools.command("consume t -e -f %o --where").arg(filter), "");
+    for (filter, offsets) in [
+        ("at>2026-01-31T12:00:12Z", "1"),
+        ("at<'2026-01-31T12:00Z'", "2"),
+        ("at=2026-01-31T07:00:12.000-05:00", "0"),
+        ("total=100", "02"),
+    ] {
+        assert_eq!(run(filter).ok(), offsets, "{filter}");
+    }
+    for filter in ["total>", "total=>100", "not x", "total>1k", &["total>1"; 17].join(" and ")] {
+        run(filter).fails(2, "invalid --where");
+    }
+    run("at>1769860812000").fails(1, "has another type");
+    run("total>2026-01-31").fails(1, "unit is unknown");
 }
 
 #[test]

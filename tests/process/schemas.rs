@@ -198,7 +198,12 @@ fn what_cannot_be_decoded_is_printed_as_it_is_only_on_request() {
     // The port for Kafka's protocol is no registry.
     let wrong = format!("--schema-registry http://me:secret@{}", registry.tools.0.address);
     let done = registry.run(&format!("consume t -e --partial {wrong}"), "");
-    assert!(done.code == Some(1) && done.out == "plain\n" && !done.err.contains("secret"), "{done:?}");
-    assert!(registry.out(&format!("consume t -e --partial {wrong},{}", registry.url)).ends_with(ZOE));
+    assert!(
+        done.code == Some(1) && done.out == "plain\n" && !done.err.contains("secret"),
+        "{done:?}"
+    );
+    assert!(
+        registry.out(&format!("consume t -e --partial {wrong},{}", registry.url)).ends_with(ZOE)
+    );
     registry.run(&format!("produce t {wrong}"), ZOE).fails(1, "cannot be used");
 }

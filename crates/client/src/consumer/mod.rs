@@ -7,7 +7,6 @@
 mod assignor;
 mod fetcher;
 mod heartbeat_thread;
-mod late;
 mod losses;
 mod member;
 mod open_transactions;
@@ -27,7 +26,6 @@ use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
 use self::heartbeat_thread::HeartbeatThread;
-pub use self::late::LateRecords;
 pub use self::losses::{CatchUp, Loss, Losses};
 pub use self::member::Event;
 use self::member::{Member, Request, Response};

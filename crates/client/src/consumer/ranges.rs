@@ -61,6 +61,7 @@ impl RangeReader {
         let no_topics = Source::Matching(Box::new(|_, _| false));
         let mut consumer = Consumer::new(own, no_topics, settings, None)?;
         consumer.fetcher.failures = Some(Vec::new());
+        consumer.prints_losses = false;
         let knows_leaders = topics.iter().all(|topic| client.leaders.partition_count(topic) > 0);
         consumer.session.set_topics(Some(topics));
         if knows_leaders {

@@ -19,13 +19,15 @@
 //! - `and`, `or` or `not` as a path, or as a word of a value;
 //! - `city:Oslo`, a path with a colon and no operator;
 //! - `total>10k`, a bound that begins like a number or a time but is neither;
+//! - `paid>true`, a bound that has no order;
 //! - `title=War and Peace`, a text without quotes that a word joins to a mere path.
 
 use std::fmt;
 
 use super::comparison::{Comparison, Operand};
 
-const MAX_CONDITIONS: usize = 16;
+/// An expression has at most this many conditions.
+pub const MAX_CONDITIONS: usize = 16;
 /// Each spelling of an operator, with its meaning.
 const OPERATORS: [(&str, &str); 8] = [
     ("=", "="),
@@ -45,7 +47,7 @@ const KEYWORDS: [&str; 3] = ["and", "or", "not"];
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
 /// A `Condition` tests one field or header.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct Condition {
     /// This is the path as it was written.
     pub path: String,
@@ -54,7 +56,7 @@ pub struct Condition {
 }
 
 /// An `Expression` holds if all conditions of one of its lists do.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct Expression(Vec<Vec<Condition>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -109,13 +111,13 @@ impl Expression {
         self.0.iter().flatten()
     }
 
-    /// Returns true if the expression holds, given the result of each of its [`Self::conditions`].
-    pub fn holds(&self, mut results: &[bool]) -> bool {
-        debug_assert_eq!(results.len(), self.conditions().count());
+    /// Returns true if the expression holds. `is_met` gets only the conditions that matter, each with its
+    /// index in [`Self::conditions`].
+    pub fn holds(&self, is_met: &mut dyn FnMut(usize, &Condition) -> bool) -> bool {
+        let mut end = 0;
         self.0.iter().any(|all| {
-            let (own, later) = results.split_at(all.len());
-            results = later;
-            !own.contains(&false)
+            end += all.len();
+            (end - all.len()..).zip(all).all(|(index, condition)| is_met(index, condition))
         })
     }
 }
@@ -201,6 +203,9 @@ fn take_condition(text: &str) -> Result<(Condition, &str), String> {
     };
     let (operand, rest) = take_operand(rest)?;
     let comparison = Comparison { operator, operand };
+    if comparison.orders_a_constant() {
+        return Err(format!("{} can only follow = or !=", comparison.operand));
+    }
     if comparison.is_ordering()
         && let Some(text) = comparison.operand.bare_text()
         && text.trim_start_matches(['-', '+', '.']).starts_with(|it: char| it.is_ascii_digit())
@@ -347,7 +352,7 @@ mod tests {
         let malformed = "total>|total=|total=>100|total=<1|a===1|a=~x|a~x|a!b|!a|not x|not x=1|\
             a=not b|=1|(a=1)|a in (1)|a is null|first name=x|city:Oslo|a=1,b=2|a=1 b=2|a=1;b|\
             a=/x?b=1&c=2|a=x*|a=[1]|a='x' y|a=x 'y'|a=OR|a=1 and|or a=1|a.|$..a|..a|a[|a[-1]|a.*.b|\
-            a>10k|a>2026-13-01|a=War and Peace|a!=x or b|a=\"\\q\"";
+            a>10k|a<null|a>2026-13-01|a=War and Peace|a!=x or b|a=\"\\q\"";
         each_seed(50, |seed| {
             let (_, valid) = expression(&Random::from_seed(seed));
             for bad in malformed.split('|') {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use self::comparison::{Field, Fit};
-use self::condition::{Condition, Expression, take_quoted};
+use self::condition::{Condition, Expression, MAX_CONDITIONS, take_quoted};
 use self::numbers::header_number;
 use self::search::SearchText;
 
@@ -61,8 +61,7 @@ impl Search {
 
     /// `each_field` passes all that the record has at a path to its second argument.
     fn holds(&mut self, each_field: &EachField<'_>) -> bool {
-        let mut results = Vec::new();
-        for (condition, fit) in self.expression.conditions().zip(&mut self.fits) {
+        let test = |condition: &Condition, fit: &mut Fit| {
             let mut is_met = false;
             each_field(&condition.path, &mut |field| {
                 let comparison = condition.comparison.as_ref();
@@ -71,9 +70,18 @@ impl Search {
                 is_met |= passes;
                 *fit = new_fit.max(*fit);
             });
-            results.push(is_met);
+            is_met
+        };
+        // Until a condition has been compared once, it is tested even where the others decide.
+        let mut results = [None; MAX_CONDITIONS];
+        for (index, condition) in self.expression.conditions().enumerate() {
+            if self.fits[index] < Fit::Compared {
+                results[index] = Some(test(condition, &mut self.fits[index]));
+            }
         }
-        self.expression.holds(&results)
+        self.expression.holds(&mut |index, condition| {
+            results[index].unwrap_or_else(|| test(condition, &mut self.fits[index]))
+        })
     }
 
     fn with_fit(&self, wanted: Fit) -> impl Iterator<Item = &Condition> {
@@ -184,9 +192,10 @@ impl Filter {
         let Some(search) = &mut self.field else { return true };
         search.holds(&|path, visit| {
             for found in fields(json, path, is_protobuf) {
-                match serde_json::from_str::<String>(found) {
-                    Ok(text) => visit(Field::Text(&text)),
-                    Err(_) => visit(Field::Json(found)),
+                // An error of the parser is slow.
+                match found.starts_with('"').then(|| serde_json::from_str::<String>(found)) {
+                    Some(Ok(text)) => visit(Field::Text(&text)),
+                    _ => visit(Field::Json(found)),
                 }
             }
         })
@@ -330,6 +339,10 @@ mod tests {
             ("a>2026-01-01", [time, number], true),
             ("a>2026-01-01", [time, text], false),
             ("a=y", [number, time], false),
+            ("a>1", [text, r#"{"a":null}"#], true),
+            ("a>1", [r#"{"a":[]}"#, r#"{"a":null}"#], false),
+            ("a!=null", [number, number], false),
+            ("a=5 or a>x", [number, number], true),
         ] {
             let (_, filter) = searched(condition, &values).unwrap();
             assert_eq!(filter.type_mismatch().is_some(), is_named, "{condition} in {values:?}");

@@ -11,6 +11,7 @@ mod applications;
 mod copy;
 mod decode;
 mod edits;
+mod late;
 mod losses;
 mod offsets;
 mod plan;

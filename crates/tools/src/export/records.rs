@@ -1,7 +1,7 @@
 //! Copies the records of an export's plan. All partitions are read together.
 
 use ottla_client::ClientError;
-use ottla_client::consumer::{FetchSettings, LateRecords, RangeReader, Reset};
+use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
 use ottla_client::offsets::list_offsets;
 use ottla_formats::folder::RECORDS;
 use ottla_formats::folder::names::FileNames;
@@ -9,6 +9,7 @@ use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet};
 
 use super::copy::{Copies, PartitionCopy, TopicCopy};
+use super::late::{self, LateRecords};
 use super::offsets::GroupOffsets;
 use super::plan::{Extent, PartitionPlan};
 use super::snapshot::OffsetSnapshot;
@@ -186,7 +187,7 @@ impl Export<'_> {
         reader.set_read_committed(false);
         let mut found = SortedMap::new();
         for PartitionCopy { plan, .. } in copies.values().flat_map(|it| &it.partitions) {
-            if (1..=LateRecords::MAX_OFFSETS).contains(&(plan.log.high_watermark - plan.log.end)) {
+            if (1..=late::MAX_OFFSETS).contains(&(plan.log.high_watermark - plan.log.end)) {
                 reader.add(plan.name.clone(), plan.log.end..plan.log.high_watermark);
                 found.insert(plan.name.clone(), LateRecords::default());
             }

@@ -187,10 +187,14 @@ impl Plan {
                 None => {}
             }
         }
-        match self.selection.until {
-            Some(millis) => self.end_before_time(client, settings, millis),
-            None => Ok(()),
+        if let Some(millis) = self.selection.until {
+            self.end_before_time(client, settings, millis)?;
         }
+        let is_past = self.starts.iter().all(|(name, start)| *start >= self.ends[name]);
+        if is_past && self.selection.until.or(self.selection.until_offset).is_some() {
+            console.note("The group has no unread record in this range.");
+        }
+        Ok(())
     }
 
     /// Looks for committed records that an open transaction hides. A command that waits for new records
