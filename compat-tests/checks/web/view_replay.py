@@ -1,4 +1,4 @@
-"""Replays records with the web UI in Chromium: the dead letters of a Spring application, and by filters that have two readings.
+"""Replays records with the web UI in Chromium: the dead letters of a Spring application, and by filters, which must have only one reading.
 
 `--pictures DIRECTORY` saves screenshots."""
 
