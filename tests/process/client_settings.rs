@@ -166,7 +166,7 @@ fn a_file_cannot_make_a_backup_empty() {
     for options in ["-X auto.offset.reset=latest", "--offset end"] {
         let mut command = tools.command(&format!("consume t -e {options}"));
         let done = with_file(&mut command, "auto.offset.reset=latest", "");
-        assert_eq!((done.code, &*done.out, &*done.err), (Some(0), "", ""));
+        done.fails(2, "cannot hold a record");
     }
 }
 

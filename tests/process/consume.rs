@@ -199,4 +199,7 @@ fn plain_json_and_unknown_fields_do_not_pass_for_valid_records() {
     // A topic without a schema is printed as it is.
     registry.run("produce text", "a").ok();
     assert_eq!(registry.out("consume text -e -d"), "a\n");
+    // The port for Kafka's protocol is no registry.
+    let line = format!("consume avro -e --schema-registry http://{}", registry.tools.0.address);
+    registry.run(&line, "").fails(1, "cannot say whether");
 }

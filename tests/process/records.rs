@@ -358,7 +358,8 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
         .ok();
     copy(&source, "t", &target, "u").fails(1, "--allow split-keys");
     assert_eq!(copy(&source, "t", &target, "u --allow split-keys").err, "");
-    let decoded = |of: &Registry, topic| parsed(&of.out(&format!("consume {topic} -e -d --json")));
+    let decoded =
+        |of: &Registry, topic| parsed(&of.out(&format!("consume {topic} -e -d --json --partial")));
     assert_eq!(decoded(&target, "u"), decoded(&source, "t"));
     assert_ne!(records(&target.tools, "u"), records(&source.tools, "t"));
     let latest = target.json("schemas show u-value");

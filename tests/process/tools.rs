@@ -476,7 +476,7 @@ fn the_variable_with_the_file_of_an_application_does_not_move_its_group() {
     assert!(look.err.contains("group.id") && look.out == "a\n", "{look:?}");
     assert_eq!(tools.out("consume t -e -g shop"), "a\n");
     let member = finish(tools.command("consume t -e --command-config").arg(file.path()), "");
-    assert_eq!(member.code, Some(0), "{member:?}");
+    assert!(member.err.contains("joins the group \"shop\""), "{member:?}");
 }
 
 #[test]

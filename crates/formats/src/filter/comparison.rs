@@ -3,11 +3,16 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use ottla_schemas::json::{Decimal, is_number};
+
+const DATE_BYTES: usize = "2026-01-31".len();
+/// This is the time from midnight to the last nanosecond of a day.
+const REST_OF_DAY: Duration = Duration::new(86_399, 999_999_999);
 
 /// A `Field` is what a record has at a path or in a header.
 #[derive(Clone, Copy)]
@@ -29,6 +34,8 @@ pub enum Fit {
     OtherType,
     /// The field was compared with the value.
     Compared,
+    /// The value is a time, and the field begins with a date but does not go on as in ISO 8601.
+    UnknownFormat,
     /// The value is a time and the field is a number, which may count seconds or any other unit.
     UnknownUnit,
 }
@@ -46,7 +53,8 @@ enum Kind {
     Text,
     /// This is the nearest float, which decides most comparisons.
     Number(f64),
-    Time(Timestamp),
+    /// This is the first and the last instant, which differ for a date: it stands for its whole day.
+    Time(Timestamp, Timestamp),
     Boolean,
     Null,
 }
@@ -67,7 +75,10 @@ impl Operand {
             _ if let Some(number) = float(&text).filter(|_| is_number(&text)) => {
                 Kind::Number(number)
             }
-            _ if let Some(time) = time(&text) => Kind::Time(time),
+            _ if let Some(time) = time(&text) => {
+                let rest = if text.len() == DATE_BYTES { REST_OF_DAY } else { Duration::ZERO };
+                Kind::Time(time, time.checked_add(rest).unwrap_or(Timestamp::MAX))
+            }
             // Python writes `True`.
             _ if ["true", "false"].iter().any(|it| it.eq_ignore_ascii_case(&text)) => Kind::Boolean,
             _ if !is_quoted && text.eq_ignore_ascii_case("null") => Kind::Null,
@@ -99,7 +110,7 @@ impl Operand {
                 Ok(Ordering::Equal)
             }
             (Kind::Boolean, "true" | "false") => Err(Fit::Compared),
-            (Kind::Time(_), _) if float(json).is_some() => Err(Fit::UnknownUnit),
+            (Kind::Time(..), _) if float(json).is_some() => Err(Fit::UnknownUnit),
             _ => self.order_number(json).ok_or(Fit::OtherType),
         }
     }
@@ -110,8 +121,10 @@ impl Operand {
         let is_amount = |it: &str| is_number(it) && !it.contains(['e', 'E']);
         let as_text = || Ok(text.cmp(&self.text));
         match self.kind {
-            Kind::Time(own) if let Some(time) = time(text) => Ok(time.cmp(&own)),
-            Kind::Time(_) if is_number(text) => Err(Fit::UnknownUnit),
+            Kind::Time(first, last) if let Some(time) = time(text) => {
+                Ok(time.cmp(&time.clamp(first, last)))
+            }
+            Kind::Time(..) if is_number(text) => Err(Fit::UnknownUnit),
             Kind::Number(_)
                 if let Some(order) = self.order_number(text)
                     && (is_ordering
@@ -123,6 +136,7 @@ impl Operand {
                 Ok(order)
             }
             _ if self.is_quoted => as_text(),
+            Kind::Time(..) if begins_with_date(text) => Err(Fit::UnknownFormat),
             Kind::Number(_) if time(text).is_some() => Err(Fit::OtherType),
             _ if !is_ordering => as_text(),
             Kind::Text if time(text).is_none() => as_text(),
@@ -176,10 +190,16 @@ fn float(text: &str) -> Option<f64> {
     digits.starts_with(|it: char| it.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
+fn begins_with_date(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, ..])
+}
+
 /// Reads a date or a time of ISO 8601. A date stands for its midnight, and the default zone is UTC.
 fn time(text: &str) -> Option<Timestamp> {
     // An error of the parser is slow, and it would take 20260131 for a date.
-    let [b'0'..=b'9', _, _, _, b'-', _, _, b'-', ..] = text.as_bytes() else { return None };
+    if !begins_with_date(text) {
+        return None;
+    }
     let pieces = Pieces::parse(text).ok()?;
     let offset = match pieces.to_numeric_offset() {
         // The name of a zone would need the database of zones.
@@ -235,7 +255,10 @@ mod tests {
             let (field, value) = (draw(), draw());
             assert_order(Field::Text(&field.1), &value.1, field.0.cmp(&value.0));
         });
-        assert_order(Field::Text("2026-01-31T23:30-01:00"), "2026-02-01", Ordering::Greater);
+        assert_order(Field::Text("2026-01-31T23:30-01:00"), "2026-01-31", Ordering::Greater);
+        for time in ["2026-01-31", "2026-01-31T23:59:59.999999999Z", "2026-02-01T00:30+01:00"] {
+            assert_order(Field::Text(time), "2026-01-31", Ordering::Equal);
+        }
         let zoned = Field::Text("2026-01-31T13:00+01:00[Europe/Oslo]");
         assert_order(zoned, "2026-01-31T12:00Z", Ordering::Equal);
     }

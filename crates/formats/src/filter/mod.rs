@@ -7,6 +7,8 @@ mod condition;
 pub mod numbers;
 mod search;
 
+use std::borrow::Cow;
+
 use ottla_records::record::Record;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -135,6 +137,12 @@ impl Filter {
                  as such a number."
             ));
         }
+        if let Some(condition) = first(Fit::UnknownFormat) {
+            return Some(format!(
+                "“{condition}” cannot be tested where the time is not in ISO 8601. To compare it as \
+                 text there, put the value in quotes."
+            ));
+        }
         let condition = first(Fit::OtherType)?;
         Some(format!(
             "“{condition}” cannot be tested, because {} has another type in all searched records.",
@@ -192,11 +200,7 @@ impl Filter {
         let Some(search) = &mut self.field else { return true };
         search.holds(&|path, visit| {
             for found in fields(json, path, is_protobuf) {
-                // An error of the parser is slow.
-                match found.starts_with('"').then(|| serde_json::from_str::<String>(found)) {
-                    Some(Ok(text)) => visit(Field::Text(&text)),
-                    _ => visit(Field::Json(found)),
-                }
+                visit(string_of(found).as_deref().map_or(Field::Json(found), Field::Text));
             }
         })
     }
@@ -222,6 +226,15 @@ fn unquoted(text: &str) -> String {
     match take_quoted(text) {
         Some((inner, "")) => inner,
         _ => text.to_owned(),
+    }
+}
+
+/// Returns the content of a valid JSON value if it is a string. Most have no escapes, and need no parser.
+fn string_of(json: &str) -> Option<Cow<'_, str>> {
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    match content.contains('\\') {
+        true => serde_json::from_str(json).ok().map(Cow::Owned),
+        false => Some(Cow::Borrowed(content)),
     }
 }
 
@@ -304,7 +317,7 @@ fn find<'j>(json: &'j str, path: &str, is_protobuf: bool, depth: usize, found: &
         _ if path.is_empty() => found.push(json),
         (_, object) => {
             for [name, value] in object.as_chunks().0 {
-                let rest = serde_json::from_str::<String>(name).ok().and_then(|name| after(&name));
+                let rest = string_of(name).and_then(|name| after(&name));
                 rest.into_iter().for_each(|rest| find(value, rest, is_protobuf, depth, found));
             }
         }
@@ -341,6 +354,8 @@ mod tests {
             ("a=y", [number, time], false),
             ("a>1", [text, r#"{"a":null}"#], true),
             ("a>1", [r#"{"a":[]}"#, r#"{"a":null}"#], false),
+            ("a>2026-01-01", [time, r#"{"a":"2026-01-31 12:00 CET"}"#], true),
+            ("a>'2026-01-01'", [time, r#"{"a":"2026-01-31 12:00 CET"}"#], false),
             ("a!=null", [number, number], false),
             ("a=5 or a>x", [number, number], true),
         ] {

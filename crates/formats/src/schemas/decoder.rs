@@ -62,8 +62,6 @@ pub struct Decoder<'t> {
     order: VecDeque<(Part, SchemaId)>,
     cached_bytes: usize,
     outage: Option<FailedLookup>,
-    /// After an outage, no subject is looked up before this time.
-    subject_retry_at: Option<Duration>,
 }
 
 impl<'t> Decoder<'t> {
@@ -79,7 +77,6 @@ impl<'t> Decoder<'t> {
             order: VecDeque::new(),
             cached_bytes: 0,
             outage: None,
-            subject_retry_at: None,
         }
     }
 
@@ -97,17 +94,21 @@ impl<'t> Decoder<'t> {
         self.rejects_unknown_fields = true;
     }
 
-    /// Returns true if the registry confirms that it has the subject `TOPIC-key` or `TOPIC-value`.
-    pub fn has_subject(&mut self, part: Part) -> bool {
+    /// Returns true if the registry confirms that it has the subject `TOPIC-key` or `TOPIC-value`. Only an
+    /// outage is an error, because a user may be allowed to read schemas but not subjects.
+    pub fn has_subject(&mut self, part: Part) -> Result<bool, RegistryError> {
         let now = self.clock.monotonic();
-        if self.subject_retry_at.is_some_and(|time| now < time) {
-            return false;
+        if let Some(failed) = self.outage.as_ref().filter(|it| now < it.retry_at) {
+            return Err(failed.error.clone());
         }
-        let versions = self.registry.versions(&self.subject(part));
-        if versions.as_ref().is_err_and(RegistryError::is_outage) {
-            self.subject_retry_at = Some(self.clock.monotonic() + RETRY_AFTER);
+        match self.registry.versions(&self.subject(part)) {
+            Err(error) if error.is_outage() => {
+                let retry_at = self.clock.monotonic() + RETRY_AFTER;
+                self.outage = Some(FailedLookup { error: error.clone(), retry_at });
+                Err(error)
+            }
+            versions => Ok(versions.is_ok()),
         }
-        versions.is_ok()
     }
 
     fn subject(&self, part: Part) -> String {

@@ -147,10 +147,15 @@ impl Decoding {
             }
             Some(Err((_, false))) | None if is_partial => return Ok(None),
             Some(Err((cause, _))) => format!("cannot be decoded with {}", visible(&cause)),
-            None if stored.is_some() && self.expects_schema(name, record, part) => {
-                "has no schema id, although the topic uses a schema.".to_owned()
-            }
-            None => return Ok(None),
+            None if stored.is_none() => return Ok(None),
+            None => match self.expects_schema(name, record, part) {
+                Ok(false) => return Ok(None),
+                Ok(true) => "has no schema id, although the topic uses a schema.".to_owned(),
+                Err(error) => {
+                    self.registry_error = Some(error);
+                    "has no schema id, and the registry cannot say whether it needs one.".to_owned()
+                }
+            },
         };
         Err(Undecodable(format!(
             "The {} at offset {} of {name} {problem}",
@@ -160,16 +165,21 @@ impl Decoding {
     }
 
     /// Returns true if a part without a schema id is a mistake. It asks the registry once for each topic.
-    fn expects_schema(&mut self, name: &TopicPartition, record: &Record<'_>, part: Part) -> bool {
-        let Some(decoder) = &mut self.decoder else { return false };
+    fn expects_schema(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        part: Part,
+    ) -> Result<bool, RegistryError> {
+        let Some(decoder) = &mut self.decoder else { return Ok(false) };
         let usages = &mut self.usages[part as usize];
         if let Some(usage) = usages.get(&*name.topic) {
-            return matches!(usage, Usage::Encoded);
+            return Ok(matches!(usage, Usage::Encoded));
         }
-        let has_subject = decoder.has_subject(part);
+        let has_subject = decoder.has_subject(part)?;
         let plain = Usage::Plain { partition: name.partition, offset: record.offset.0 };
         usages.insert(name.topic.to_string(), if has_subject { Usage::Encoded } else { plain });
-        has_subject
+        Ok(has_subject)
     }
 
     /// A topic whose subject has another name shows only by its records that it uses a schema.
