@@ -33,7 +33,7 @@ class Source:
         tool(*CLIENT(), broker, url, *JAVA())
         self.values = read(broker, url)
         self.folder = directory / "kafka"
-        self.summary = self.export(self.folder, "--decode", "--schema-registry", url)
+        self.summary = self.export(self.folder, "--decode", "--partial", "--schema-registry", url)
         self.log = directory / "log"
 
     def export(self, folder: Path, *options: str, code: int = 0) -> str:
@@ -88,7 +88,7 @@ def the_copy_has_the_same_bytes(source: Source) -> None:
 
 def a_second_export_has_the_same_files(source: Source) -> None:
     folder = source.copy()
-    source.export(folder, "--decode", "--schema-registry", source.url)
+    source.export(folder, "--decode", "--partial", "--schema-registry", source.url)
     require(contents(folder) == contents(source.folder), "the files differ")
 
 
@@ -124,7 +124,7 @@ def other_records_stay_and_are_counted(source: Source) -> None:
     lines.write_text("".join(json.dumps({"value": it}) + "\n" for it in values))
     tool(source.binary, "produce", "mixed", "-b", source.broker, "--json", "--raw", "value", "--input", lines)
     folder = source.directory / "mixed"
-    summary = source.export(folder, "--decode", "--topic", "mixed", "--schema-registry", source.url)
+    summary = source.export(folder, "--decode", "--partial", "--topic", "mixed", "--schema-registry", source.url)
     tool(source.binary, "topics", "delete", "mixed", "-b", source.broker)
     expect("mixed: 3 of 5 values stay bytes; the first is at offset 1 of partition 0", summary)
     same([json.loads(it)["value"] for it in files(folder)[0].read_text().splitlines()], [*values[:2], "Oslo", *values[3:]], "the values")
@@ -140,8 +140,8 @@ def ids_count_only_with_their_schemas(source: Source) -> None:
     refute("copy", tool(source.binary, "topics", "list", "-b", source.broker).stdout)
     folder = source.directory / "without"
     expect("--decode.*cannot be used with.*--no-schemas", source.export(folder, "--decode", "--no-schemas", code=2))
-    summary = source.export(folder, "--decode")
-    expect("--decode has no effect, since no schemas were read", summary)
+    summary = source.export(folder, "--decode", "--partial", "--schema-registry", f"{source.url}/absent")
+    expect("have schema ids, but the export has no schemas", summary)
     expect("avro: 300 of 300 values stay bytes", summary)
 
 

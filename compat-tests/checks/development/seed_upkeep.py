@@ -29,7 +29,7 @@ PLAIN = ['{"id": 9007199254740993, "name": "Zoë", "email": "zoe@corp.example"}'
 USERS = {"topics.txt": "users:1\nplain:1\n", "schemas/users-value.avsc": json.dumps(USER),
          "records/users.jsonl": "".join(json.dumps({"value": it}) + "\n" for it in ({"email": "ann@corp.example", "tags": []}, FROM_GO, None)),
          "records/plain.jsonl": "".join(json.dumps({"value": it}) + "\n" for it in PLAIN)}
-UNDOES = "undoes your edits"
+UNDOES = "undo your edits"
 
 
 def recipe(page: Path, pattern: str) -> str:
@@ -39,9 +39,9 @@ def recipe(page: Path, pattern: str) -> str:
     return found[1]
 
 
-def export(binary: Path, node: dict[str, Any], folder: Path, *options: str) -> str:
+def export(binary: Path, node: dict[str, Any], folder: Path, *options: str, code: int = 0) -> str:
     registry = ["--schema-registry", node["schema_registry"]] if node["schema_registry"] else []
-    return tool(binary, "export", folder, "-b", node["bootstrap_servers"], *registry, *options).stderr
+    return tool(binary, "export", folder, "-b", node["bootstrap_servers"], *registry, *options, code=code).stderr
 
 
 def values(binary: Path, node: dict[str, Any], topic: str) -> list[Any]:
@@ -67,7 +67,7 @@ def the_masking_recipe_covers_decoded_and_plain_json(directory: Path, binary: Pa
         same(values(binary, copy, "plain"), masked, "the plain records")
 
 
-def an_export_names_the_edits_that_it_undoes(directory: Path, binary: Path) -> None:
+def an_export_undoes_edits_only_on_request(directory: Path, binary: Path) -> None:
     folder = directory / "kafka"
     with serving([binary, "--temporary", "--seed", write_folder(directory / "source", USERS)], directory / "log") as source:
         export(binary, source, folder, "--all-records", "--decode")
@@ -76,7 +76,8 @@ def an_export_names_the_edits_that_it_undoes(directory: Path, binary: Path) -> N
             (folder / name).write_bytes(data.replace(b"\n", b"\r\n"))
         refute(UNDOES, export(binary, source, folder, "--again"))
         tool("sed", "-i.bak", "s/corp.example/example.com/", folder / "records/users.jsonl")
-        expect(rf"Warning: .*{UNDOES} to records/users\.jsonl\. ", export(binary, source, folder, "--again"))
+        expect(rf"{UNDOES} to records/users\.jsonl\. ", export(binary, source, folder, "--again", code=1))
+        export(binary, source, folder, "--again", "--discard-edits")
         require(exported.items() <= contents(folder).items(), "the files were not replaced")
         refute(UNDOES, export(binary, source, folder, "--again"))
 
@@ -126,7 +127,7 @@ def the_streams_recipe_keeps_the_tables_of_joins(directory: Path, binary: Path) 
         order(copy, 2)
 
 
-STEPS = [avro_from_go_is_decoded_and_seeds_the_same_bytes, the_masking_recipe_covers_decoded_and_plain_json, an_export_names_the_edits_that_it_undoes,
+STEPS = [avro_from_go_is_decoded_and_seeds_the_same_bytes, the_masking_recipe_covers_decoded_and_plain_json, an_export_undoes_edits_only_on_request,
          a_broken_link_stops_a_reload_and_keeps_the_data, the_streams_recipe_keeps_the_tables_of_joins]
 
 

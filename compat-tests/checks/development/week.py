@@ -74,14 +74,14 @@ class Team:
             until("the application is busy", lambda: counts_written(self.kafka.address) != before)
             yield
 
-    def export(self, folder: Path, *more: str) -> str:
-        return tool(self.binary, "export", folder, *self.far, "--schema-registry", self.url, *more).stderr
+    def export(self, folder: Path, *more: str, code: int = 0) -> str:
+        return tool(self.binary, "export", folder, *self.far, "--schema-registry", self.url, *more, code=code).stderr
 
     def export_while_busy(self, folder: Path, *more: str) -> str:
-        """Does as the warning says."""
+        """Exports again until the application is no gap."""
         with self.busy():
             for _ in range(5):
-                if UNSETTLED not in (messages := self.export(folder, *more)):
+                if UNSETTLED not in (messages := self.export(folder, "--partial", *more)):
                     return messages
                 print("      no stable moment")
         raise RuntimeError(messages)
@@ -126,17 +126,18 @@ def state_that_is_cut_stays_out_with_its_group(team: Team) -> None:
     expect(r"(?s)application shop are left out.*add --all-records-of 'shop-\.\*'.* 8000 records and 0 groups", messages)
     expect("and 1 group", team.export(folder, "--last", "1000", "--groups", "--all-records-of", "shop-.*", "--all-records-of", "totals"))
     expect("let --exclude spare its topics, and add --all", team.export(folder, "--last", "1", "--groups", "--exclude", ".*-changelog"))
-    expect("(?s)wrong results.*and 1 group", team.export(folder, "--last", "1", "--group", "shop", "--topic", "orders"))
+    expect("(?s)wrong results.*and 1 group", team.export(folder, "--last", "1", "--group", "shop", "--topic", "orders", "--partial"))
     expect("To get them back, export with .*--last 1", team.export(folder))
     expect("and 1 group", team.export(folder, "--last", "100000", "--groups"))
 
 
-def a_name_alone_only_gets_a_warning(team: Team) -> None:
+def a_name_alone_is_a_gap(team: Team) -> None:
     folder, lines = team.directory / "names", write_folder(team.directory, {"lines": "a\nb\n"}) / "lines"
     tool(team.binary, "produce", "wiki-pages-changelog", "-i", lines, "-b", team.kafka.address)
     tool(team.binary, "consume", "wiki-pages-changelog", "--group", "wiki", "-e", "-b", team.kafka.address)
-    expect("(?s)named like the state.*: wiki-pages-changelog.* 1 record", team.export(folder, "--last=1", "--include=wiki.*"))
-    expect("(?s)shop will compute wrong results.* 4 records", team.export(folder, "--last=1", "--topic=shop-counts-changelog"))
+    expect("(?s)named like the state.*: wiki-pages-changelog", team.export(folder, "--last=1", "--include=wiki.*", code=1))
+    expect(" 1 record", team.export(folder, "--last=1", "--topic=wiki-pages-changelog"))
+    expect("(?s)shop would compute wrong results.* 4 records", team.export(folder, "--last=1", "--topic=shop-counts-changelog", "--partial"))
     tool(team.binary, "topics", "delete", "wiki-pages-changelog", "-b", team.kafka.address)
 
 
@@ -158,10 +159,10 @@ def the_ids_of_records_go_to_no_other_schema(team: Team) -> None:
         same(registry.call("GET", "/schemas/ids/1")[0], 404, "the status for the records' id")
 
     folder, data = team.directory / "ids", f"--data-dir={team.directory / 'ids-data'}"
-    messages = tool(team.binary, "export", folder, *team.far, "--last=5", "--topic=orders").stderr
+    messages = tool(team.binary, "export", folder, *team.far, "--last=5", "--topic=orders", "--partial").stderr
     with team.laptop(folder, "--temporary", "--schema-registry") as ready:
         expect_new_id(ready)
-    expect("seem to have schema ids.*: orders", messages)
+    expect("The records of orders have schema ids", messages)
     with team.laptop(folder, data):
         pass
     with team.laptop(folder, data, "--schema-registry") as ready:
@@ -196,7 +197,7 @@ def the_week(team: Team) -> None:
         refute("WARN .*seed", team.log())
 
     tool(team.binary, "topics", "create", "refunds", "--partitions=6", "--config=cleanup.policy=compact", "-b", team.kafka.address)
-    team.export_while_busy(folder, "--again")
+    team.export_while_busy(folder, "--again", "--discard-edits")
     require({"kafka/topics.txt", "kafka/offsets.csv"} <= set(changed := commit()) and "kafka/selection.json" not in changed, f"{changed} have changed")
     with team.laptop(folder, data):
         expect("WARN .*has changed.*refunds.*--reseed", team.log())
@@ -214,7 +215,7 @@ def the_week(team: Team) -> None:
         same(team.expect_right_totals(ready, each_once=True), first, "the totals of the second test")
 
 
-STEPS = [state_without_its_group_stays_out, state_that_is_cut_stays_out_with_its_group, a_name_alone_only_gets_a_warning,
+STEPS = [state_without_its_group_stays_out, state_that_is_cut_stays_out_with_its_group, a_name_alone_is_a_gap,
          a_busy_application_goes_on_exactly, the_ids_of_records_go_to_no_other_schema, the_week]
 
 

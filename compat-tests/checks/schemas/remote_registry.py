@@ -174,7 +174,7 @@ def what_karapace_has_rewritten_is_named(source: Source) -> None:
     with Gateway(source.port, karapace) as gateway:
         messages, files = source.export(gateway.url)
     same(files, source.export(source.url)[1])
-    same(re.findall(r"Warning: Karapace .*: (.*)\.", messages), ["json", "map"])
+    same(re.findall(r"Karapace .*: (.*)\.", messages), ["json", "map"])
 
 
 def a_refused_version_is_the_only_gap(source: Source) -> None:
@@ -238,7 +238,7 @@ def lists_that_are_cut_are_completed(source: Source) -> None:
             same(source.export(gateway.url + base), whole, change.__name__)
             same(len(json.loads(source.ottla("schemas list --json", gateway.url + base))), 1050)
     with Gateway(source.port, without_offsets) as gateway:
-        require("some may be missing" in source.export(gateway.url)[0], "a cut list has no warning")
+        expect("some may be missing", source.ottla(source.export_line, gateway.url, code=1))
 
 
 def apicurio_3(source: Source) -> Gateway:
@@ -289,7 +289,7 @@ def a_schema_that_records_use_and_the_export_lacks_is_a_gap(source: Source) -> N
     # Binary data only looks as if it had ids. Timestamps as 64-bit numbers are common.
     times = (encoded((1_700_000_000_000 + (it << 24)).to_bytes(8, "big")) for it in range(1000))
     refute("times", export("times", *({"key": it, "value": it} for it in times)))
-    expect("Warning: the values of binary seem to have schema ids .*: 900", export("binary", {"value": with_id(900)}))
+    expect("Cannot read schema 900 for the values of unnamed", export("unnamed", {"value": with_id(900)}, code=1))
 
 
 def binary_data_in_other_topics_hides_no_unlisted_schema(source: Source) -> None:
@@ -299,7 +299,7 @@ def binary_data_in_other_topics_hides_no_unlisted_schema(source: Source) -> None
     hidden = [source.register(f"other{it}", record_of(f"R{it}")) for it in range(9)]
     source.produce("t", *({"value": with_id(it)} for it in hidden))
     with apicurio_3(source) as gateway:
-        expect(f"on their own: {', '.join(map(str, hidden))}", source.ottla(f"{source.export_line} --all-records", gateway.url))
+        expect(f"on their own: {', '.join(map(str, hidden))}", source.ottla(f"{source.export_line} --all-records --partial", gateway.url))
 
 
 STEPS = [schemas_that_no_subject_lists_are_copied_by_id, a_schema_that_records_use_and_the_export_lacks_is_a_gap,

@@ -72,24 +72,14 @@ struct Job<'j> {
 type Results = Vec<(usize, Result<Summary, Failure>)>;
 
 impl Export<'_> {
-    /// Decodes all staged record files. `subjects` is the number of staged subjects.
-    pub(super) fn decode(&mut self, subjects: usize) -> Result<(), Failure> {
+    /// Decodes all staged record files. Keys and values that stay binary are gaps, since nobody can mask them.
+    pub(super) fn decode(&mut self) -> Result<(), Failure> {
         // The export is going to fail, so decoding would be wasted.
         if !self.gaps.is_empty() && !self.options.partial {
             return Ok(());
         }
         let names =
             Vec::from_iter(self.files.names().filter(|it| it.starts_with(RECORDS)).cloned());
-        if names.is_empty() {
-            self.warn("--decode has no effect, since no records were read");
-            return Ok(());
-        }
-        if subjects == 0 {
-            self.warn(
-                "--decode has no effect, since no schemas were read. It needs the cluster's registry, \
-                 from --schema-registry or the setting schema.registry.url",
-            );
-        }
         let subjects =
             Subjects::read(&self.files.directory(), 0, &mut Vec::new()).map_err(|reason| {
                 Failure::Message(format!(
@@ -102,13 +92,16 @@ impl Export<'_> {
         let mut bytes = 0;
         for (_, result) in results {
             let Summary { topic, counts, warnings } = result?;
-            warnings.iter().for_each(|warning| self.warn(&format!("in {topic}, {warning}")));
+            // They are about the source's data, which the decoded lines reproduce exactly.
+            warnings.iter().for_each(|warning| self.tell(&format!("In {topic}, {warning}.")));
             for (part, count) in Part::BOTH.into_iter().zip(counts) {
                 decoded += count.decoded;
                 bytes += count.bytes;
                 if let PartCounts { all, bytes, first: Some(first), .. } = count {
                     let part = part.name();
-                    self.tell(&format!("{topic}: {bytes} of {all} {part}s stay bytes; {first}."));
+                    self.add_gap(&format!(
+                        "{topic}: {bytes} of {all} {part}s stay bytes; {first}."
+                    ));
                 }
             }
         }

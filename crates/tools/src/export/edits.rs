@@ -7,11 +7,26 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use ottla_formats::folder::{SELECTION, TOPICS, checksum_of_file, checksum_of_text};
+use ottla_formats::folder::{INCOMPLETE, SELECTION, TOPICS, checksum_of_file, checksum_of_text};
 
 use super::topics::OWN_LINES;
 
 const PREFIX: &str = "# checksum ";
+
+/// The files of the previous export that a new one would change, although they are not as it left them.
+#[derive(Debug, Default)]
+pub struct Edits {
+    /// These files differ from their recorded checksum, or were deleted.
+    pub certain: Vec<String>,
+    /// These files have no recorded checksum.
+    pub possible: Vec<String>,
+}
+
+/// Returns false for the files that only describe an export. `--again` follows an edited selection, and
+/// any other export is given a new one.
+pub fn holds_data(name: &str) -> bool {
+    name != SELECTION && name != INCOMPLETE
+}
 
 /// Returns the checksum of the part of a file that an export replaces. Line endings do not count.
 pub fn checksum(folder: &Path, name: &str) -> io::Result<u64> {
@@ -26,8 +41,7 @@ pub fn checksum(folder: &Path, name: &str) -> io::Result<u64> {
 
 /// Returns the line of `.exported` that records the checksum of a file.
 pub fn manifest_line(folder: &Path, name: &str) -> io::Result<String> {
-    // `--again` follows an edited selection, so that edit is not lost.
-    if name == SELECTION {
+    if !holds_data(name) {
         return Ok(String::new());
     }
     Ok(format!("{PREFIX}{:016x} {name}\n", checksum(folder, name)?))

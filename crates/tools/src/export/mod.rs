@@ -4,8 +4,8 @@
 //! It fixes one moment of the cluster, plans what it takes of each partition, and then copies.
 //!
 //! It only reads. It joins no group, and asks only about topics and groups that the cluster has listed,
-//! since other questions can create topics. What the cluster refuses is a *gap*: the export goes on, to
-//! name all of them, and then writes nothing unless it has `--partial`.
+//! since other questions can create topics. Whatever makes the folder less than the options ask for is a
+//! *gap*: the export goes on, to name all of them, and then writes nothing unless it has `--partial`.
 
 mod applications;
 mod copy;
@@ -33,8 +33,10 @@ use ottla_client::{Client, ClientError};
 use ottla_config::seed;
 use ottla_config::seed::SCHEMAS;
 use ottla_formats::escape::visible;
-use ottla_formats::folder::{INCOMPLETE, SELECTION, summary};
+use ottla_formats::folder::{INCOMPLETE, SELECTION, TOPICS, summary};
 
+use self::edits::Edits;
+use self::plan::Extent;
 use self::schema_ids::TopicSchemaIds;
 use self::selection::Selection;
 use self::staging::Staging;
@@ -63,10 +65,12 @@ pub struct Options {
     /// Repeat the folder's last export, with its selection of topics, records and groups.
     #[arg(long, conflicts_with = "Selection")]
     again: bool,
-    /// Write the folder even if some data cannot be read. The file incomplete.txt lists what is
-    /// missing.
+    /// Write the folder even if it is incomplete. The file incomplete.txt lists what is missing.
     #[arg(long)]
     partial: bool,
+    /// Replace or remove exported files even if you have edited them. This undoes any masking.
+    #[arg(long)]
+    discard_edits: bool,
     #[command(flatten)]
     cluster: ClusterOptions,
     #[command(flatten)]
@@ -81,16 +85,17 @@ struct Export<'e> {
     files: Staging,
     progress: Progress,
     gaps: Vec<String>,
+    /// The user's own lines of `topics.txt` that a topic of the cluster replaces.
+    replaced_lines: Vec<String>,
     /// The schema ids that the exported records of each topic use.
     schema_ids: Vec<(String, TopicSchemaIds)>,
     err: &'e mut dyn Write,
 }
 
-impl Tool for Options {
-    const SYNTAX: Syntax = Syntax::Native;
-
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let selection = &match self.again {
+impl Options {
+    /// Returns the given selection, or with `--again` the folder's.
+    fn selection_to_export(&self) -> Result<Selection, Failure> {
+        let selection = match self.again {
             true => Selection::remembered(&self.folder)?,
             false => self.selection.clone(),
         };
@@ -98,6 +103,16 @@ impl Tool for Options {
             let text = "--schema-registry has no effect, since the last export had --no-schemas";
             return Err(Failure::Usage(text.into()));
         }
+        selection.refuse_ignored()?;
+        Ok(selection)
+    }
+}
+
+impl Tool for Options {
+    const SYNTAX: Syntax = Syntax::Native;
+
+    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        let selection = &self.selection_to_export()?;
         let mut config = ClientConfig::new(&self.cluster.properties()?);
         let cluster = self.cluster.name(&config)?;
         let is_registry_named = config.text(REGISTRY_SETTING).is_some();
@@ -119,6 +134,7 @@ impl Tool for Options {
             files,
             progress,
             gaps: Vec::new(),
+            replaced_lines: Vec::new(),
             schema_ids: Vec::new(),
             err,
         };
@@ -142,7 +158,11 @@ impl Tool for Options {
         // Each part is read before what it refers to: offsets, their records, and their schemas.
         let mut snapshot = export.take_snapshot(&topics, &mut extents)?;
         let records = export.records(&topics, &extents, &mut snapshot, registry.is_some())?;
-        export.warn_of_busy_groups(&snapshot);
+        let now = export.client.clock().wall().0;
+        if extents.values().any(|it| matches!(it, Extent::Since(time) if *time > now)) {
+            export.add_gap("The time of --since is in the future.");
+        }
+        export.report_busy_groups(&snapshot);
         export.write_offsets(&snapshot)?;
         let subjects = registry.map_or(Ok(0), |it| export.subjects(&it))?;
         // A registry hides subjects from a user without rights.
@@ -156,7 +176,7 @@ impl Tool for Options {
             );
         }
         if selection.decode {
-            export.decode(subjects)?;
+            export.decode()?;
         }
         export.finish()?;
         let counts = summary(topics.partitions.len(), subjects, records, snapshot.offsets.len());
@@ -178,14 +198,15 @@ impl Export<'_> {
         let _ = writeln!(self.err, "{}", visible(text));
     }
 
-    fn warn(&mut self, text: &str) {
-        self.tell(&format!("Warning: {text}."));
+    /// Reports a gap that is something the export could not read.
+    fn gap(&mut self, what: &str, reason: &dyn Display) {
+        self.add_gap(&format!("Cannot read {what}: {reason}"));
     }
 
-    fn gap(&mut self, what: &str, reason: &dyn Display) {
-        let text = format!("Cannot read {what}: {reason}");
-        self.tell(&text);
-        self.gaps.push(visible(&text) + "\n");
+    /// Reports any gap. `text` consists of whole sentences.
+    fn add_gap(&mut self, text: &str) {
+        self.tell(text);
+        self.gaps.push(visible(text) + "\n");
     }
 
     /// A refusal is about one thing. After any other error, each further one would wait for its timeout.
@@ -210,18 +231,48 @@ impl Export<'_> {
         }
     }
 
+    /// Returns the reason why the export must not replace the folder's files, if someone has edited them.
+    fn refusal_of_edits(&self) -> Result<Option<String>, Failure> {
+        if self.options.discard_edits {
+            return Ok(None);
+        }
+        let Edits { mut certain, possible } = self.files.edits()?;
+        certain.extend(self.replaced_lines.iter().map(|it| format!("the line {it} of {TOPICS}")));
+        let mut reasons = Vec::new();
+        if !certain.is_empty() {
+            reasons.push(format!("would undo your edits to {}", listed(&certain)));
+        }
+        if !possible.is_empty() {
+            reasons.push(format!(
+                "cannot tell whether you have edited {}, which an earlier release wrote",
+                listed(&possible)
+            ));
+        }
+        Ok((!reasons.is_empty()).then(|| {
+            format!(
+                "The folder is unchanged, because the export {}. Export to another folder, or add \
+                 --discard-edits and then repeat your edits, such as the masking of personal data.",
+                reasons.join(", and ")
+            )
+        }))
+    }
+
     fn finish(mut self) -> Result<(), Failure> {
         self.check_signal()?;
         if !self.gaps.is_empty() {
             if !self.options.partial {
                 return Err(Failure::message(
-                    "The folder is unchanged, because the export would be incomplete. Skip what \
-                     cannot be read with --exclude or --no-schemas, or add --partial to export the \
-                     rest.",
+                    "The folder is unchanged, because the export would be incomplete. Change the \
+                     options as needed, for example with --exclude, or add --partial to accept the gaps.",
                 ));
             }
             self.files.write(INCOMPLETE, self.gaps.concat().as_bytes())?;
-            self.warn(&format!("the export is incomplete; {INCOMPLETE} lists what it lacks"));
+        }
+        if let Some(refusal) = self.refusal_of_edits()? {
+            return Err(Failure::Message(refusal));
+        }
+        if !self.gaps.is_empty() {
+            self.tell(&format!("The export is partial. {INCOMPLETE} lists what it lacks."));
         }
         let previous = Selection::remembered(&self.options.folder).ok().map(|it| it.to_options());
         // An export by an earlier release has kept the file, but no longer lists it as its own.
@@ -240,14 +291,6 @@ impl Export<'_> {
                     "To get them back, export with {previous}. After that, --again repeats those options."
                 ));
             }
-        }
-        let edited = self.files.edited()?;
-        if !edited.is_empty() {
-            self.warn(&format!(
-                "this export undoes your edits to {}. If you masked data there, mask it again before \
-                 you commit the folder",
-                listed(&edited)
-            ));
         }
         self.files.commit()
     }

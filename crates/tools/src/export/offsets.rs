@@ -56,8 +56,11 @@ impl Export<'_> {
                 groups.of_streams_type.insert(name.clone());
             }
             if group.group_type.eq_ignore_ascii_case("share") {
-                if is_taken {
-                    self.warn(&format!("{name} is left out, since it is a share group"));
+                let text = format!("The group {name} is left out, since it is a share group.");
+                if selection.group.contains(&name) {
+                    self.add_gap(&text);
+                } else if is_taken {
+                    self.tell(&text);
                 }
             } else if is_taken {
                 groups.taken.insert(name);

@@ -55,34 +55,34 @@ impl Export<'_> {
             copy.finish(&mut self.files)?;
             if has_registry {
                 self.schema_ids.push((topic.clone(), std::mem::take(&mut copy.schema_ids)));
-            } else if copy.schema_ids.values.is_plausible {
+            } else if copy.schema_ids.seem_real(&topic, all.has_registry) {
                 without_schemas.push(topic.clone());
             }
             if let Some((_, error)) = copy.failure.take() {
                 self.unless_refused(&format!("the records of {topic}"), error)?;
             } else if copy.skips_records(&|_| Some(0)) {
                 cut_tables.extend(all.compacted.get(&topic).cloned());
-                self.warn_of_unread(&topic, &copy, groups);
+                self.tell_of_unread(&topic, &copy, groups);
             }
             let connect_records: usize = copy.partitions.iter().map(|it| it.connect_records).sum();
             if connect_records > 0 {
-                self.warn(&format!(
+                self.tell(&format!(
                     "{connect_records} records of {topic} are left out: they are settings or errors of Kafka \
-                     Connect, which can have passwords"
+                     Connect, which can have passwords."
                 ));
             }
             total += copy.partitions.iter().map(|it| it.records).sum::<usize>();
         }
         if !cut_tables.is_empty() {
-            self.warn(&format!(
-                "compacted topics lack their older keys, unless --all-records-of names them: {}",
+            self.tell(&format!(
+                "Compacted topics lack their older keys, unless --all-records-of names them: {}.",
                 listed(&cut_tables)
             ));
         }
         if !without_schemas.is_empty() && !self.selection.no_schemas {
-            self.warn(&format!(
-                "records of these topics seem to have schema ids. To read them on the copy, export \
-                 with --schema-registry: {}",
+            self.add_gap(&format!(
+                "The records of {} have schema ids, but the export has no schemas. Add \
+                 --schema-registry URL, or --no-schemas if you do not need them.",
                 listed(&without_schemas)
             ));
         }
@@ -272,14 +272,14 @@ impl Export<'_> {
         Ok(())
     }
 
-    fn warn_of_unread(&mut self, topic: &str, copy: &TopicCopy, groups: &GroupOffsets) {
+    fn tell_of_unread(&mut self, topic: &str, copy: &TopicCopy, groups: &GroupOffsets) {
         let behind = groups
             .iter()
             .filter(|(_, offsets)| copy.skips_records(&|name| offsets.get(name).copied()));
         let behind = Vec::from_iter(behind.map(|(group, _)| group.clone()));
         if !behind.is_empty() {
-            self.warn(&format!(
-                "the export of {topic} begins after records that are unread by {}",
+            self.tell(&format!(
+                "The export of {topic} begins after records that are unread by {}.",
                 listed(&behind)
             ));
         }

@@ -54,10 +54,11 @@ pub struct Selection {
     /// Export the committed offsets of this group; may be repeated.
     #[arg(short, long, value_name = "NAME", conflicts_with = "groups")]
     pub group: Vec<String>,
-    /// Decode keys and values that have a schema to JSON, so that you can read and edit them.
+    /// Decode keys and values that have a schema to JSON, so that you can read and edit them. Binary
+    /// data that cannot be decoded needs --partial.
     #[arg(long, conflicts_with = "no_schemas")]
     pub decode: bool,
-    /// Do not export schemas, even if a schema registry is configured.
+    /// Do not export schemas, even if a schema registry is configured or the records have schema ids.
     #[arg(long)]
     pub no_schemas: bool,
 }
@@ -118,6 +119,22 @@ impl Selection {
             [] => "no options".to_owned(),
             options => options.join(" "),
         }
+    }
+
+    /// Refuses options that could have no effect.
+    pub fn refuse_ignored(&self) -> Result<(), Failure> {
+        let has_records = self.last.is_some()
+            || self.since.is_some()
+            || self.all_records
+            || !self.all_records_of.is_empty();
+        let reason = if self.decode && !has_records {
+            "--decode needs records: add --last, --since, --all-records or --all-records-of"
+        } else if self.exclude.is_some() && !self.topic.is_empty() && self.include.is_empty() {
+            "--exclude has no effect on the topics that --topic names; remove one of them"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Usage(reason.into()))
     }
 
     /// Returns true if an option names this topic exactly, and not just by a pattern.

@@ -98,6 +98,9 @@ impl Export<'_> {
                     }));
                     if !group.offsets.is_empty() {
                         offsets.insert(name, group.offsets);
+                    } else if self.selection.group.contains(&name) {
+                        let what = format!("the offsets of {name}");
+                        self.gap(&what, &"it has none for the exported topics.");
                     }
                 }
                 Err(error) => self.unless_refused(&format!("the offsets of {name}"), error)?,
@@ -171,19 +174,25 @@ impl Export<'_> {
         unreachable!("the tries have a limit")
     }
 
-    /// Warns about the exported groups whose offsets may not match the exported records.
-    pub(super) fn warn_of_busy_groups(&mut self, snapshot: &OffsetSnapshot) {
+    /// Reports the exported groups whose offsets may be older than the exported records. For an application
+    /// with state that is a gap, because it would count input twice.
+    pub(super) fn report_busy_groups(&mut self, snapshot: &OffsetSnapshot) {
         let mut names = snapshot.busy_groups.clone();
         names.retain(|name| snapshot.offsets.contains_key(name));
-        // The warning shows only the first names, so the applications go first: they matter most.
-        let (mut names, others): (Vec<_>, Vec<_>) =
+        let (applications, others): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|name| snapshot.applications.contains_key(name));
-        names.extend(others);
-        if !names.is_empty() {
-            self.warn(&format!(
-                "these groups were committing at each try, so on the copy they may process records a \
-                 second time. For exact results, export again or stop them meanwhile: {}",
-                listed(&names)
+        if !applications.is_empty() {
+            self.add_gap(&format!(
+                "These applications were committing at each try, so their state may not match their \
+                 offsets: {}. Export again, or stop them during the export.",
+                listed(&applications)
+            ));
+        }
+        if !others.is_empty() {
+            self.tell(&format!(
+                "These groups kept committing, so the export has their offsets from just before it \
+                 read the records: {}.",
+                listed(&others)
             ));
         }
     }

@@ -14,9 +14,9 @@ use std::path::{Component, Path, PathBuf};
 
 use ottla_formats::folder::{ENTRIES, TOPICS, in_file};
 use ottla_system::sys::os::files;
-use ottla_types::SortedSet;
+use ottla_types::{SortedMap, SortedSet};
 
-use super::edits;
+use super::edits::{self, Edits};
 use crate::Failure;
 
 const MANIFEST: &str = ".exported";
@@ -174,22 +174,29 @@ impl Staging {
     }
 
     /// Returns the files whose edits since the previous export a commit would undo now.
-    pub fn edited(&self) -> Result<Vec<String>, Failure> {
+    pub fn edits(&self) -> Result<Edits, Failure> {
         let path = &self.folder.join(MANIFEST);
         let manifest = unless_missing(path, fs::read_to_string(path))?;
-        let mut edited = Vec::new();
-        for (name, exported) in edits::recorded_checksums(&manifest) {
-            if !self.previous.contains(name) {
+        let recorded = SortedMap::from_iter(edits::recorded_checksums(&manifest));
+        // A file that is absent has no checksum, so a deletion counts as an edit too.
+        let checksum = |folder: &Path, name: &str| {
+            unless_missing(&folder.join(name), edits::checksum(folder, name).map(Some))
+        };
+        let mut found = Edits::default();
+        let mut has_files = false;
+        for name in self.previous.iter().filter(|name| edits::holds_data(name)) {
+            let present = checksum(&self.folder, name)?;
+            has_files |= present.is_some();
+            let exported = recorded.get(name.as_str()).copied();
+            let is_untouched = exported.is_some() && present == exported;
+            if is_untouched || present == checksum(&self.directory(), name)? {
                 continue;
             }
-            // A file that is absent has no checksum, so a deletion counts as an edit too.
-            let present = edits::checksum(&self.folder, name).ok();
-            if present != Some(exported) && present != edits::checksum(&self.directory(), name).ok()
-            {
-                edited.push(name.to_owned());
-            }
+            let list = if exported.is_some() { &mut found.certain } else { &mut found.possible };
+            list.push(name.clone());
         }
-        Ok(edited)
+        // `rm -r FOLDER/*` asks for a new start, and spares the hidden list.
+        Ok(if has_files { found } else { Edits::default() })
     }
 
     pub fn commit(self) -> Result<(), Failure> {
@@ -341,7 +348,7 @@ mod tests {
         let folder = root.path();
         let text = format!("a\n{}\n", super::super::topics::OWN_LINES);
         let names = [TOPICS, "records/a.jsonl", "records/b.jsonl", "records/c.jsonl"];
-        let edited = |names: &[&str]| staged(folder, "new", names).edited().unwrap();
+        let edited = |names: &[&str]| staged(folder, "new", names).edits().unwrap().certain;
         staged(folder, &text, &names).commit().unwrap();
         // Topics below the marker are kept, and git on Windows changes line endings.
         fs::write(folder.join(TOPICS), format!("{text}mine\n")).unwrap();
@@ -357,7 +364,12 @@ mod tests {
 
         // Earlier releases have listed only the names.
         fs::write(folder.join(MANIFEST), names.join("\n")).unwrap();
-        assert_eq!(edited(&names), [""; 0]);
+        let Edits { certain, possible } = staged(folder, "new", &names).edits().unwrap();
+        assert!(certain.is_empty());
+        assert_eq!(possible, [names[2], names[3], TOPICS]);
+
+        names[..3].iter().for_each(|name| fs::remove_file(folder.join(name)).unwrap());
+        assert!(staged(folder, "new", &names).edits().unwrap().possible.is_empty());
     }
 
     #[test]

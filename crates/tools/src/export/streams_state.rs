@@ -24,13 +24,22 @@ impl Export<'_> {
         sample: &mut Sample,
     ) -> Applications {
         let is_owned = |topic: &String| all.values().any(|state| state.contains(topic));
-        let unowned = extents.keys().filter(|it| is_named_like_state(it) && !is_owned(it));
+        let has_records = |topic: &String| {
+            let mut logs = topics.partitions_of(topic).filter_map(|name| sample.logs.get(&name));
+            logs.any(|log| log.as_ref().is_ok_and(|it| it.start < it.end))
+        };
+        // The name of a state topic has an application's id and a store's name before its ending.
+        let may_be_state =
+            |topic: &String| is_named_like_state(topic) && topic.matches('-').count() > 1;
+        let unowned = extents.keys().filter(|it| {
+            may_be_state(it) && !is_owned(it) && !self.selection.names_topic(it) && has_records(it)
+        });
         let unowned = Vec::from_iter(unowned.cloned());
         if !unowned.is_empty() {
-            self.warn(&format!(
-                "these topics are named like the state of Kafka Streams, but you can describe no group \
-                 of such an application. If they are its state, it may count its input twice; \
-                 --exclude leaves them out: {}",
+            self.add_gap(&format!(
+                "These topics are named like the state of Kafka Streams, but you can describe no group \
+                 of such an application, so it would count its input twice: {}. Leave them out with \
+                 --exclude. If they are ordinary topics, name each with --topic or --all-records-of.",
                 listed(&unowned)
             ));
         }
@@ -108,19 +117,22 @@ impl Export<'_> {
     }
 
     /// Tells the user what is missing of an application. Returns true if its state is left out, and false if
-    /// it is exported anyway because the user asked for it by name.
+    /// it is exported anyway because the user asked for it by name. It is a gap if an option names any part.
     fn leaves_out(&mut self, group: &str, is_asked_for: bool, missing: MissingData) -> bool {
         let advice = missing.advice(group);
+        let left_out = format!(
+            "The state and the offsets of the application {group} are left out, so it computes its \
+             state again from the exported input. {advice}."
+        );
         if is_asked_for {
-            self.warn(&format!(
-                "the application {group} will compute wrong results, since the export has only a part \
-                 of its state and offsets. {advice}"
+            self.add_gap(&format!(
+                "The application {group} would compute wrong results, since the export has only a part \
+                 of its state and offsets. {advice}."
             ));
+        } else if self.selection.group.iter().any(|name| name == group) {
+            self.add_gap(&left_out);
         } else {
-            self.tell(&format!(
-                "The state and the offsets of the application {group} are left out, so it computes \
-                 its state again from the exported input. {advice}."
-            ));
+            self.tell(&left_out);
         }
         !is_asked_for
     }

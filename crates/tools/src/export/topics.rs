@@ -11,6 +11,7 @@ use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 use super::{Export, listed, pattern};
 use crate::Failure;
 use crate::cluster::configs::{Entry, Resource, describe_each};
+use crate::pattern::Pattern;
 use crate::text_file::read_text;
 
 const HEADING: &str =
@@ -28,6 +29,15 @@ const TOPICS_PER_REQUEST: usize = 500;
 
 /// The number of partitions of each topic.
 pub type Partitions = SortedMap<String, usize>;
+
+/// Why a topic's own setting is not written.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Omission {
+    /// The setting would mean nothing on another cluster.
+    NotApplicable(&'static str),
+    /// The topic will behave differently without it.
+    Gap(&'static str),
+}
 
 pub struct Topics {
     pub partitions: Partitions,
@@ -63,7 +73,7 @@ impl Export<'_> {
         let previous = if path.exists() { read_text(path)? } else { String::new() };
         let names = Vec::from_iter(topics.partitions.keys());
         let mut text = HEADING.to_owned();
-        let mut left_out = SortedMap::<String, Vec<String>>::new();
+        let mut left_out = SortedMap::<(String, Omission), Vec<String>>::new();
         for names in names.chunks(TOPICS_PER_REQUEST) {
             self.progress
                 .show(format_args!("Reading the settings of {} topics", topics.partitions.len()));
@@ -80,8 +90,8 @@ impl Export<'_> {
                     match value_to_write(entry) {
                         Ok(Some(value)) => _ = write!(text, " {key}={value}"),
                         Ok(None) => {}
-                        Err(reason) => left_out
-                            .entry(format!("{key} is left out, since {reason}"))
+                        Err(omission) => left_out
+                            .entry((key.to_string(), omission))
                             .or_default()
                             .push((*name).clone()),
                     }
@@ -89,16 +99,20 @@ impl Export<'_> {
                 text.push('\n');
             }
         }
-        for (warning, names) in left_out {
-            self.warn(&format!("{warning} ({})", listed(&names)));
+        for ((key, omission), names) in left_out {
+            let names = listed(&names);
+            let text = |reason| format!("The config {key} of {names} is left out, since {reason}.");
+            match omission {
+                Omission::NotApplicable(reason) => self.tell(&text(reason)),
+                Omission::Gap(reason) => self.add_gap(&text(reason)),
+            }
         }
-        let own = previous.lines().skip_while(|line| line.trim() != OWN_LINES).skip(1);
+        let own = previous.lines().skip_while(|line| !line.contains(OWN_LINES)).skip(1);
         for line in [OWN_LINES].into_iter().chain(own) {
             let name = line.trim().split([':', ' ', '\t']).next().unwrap_or_default();
             match topics.partitions.contains_key(name) {
-                true => self.warn(&format!(
-                    "the cluster has {name} now, which replaces your line {line:?}"
-                )),
+                true if text.lines().any(|it| it == line.trim()) => {}
+                true => self.replaced_lines.push(line.trim().to_owned()),
                 false => _ = writeln!(text, "{line}"),
             }
         }
@@ -113,12 +127,7 @@ impl Export<'_> {
         let exclude = self.selection.exclude.as_deref().map(pattern).transpose()?;
         let all = self.client.topics()?;
         let exists = |name: &str| all.iter().any(|it| it.name.as_deref() == Some(name));
-        for name in named.iter().filter(|name| !exists(name)) {
-            self.gap(
-                &format!("the topic {name}"),
-                &"it does not exist, or you may not describe it.",
-            );
-        }
+        self.report_unmatched(&all, &include);
         let mut partitions = Partitions::new();
         let mut internal = Vec::new();
         let mut excluded = SortedSet::new();
@@ -148,6 +157,9 @@ impl Export<'_> {
                 partitions.insert(name, topic.partitions.len());
             }
         }
+        if excluded.is_empty() {
+            self.refuse_mistyped_exclusion(&partitions)?;
+        }
         if !internal.is_empty() {
             self.tell(&format!(
                 "Left out as internal, unless --topic names them: {}.",
@@ -174,6 +186,41 @@ impl Export<'_> {
             has_group_topic: exists(GROUP_TOPIC),
             compacted: SortedSet::new(),
         })
+    }
+
+    /// Reports a gap for each `--topic` and `--include` that selects nothing.
+    fn report_unmatched(&mut self, all: &[MetadataResponseTopic], include: &[Pattern]) {
+        let selection = self.selection;
+        let names = || all.iter().filter_map(|topic| topic.name.as_deref());
+        for name in selection.topic.iter().filter(|name| names().all(|it| it != *name)) {
+            let reason = "it does not exist, or you may not describe it.";
+            self.gap(&format!("the topic {name}"), &reason);
+        }
+        for (text, pattern) in selection.include.iter().zip(include) {
+            if !names().any(|name| pattern.is_match(name)) {
+                let reason = "no topic that you may describe has such a whole name.";
+                self.gap(&format!("the topics that match {text}"), &reason);
+            }
+        }
+    }
+
+    /// An `--exclude` that matches nothing is harmless, unless it was meant to keep a topic out of the folder.
+    fn refuse_mistyped_exclusion(&self, taken: &Partitions) -> Result<(), Failure> {
+        let Some(text) = &self.selection.exclude else { return Ok(()) };
+        let loose = pattern(&format!("(?i).*(?:{text}).*")).ok();
+        let is_meant = |name: &&String| {
+            loose.as_ref().is_some_and(|it| it.is_match(name))
+                && !self.selection.topic.contains(name)
+        };
+        let meant = Vec::from_iter(taken.keys().filter(is_meant).cloned());
+        if meant.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Message(format!(
+            "--exclude {text} matches the whole name of no topic, so it would not leave out {}. Correct \
+             it or remove it. The folder is unchanged.",
+            listed(&meant)
+        )))
     }
 
     /// [`Topics::hides_groups`] at present.
@@ -207,7 +254,7 @@ fn hides_groups(topics: &[MetadataResponseTopic]) -> bool {
 }
 
 /// `[P]` The error says why a topic's own setting is left out.
-fn value_to_write(entry: &Entry) -> Result<Option<String>, &'static str> {
+fn value_to_write(entry: &Entry) -> Result<Option<String>, Omission> {
     let key = &*entry.name;
     // A seeded topic reports that it keeps its records, and has its own retention only as a synonym.
     let own = entry.synonyms.iter().find(|it| it.source == OWN && &*it.name == "retention.ms");
@@ -228,16 +275,16 @@ fn value_to_write(entry: &Entry) -> Result<Option<String>, &'static str> {
         return Ok(counts.then_some(text));
     }
     match value {
-        None => Err("Kafka 4.4 has no such setting"),
+        None => Err(Omission::NotApplicable("Kafka 4.4 has no such setting")),
         _ if entry.is_sensitive || entry.value.is_none() => {
-            Err("the cluster does not tell its value")
+            Err(Omission::Gap("the cluster does not tell its value"))
         }
-        Some(None) => Err("Kafka 4.4 refuses its value"),
+        Some(None) => Err(Omission::Gap("Kafka 4.4 refuses its value")),
         Some(Some(Value::Boolean(true))) if key == "remote.storage.enable" => {
-            Err("it needs the cluster's remote storage")
+            Err(Omission::NotApplicable("it needs the cluster's remote storage"))
         }
         _ if key.ends_with(".throttled.replicas") && !text.is_empty() => {
-            Err("it names the cluster's brokers")
+            Err(Omission::NotApplicable("it names the cluster's brokers"))
         }
         _ => Ok(Some(text)),
     }
@@ -258,11 +305,11 @@ mod tests {
             ("max.message.bytes", "2097164", OF_BROKER, Ok(Some("2097164"))),
             ("min.insync.replicas", "2", OF_BROKER, Ok(None)),
             ("confluent.tier.enable", "true", OF_BROKER, Ok(None)),
-            ("confluent.value.schema.validation", "true", OWN, Err(())),
-            ("message.format.version", "2.8", OWN, Err(())),
-            ("segment.bytes", "100", OWN, Err(())),
-            ("remote.storage.enable", "true", OWN, Err(())),
-            ("leader.replication.throttled.replicas", "0:1", OWN, Err(())),
+            ("confluent.value.schema.validation", "true", OWN, Err("note")),
+            ("message.format.version", "2.8", OWN, Err("note")),
+            ("segment.bytes", "100", OWN, Err("gap")),
+            ("remote.storage.enable", "true", OWN, Err("note")),
+            ("leader.replication.throttled.replicas", "0:1", OWN, Err("note")),
         ] {
             let entry = Entry {
                 name: key.into(),
@@ -272,7 +319,10 @@ mod tests {
             };
             let written = value_to_write(&entry);
             assert_eq!(
-                written.as_ref().map(Option::as_deref).map_err(|_| ()),
+                written
+                    .as_ref()
+                    .map(Option::as_deref)
+                    .map_err(|it| if matches!(it, Omission::Gap(_)) { "gap" } else { "note" }),
                 expected,
                 "{key}={value}"
             );

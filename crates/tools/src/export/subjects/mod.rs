@@ -66,24 +66,23 @@ impl SuspectSubjects {
         subjects.insert(line.subject.clone());
     }
 
-    fn warnings(&self, is_karapace: bool) -> Vec<String> {
-        const LEVELS: &str = "Apicurio's own API has not told whether these subjects inherit their \
-                              compatibility level, so they get NONE";
+    /// Returns what is good to know about subjects that were copied as the registry has them.
+    fn notes(&self, is_karapace: bool) -> Vec<String> {
         const KEYS: &str = "Karapace has sorted the keys of these JSON Schemas, so serializers find \
                             their copies only with normalize.schemas=true or use.latest.version=true";
         const MAPS: &str = "Karapace has turned the maps of these Protobuf schemas into lists, so \
                             serializers need auto.register.schemas=false and use.latest.version=true \
                             for their copies";
-        const DELETED: &str = "the registry no longer returns the versions of these soft-deleted \
+        const DELETED: &str = "The registry no longer returns the versions of these soft-deleted \
                                subjects, so the export has only those that its records use";
-        let mut kinds = vec![(LEVELS, &self.unknown_levels), (DELETED, &self.without_versions)];
+        let mut kinds = vec![(DELETED, &self.without_versions)];
         if is_karapace {
             kinds.extend([(KEYS, &self.json_schemas), (MAPS, &self.lost_maps)]);
         }
         kinds.retain(|(_, subjects)| !subjects.is_empty());
         let names =
             |subjects: &SortedSet<String>| Vec::from_iter(subjects.iter().cloned()).join(", ");
-        kinds.into_iter().map(|(text, subjects)| format!("{text}: {}", names(subjects))).collect()
+        kinds.into_iter().map(|(text, subjects)| format!("{text}: {}.", names(subjects))).collect()
     }
 }
 
@@ -132,7 +131,7 @@ impl Export<'_> {
             }
         };
         if let Some(warning) = &found.warning {
-            self.warn(warning);
+            self.gap("all subjects", &format!("{warning}."));
         }
         let subjects = SortedSet::from_iter(found.names);
         let names = FileNames::new(&mut subjects.iter());
@@ -183,8 +182,19 @@ impl Export<'_> {
         let is_karapace = listed.is_empty()
             && !(suspects.json_schemas.is_empty() && suspects.lost_maps.is_empty())
             && listing.get("/_health").is_ok_and(|health| health.get("karapace_version").is_some());
-        suspects.warnings(is_karapace).iter().for_each(|warning| self.warn(warning));
+        self.report_suspects(suspects, is_karapace);
         Ok(count)
+    }
+
+    fn report_suspects(&mut self, suspects: SuspectSubjects, is_karapace: bool) {
+        suspects.notes(is_karapace).iter().for_each(|note| self.tell(note));
+        if !suspects.unknown_levels.is_empty() {
+            let names = super::listed(&Vec::from_iter(suspects.unknown_levels));
+            self.gap(
+                &format!("the compatibility level of {names}"),
+                &"Apicurio's own API, /apis/registry/v2, has not told whether it is NONE or inherited.",
+            );
+        }
     }
 
     /// Writes the schemas to their files, and returns the text for `subjects.jsonl`.
@@ -195,7 +205,9 @@ impl Export<'_> {
             let parts =
                 [&mut line.metadata, &mut line.rule_set, &mut line.config].into_iter().flatten();
             for name in Vec::from_iter(parts.flat_map(remove_secrets)) {
-                self.warn(&format!("{name} of {title} is left out, since it is a secret"));
+                self.tell(&format!(
+                    "The property {name} of {title} is left out, since it is a secret."
+                ));
             }
             self.move_to_file(&mut line, names)?;
             text.extend(serde_json::to_vec(&line).map_err(std::io::Error::from)?);

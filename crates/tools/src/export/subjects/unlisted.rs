@@ -10,11 +10,11 @@
 //! |---|---|---|
 //! | a header, or a key or value whose subject exists, such as `orders-value` | a gap | a gap |
 //! | other data of exactly eight bytes, which is probably a number | nothing | nothing |
-//! | another value | a warning | a gap |
-//! | another key | nothing | a gap |
+//! | other data whose ids [seem real](SchemaIds::seem_real) | a gap | a gap |
+//! | any other data | nothing | a gap |
 //!
 //! In the state topics of Kafka Streams, timestamps and lengths precede the serializer's bytes. So there
-//! the subject proves nothing, and values are treated like keys.
+//! neither the subject nor the look of the ids proves anything.
 
 use ottla_formats::folder::Subjects;
 use ottla_formats::folder::subjects::Line;
@@ -212,17 +212,9 @@ impl Export<'_> {
             let reason = format!("they use more than {MAX_IDS} different ids.");
             self.gap(&format!("all schemas for {}", usage.describe()), &reason);
         }
-        if unknown.is_empty() {
-            return;
-        }
-        if usage.is_certain {
+        let seem_real = usage.ids.seem_real(usage.part) && !is_named_like_state(usage.topic);
+        if !unknown.is_empty() && (usage.is_certain || seem_real) {
             self.gap(&what(&unknown), &"it was not found in the registry.");
-        } else if usage.part == Part::Value && !is_named_like_state(usage.topic) {
-            self.warn(&format!(
-                "{} seem to have schema ids that were not found in the registry: {}",
-                usage.describe(),
-                listed(&unknown)
-            ));
         }
     }
 
