@@ -1,4 +1,5 @@
-//! Refuses an `--override` that the broker would ignore because it does not know the key.
+//! Refuses an `--override` that the broker would ignore because it does not know the key, and one that
+//! cancels a flag.
 //!
 //! A properties file or a variable may have been written for Kafka and its plugins, so there an unknown key
 //! is only logged, as in Kafka. The same goes for the settings of a test, which a library passes on.
@@ -33,4 +34,20 @@ pub fn check(matches: &ArgMatches) -> Result<(), CommandError> {
         return Ok(());
     };
     ignored::unknown_override(&config).map_or(Ok(()), |problem| Err(CommandError::Usage(problem)))
+}
+
+/// Refuses a flag whose setting an override turns off. Each entry has a flag, whether it is given, and its key.
+pub fn refuse_cancelled_flags(
+    flags: &[(&str, bool, &str)],
+    overrides: &[(String, String)],
+) -> Result<(), CommandError> {
+    for (flag, _, key) in flags.iter().filter(|(_, is_given, _)| *is_given) {
+        let value = overrides.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
+        if let Some(value) = value.filter(|it| it.is_empty() || it.eq_ignore_ascii_case("false")) {
+            return Err(CommandError::Usage(format!(
+                "{flag} cannot be used with {key}={value} (--override); remove one of them"
+            )));
+        }
+    }
+    Ok(())
 }

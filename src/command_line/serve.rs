@@ -29,7 +29,8 @@ pub struct Arguments {
     verbose: bool,
     #[command(flatten)]
     fixture: Fixture,
-    /// After the stop, print a second line: whether clients have used the broker. Only for `ottla run`.
+    /// Say how the data differs from the seed, and after the stop, in a second line, whether clients have
+    /// used the broker. Only for `ottla run`.
     #[arg(long, hide = true, requires = "json")]
     print_usage: bool,
 }
@@ -69,7 +70,7 @@ pub fn run(
         watched = print_usage.then(|| Arc::clone(broker.parts()));
         if fixture.json {
             // If nobody reads it, the parent has ended, which the standard input tells.
-            let _ = print_addresses(broker, temporary_dir, out);
+            let _ = print_addresses(broker, temporary_dir, *print_usage, out);
         }
     };
     let stdin_closed = fixture.watch_stdin()?;
@@ -104,11 +105,12 @@ fn refuse_overridden_flags(settings: &Settings, is_temporary: bool) -> Result<()
 fn print_addresses(
     broker: &Broker,
     temporary_dir: Option<&Path>,
+    is_for_run: bool,
     out: &mut dyn Write,
 ) -> std::io::Result<()> {
     let (config, address) = (broker.config(), broker.bootstrap_server());
     let http = broker.http_address().map(ottla_node::listeners::reachable);
-    let node = json!({
+    let mut node = json!({
         "id": broker.node_id(),
         "address": address,
         "http": http,
@@ -118,6 +120,9 @@ fn print_addresses(
         "state": "running",
         "log": null,
     });
+    if is_for_run {
+        node["seed_mismatches"] = json!(broker.seed_report.mismatches);
+    }
     let control = http.filter(|_| config.get(keys::OTTLA_FAULTS_ENABLE));
     fixture::print_ready(
         &address,
@@ -125,7 +130,7 @@ fn print_addresses(
         &config.node().metadata_log_dir,
         temporary_dir,
         &[node],
-        &[config.warnings(), &broker.seed_warnings].concat(),
+        &[config.warnings(), &broker.seed_report.warnings].concat(),
         out,
     )
 }

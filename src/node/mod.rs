@@ -73,10 +73,23 @@ pub struct Broker {
     http: Option<Http>,
     registry: Option<BuiltIn>,
     /// For callers that show no log.
-    pub(crate) seed_warnings: Vec<String>,
+    pub(crate) seed_report: SeedReport,
     admissions: Arc<Admissions>,
     threads: Threads,
     zookeeper: ZooKeeper,
+}
+
+/// What a node has found when it compared its data with its seed folder, or loaded the folder.
+#[derive(Debug, Default)]
+pub(crate) struct SeedReport {
+    /// The warnings that the node has logged.
+    pub warnings: Vec<String>,
+    /// The reasons why the data is not what the folder says. `ottla run` refuses to go on if there are any.
+    #[cfg_attr(
+        not(feature = "program"),
+        allow(dead_code, reason = "only the command line reads it")
+    )]
+    pub mismatches: Vec<String>,
 }
 
 impl Broker {
@@ -167,7 +180,7 @@ impl Broker {
             advertised,
             http,
             registry: None,
-            seed_warnings: Vec::new(),
+            seed_report: SeedReport::default(),
             admissions,
             threads,
             zookeeper,

@@ -66,7 +66,7 @@ impl Broker {
     ) -> Result<Self, StartError> {
         let started = Arc::new(started);
         match seeding.load(&started).await {
-            Ok(warnings) => self.seed_warnings = warnings,
+            Ok(report) => self.seed_report = report,
             Err(error) => {
                 self.stop().await;
                 return Err(error);

@@ -10,21 +10,21 @@ use tempfile::TempDir;
 use crate::tools::{finish, ottla};
 
 /// A data directory and a seed folder.
-struct Project(TempDir);
+pub struct Project(pub TempDir);
 
 impl Project {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    fn write(&self, path: &str, text: &str) {
+    pub fn write(&self, path: &str, text: &str) {
         let path = self.0.path().join(path);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
 
     /// Starts a broker with these flags for one shell script. Returns the output, and then the errors.
-    fn run(&self, flags: &str, script: &str) -> (String, String) {
+    pub fn run(&self, flags: &str, script: &str) -> (String, String) {
         let program = Path::new(env!("CARGO_BIN_EXE_ottla"));
         let done = Command::new(program)
             .args(["run", "--port=0"])

@@ -19,12 +19,15 @@ mod data_directory;
 #[cfg(unix)]
 mod defaults;
 mod every_command;
+mod export;
 mod filters;
 mod input;
 mod lost_transactions;
 mod produce_refusals;
 mod records;
 mod registry;
+#[cfg(unix)]
+mod run_seed;
 mod schema_projects;
 mod schemas;
 #[cfg(unix)]

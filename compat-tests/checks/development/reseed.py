@@ -11,6 +11,7 @@ import random
 import shutil
 import tempfile
 from pathlib import Path
+from typing import Any
 
 from checks.development.seed import FILES, LAST_FILE, Seeded
 from checks.protocol.clients import CONFLUENT
@@ -215,17 +216,23 @@ def a_reset_is_no_load(directory: Path, binary: Path) -> None:
         done = tool(binary, "run", "--port=0", f"--data-dir={directory / data}", *flags, "--", "sh", "-c", f"o={binary}; {script}", code=code)
         return done.stdout + done.stderr
 
+    def broker(data: str, *flags: str) -> contextlib.AbstractContextManager[dict[str, Any]]:
+        """Unlike `ottla run`, a broker starts on data that differs from its seed."""
+        return serving([binary, f"--data-dir={directory / data}", seed, *flags], directory / "reset.log")
+
     folder = write_folder(directory / "reset", {"topics.txt": "a.b:1\na_b:1\n", "records/a_b.jsonl": '{"value": 1}\n'})
     seed = f"--seed={folder}"
     run("own", "$o topics create mine")
-    run("own", "$o faults reset --keep-topics", seed)
+    with broker("own") as ready:
+        tool(binary, "faults", "reset", "--keep-topics", "--url", ready["control"])
     expect("is known to come from a seed folder", run("own", "true", seed, "--reseed", code=125))
     run("seeded", "echo 2 | $o produce a_b && $o faults reset", seed)
     run("seeded", f"echo '{{' > {folder}/records/a.b.jsonl && ! $o faults reset && rm {folder}/records/a.b.jsonl", seed)
     expect(r"(?s)^1\n.*deleted the old data", run("seeded", "$o consume a_b -e", seed, "--reseed"))
     first_schema = f"""mkdir {folder}/schemas && echo '"long"' > {folder}/schemas/a_b-value.avsc && $o faults reset"""
     run("seeded", first_schema, seed)
-    expect(r"^1\n", run("seeded", "$o consume a_b -e --decode", seed, "--override=ottla.schema.registry.listener=127.0.0.1:0"))
+    with broker("seeded") as ready:
+        expect(r"^1\n", tool(binary, "consume", "a_b", "-e", "--decode", "-b", ready["bootstrap_servers"], "--schema-registry", ready["schema_registry"]).stdout)
 
 
 def a_killed_reload_begins_again(directory: Path, binary: Path) -> None:
@@ -305,7 +312,7 @@ def the_commands_take_the_flag(directory: Path, binary: Path) -> None:
         with serving([*cluster, *flags], directory / "cluster.log") as ready:
             same("new topics refunds" in json.dumps(ready), is_warned, "the cluster's warning")
             same("refunds" in tool(binary, "topics", "list", "-b", ready["bootstrap_servers"]).stdout, bool(flags), "the cluster's new topic")
-        done = tool(*run, *flags, "--", binary, "topics", "list")
+        done = tool(*run, *flags, "--", binary, "topics", "list", code=125 if is_warned and not flags else 0)
         same(("new topics refunds" in done.stderr, "refunds" in done.stdout), (is_warned, bool(flags)), "the warning and the new topic")
 
 

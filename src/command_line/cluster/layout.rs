@@ -17,6 +17,7 @@ use ottla_types::HostPort;
 
 use super::Arguments;
 use crate::command_line::CommandError;
+use crate::command_line::overrides::refuse_cancelled_flags;
 use crate::node::local::ReservedPorts;
 
 /// Distance between the port for clients and that for controllers.
@@ -264,7 +265,17 @@ fn refuse_ignored(arguments: &Arguments, has_seed: bool) -> Result<(), CommandEr
     if arguments.reseed && !has_seed {
         return Err(CommandError::Usage(crate::command_line::RESEED_NEEDS_SEED.to_owned()));
     }
-    Ok(())
+    // A test library passes these flags as defaults, which the settings of a test may replace.
+    if arguments.fixture.ignores_variables() {
+        return Ok(());
+    }
+    let flags = [
+        ("--dev", arguments.dev, keys::OTTLA_DEV_ENABLE.name),
+        ("--breakpoints", arguments.breakpoints, keys::OTTLA_BREAKPOINTS_ENABLE.name),
+        ("--reseed", arguments.reseed, keys::OTTLA_SEED_RELOAD_ENABLE.name),
+        ("--schema-registry", arguments.schema_registry, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name),
+    ];
+    refuse_cancelled_flags(&flags, &arguments.overrides)
 }
 
 fn nth_address(first: String, index: u16) -> String {

@@ -163,6 +163,22 @@ impl Processes {
         self.table.lock().node(id).starts
     }
 
+    /// Refuses the directory of a cluster of another size. With other voters, nodes that lack the data could
+    /// elect a leader.
+    fn check_number_of_nodes(&self) -> Result<(), CommandError> {
+        let directory = &self.layout.directory;
+        let earlier = (1..=u16::MAX).take_while(|id| self.layout.file(*id).exists()).count();
+        let has_data = (1..=earlier).any(|id| directory.join(format!("node-{id}")).exists());
+        if !has_data || earlier == self.layout.nodes.len() {
+            return Ok(());
+        }
+        Err(CommandError::Refused(format!(
+            "{} has the data of a cluster of another size. Start it with --nodes {earlier}, or name \
+             another directory.",
+            directory.display()
+        )))
+    }
+
     /// Writes the properties and formats new directories. False if that has failed, which is printed.
     pub fn format(&self) -> Result<bool, CommandError> {
         let directory = &self.layout.directory;
@@ -173,6 +189,7 @@ impl Processes {
                 "{shown} has the data of a single broker. Name another directory."
             )));
         }
+        self.check_number_of_nodes()?;
         let (created, other_place) = match self.layout.is_temporary {
             true => (files::create_private_dir(directory), "TMPDIR"),
             false => (files::create_private_dir_all(directory), "--directory"),

@@ -46,12 +46,18 @@ pub struct Ready {
 #[derive(Deserialize)]
 struct Node {
     http: Option<String>,
+    seed_mismatches: Vec<String>,
 }
 
 impl Ready {
     /// The address for the command. Whoever asks for SASL_SSL has an application that speaks it.
     pub fn servers(&self) -> &str {
         self.sasl_ssl.as_ref().map_or(&self.bootstrap_servers, |it| &it.bootstrap_servers)
+    }
+
+    /// Returns the reasons why the broker's data is not what its seed folder says.
+    pub fn seed_mismatches(&self) -> &[String] {
+        self.nodes.first().map_or(&[], |node| &node.seed_mismatches)
     }
 
     pub fn http(&self) -> Option<&str> {
@@ -94,6 +100,10 @@ impl BrokerProcess {
         if broker.output.read_line(&mut line)? == 0 {
             let reasons = broker.ended.recv().unwrap_or_default();
             let status = broker.child.wait()?;
+            if status.code() == Some(2) {
+                let reasons = reasons.trim_start();
+                return Err(CommandError::Usage(reasons.trim_start_matches("error: ").to_owned()));
+            }
             return Err(CommandError::Refused(format!("The broker ended ({status}).{reasons}")));
         }
         let mut ready: Ready = serde_json::from_str(&line).map_err(io::Error::from)?;

@@ -37,7 +37,7 @@ Example: ottla run -- npm test
 
 The broker listens on localhost:9092. The command gets this address in the environment variables
 KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS and OTTLA_BOOTSTRAP_SERVER. Ottla exits with
-the command's exit code, or with 125 if the broker does not start.";
+the command's exit code, or with 125 if the broker does not start or its data does not match --seed.";
 
 #[derive(Debug, Args)]
 #[command(override_usage = "ottla run [OPTIONS] -- <COMMAND>...", after_help = AFTER_HELP)]
@@ -87,8 +87,13 @@ fn run_with_broker(
     err: &mut dyn Write,
 ) -> Result<io::Result<ExitStatus>, CommandError> {
     let mut foreground = Foreground::prepare()?;
+    options.refuse_ignored()?;
     options.check_ports()?;
     let (broker, ready) = BrokerProcess::start(options)?;
+    if let reasons @ [_, ..] = ready.seed_mismatches() {
+        let reasons = String::from_iter(reasons.iter().map(|it| format!("\n  {it}.")));
+        return Err(CommandError::Refused(format!("The data does not match the seed:{reasons}")));
+    }
     // The whole log has them already.
     if !options.verbose {
         for warning in ready.warnings.iter().chain(&variables::ignored_settings(options)) {
@@ -116,18 +121,16 @@ fn run_with_broker(
     Ok(result)
 }
 
-/// A suite also passes if it skips its tests, or runs them on the team's cluster.
+/// States what the broker has seen. It does not judge, because a command may need no records at all.
 fn unused(usage: Usage, servers: &str) -> Option<String> {
-    let fact = match usage {
-        Usage::None => "connected to",
-        Usage::Connected => "wrote or read a record at",
-        Usage::Records => return None,
-    };
-    Some(format!(
-        "No Kafka client {fact} {servers}. Your tests may have been skipped, or used another \
-         broker. If they read the address from an environment variable, pass its name with --env \
-         NAME."
-    ))
+    match usage {
+        Usage::None => Some(format!(
+            "No Kafka client connected to {servers}. To put this address into another environment \
+             variable, use --env NAME."
+        )),
+        Usage::Connected => Some(format!("No Kafka client wrote or read a record at {servers}.")),
+        Usage::Records => None,
+    }
 }
 
 fn print_report(status: ExitStatus, url: &str, err: &mut dyn Write) {

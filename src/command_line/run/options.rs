@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use ottla_config::keys;
 use ottla_config::seed::has_schemas;
 
+use crate::command_line::overrides::refuse_cancelled_flags;
 use crate::command_line::{AddedListeners, CommandError, key_and_value};
 use crate::node::test_broker::port::taken_on;
 
@@ -97,6 +98,28 @@ impl Options {
         all.retain(|(key, _)| self.given(key).is_none());
         all.extend(self.overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
         all
+    }
+
+    /// Refuses flags and overrides that cancel each other. The broker tolerates them, because it takes the
+    /// flags for the defaults of a test library.
+    pub fn refuse_ignored(&self) -> Result<(), CommandError> {
+        let flags = [
+            ("--dev", self.dev, keys::OTTLA_DEV_ENABLE.name),
+            ("--breakpoints", self.breakpoints, keys::OTTLA_BREAKPOINTS_ENABLE.name),
+            ("--reseed", self.reseed, keys::OTTLA_SEED_RELOAD_ENABLE.name),
+            ("--schema-registry", self.schema_registry, REGISTRY),
+        ];
+        refuse_cancelled_flags(&flags, &self.overrides)?;
+        let [log_dirs, log_dir] = [keys::LOG_DIRS.name, keys::LOG_DIR.name];
+        let reason = if self.given(log_dir).is_some() {
+            format!("{log_dir} (--override) has no effect; use --data-dir")
+        } else if self.given(log_dirs).is_some() && (self.temporary || self.data_dir.is_some()) {
+            let flag = if self.temporary { "--temporary" } else { "--data-dir" };
+            format!("{flag} cannot be used with {log_dirs} (--override); remove one of them")
+        } else {
+            return Ok(());
+        };
+        Err(CommandError::Usage(reason))
     }
 
     /// Stricter than the broker, which waits for a port and can do without `::1`. Whoever has the port

@@ -8,7 +8,7 @@ use ottla_config::Config;
 use ottla_http::Started;
 use ottla_network::Dispatcher;
 
-use super::StartError;
+use super::{SeedReport, StartError};
 
 /// A seed that is always absent.
 pub struct Seeding;
@@ -25,7 +25,7 @@ impl Seeding {
     }
 
     /// Loads nothing, and returns no warnings.
-    pub async fn load(self, _: &Arc<Started>) -> Result<Vec<String>, StartError> {
-        Ok(Vec::new())
+    pub async fn load(self, _: &Arc<Started>) -> Result<SeedReport, StartError> {
+        Ok(SeedReport::default())
     }
 }

@@ -41,7 +41,7 @@ use ottla_system::sys::watch;
 use tokio::sync::Mutex;
 use tracing::warn;
 
-use super::{StartError, gate};
+use super::{SeedReport, StartError, gate};
 
 /// The stack size of the thread that reads the folder. Schema parsers recurse up to their depth
 /// limits.
@@ -125,26 +125,30 @@ impl Seeding {
         })
     }
 
-    /// Loads the seed if that is needed, and then lets clients in. Returns the warnings that it has
-    /// logged.
-    pub async fn load(self, started: &Arc<Started>) -> Result<Vec<String>, StartError> {
+    /// Loads the seed if that is needed, and then lets clients in. It logs the warnings of
+    /// its report.
+    pub async fn load(self, started: &Arc<Started>) -> Result<SeedReport, StartError> {
         let parts = &started.parts;
         let Some(PendingLoad { folder, fingerprint, seed, opener }) = self.0 else {
             let config = parts.config.current();
             if config.node().is_broker && config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
                 metadata::set_mark(parts, seed::LOADING, false).await.map_err(start_error)?;
             }
-            return Ok(Vec::new());
+            return Ok(SeedReport::default());
         };
         seed.started.get_or_init(|| Arc::downgrade(started));
         let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &fingerprint)).await;
-        let warnings = loaded.map_err(start_error)?;
-        warnings.iter().for_each(|it| warn!("{it}"));
+        let mut report = loaded.map_err(start_error)?;
+        if report.mismatches.is_empty() {
+            report.mismatches.extend(start::deleted_data(parts, &seed.path, &folder));
+        }
+        report.mismatches.extend_from_slice(&folder.unread_data);
+        report.warnings.iter().for_each(|it| warn!("{it}"));
         let config = parts.config.current();
         topics_at_start::create(&parts.controller, &config, config.topics_at_start()).await?;
         applied(parts, parts.controller.image().offset).await;
         opener.send_replace(true);
-        Ok(warnings)
+        Ok(report)
     }
 }
 

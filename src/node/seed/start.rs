@@ -20,6 +20,7 @@ use super::decisions::{LoadRole, LocalSeed, StartAction, load_role, start_action
 use super::fill::{self, LoadSummary};
 use super::reload::{self, Decision};
 use super::{marks, metadata, schema_ids};
+use crate::node::SeedReport;
 
 /// The logger whose lines also appear in the short log on a terminal.
 pub const LOGGER: &str = "ottla::server";
@@ -27,13 +28,12 @@ pub const LOGGER: &str = "ottla::server";
 const RESEED_OPTION: &str = "--reseed (ottla.seed.reload.enable=true)";
 
 /// Loads the folder, waits for another broker to load it, or leaves the cluster's data as it is.
-/// Returns warnings for the user.
 pub async fn load_or_wait(
     parts: &BrokerParts,
     path: &Path,
     folder: &Arc<Folder>,
     fingerprint: &Fingerprint,
-) -> Result<Vec<String>, String> {
+) -> Result<SeedReport, String> {
     let shown = path.display();
     let config = parts.config.current();
     let mut topics = metadata::topics(folder, &config);
@@ -52,7 +52,8 @@ pub async fn load_or_wait(
         StartAction::NoData if local.is_empty && !is_loading(&image) => {
             metadata::set_mark(parts, RESETTING, false).await?;
             metadata::finish_load(parts, fingerprint).await?;
-            return Ok(vec![format!("The seed folder '{shown}' has no topics and no schemas")]);
+            let warnings = vec![format!("The seed folder '{shown}' has no topics and no schemas")];
+            return Ok(SeedReport { warnings, mismatches: Vec::new() });
         }
         StartAction::NoData => {}
         StartAction::Refuse => {
@@ -65,7 +66,7 @@ pub async fn load_or_wait(
         StartAction::Vote => {
             let all = [&topics[..], metadata::offsets_topic(folder, parts).as_slice()].concat();
             if let Decision::Keep(reason) = reload::decide(parts, folder, &all, local).await? {
-                return Ok(warnings(&image, path, folder, fingerprint, local, Some(&reason)));
+                return Ok(report_on_data(&image, path, folder, fingerprint, local, Some(&reason)));
             }
             let differences = marks::differences(&image, fingerprint);
             info!(
@@ -80,16 +81,14 @@ pub async fn load_or_wait(
             ));
         }
         StartAction::Unchanged | StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
-            return Ok(warnings(&image, path, folder, fingerprint, local, None));
+            return Ok(report_on_data(&image, path, folder, fingerprint, local, None));
         }
     }
     if wait_for_role(parts, local).await? == LoadRole::Serve {
         // The broker that has loaded may have another folder.
-        return Ok([
-            discarded,
-            warnings(&parts.controller.image(), path, folder, fingerprint, local, None),
-        ]
-        .concat());
+        let report =
+            report_on_data(&parts.controller.image(), path, folder, fingerprint, local, None);
+        return Ok(SeedReport { warnings: [discarded, report.warnings].concat(), ..report });
     }
     let is_reload = !discarded.is_empty();
     announce_load(path, is_reload);
@@ -104,7 +103,8 @@ pub async fn load_or_wait(
     // Other brokers may serve clients as soon as this is sent, so nothing may be undone after it.
     metadata::finish_load(parts, fingerprint).await?;
     info!(target: LOGGER, "Loaded {summary} from '{shown}'");
-    Ok([&discarded[..], &folder.warnings, &warnings].concat())
+    let warnings = [&discarded[..], &folder.warnings, &warnings].concat();
+    Ok(SeedReport { warnings, mismatches: Vec::new() })
 }
 
 /// The short log on a terminal leaves this line out for a reload, which has already announced itself.
@@ -137,16 +137,16 @@ fn check_unfinished_load(
     Ok(())
 }
 
-/// Returns the warnings of a broker that serves the cluster's existing data instead of loading its
+/// Returns the report of a broker that serves the cluster's existing data instead of loading its
 /// folder. `obstacle` is the reason why a reload did not happen.
-fn warnings(
+fn report_on_data(
     image: &ClusterImage,
     path: &Path,
     folder: &Folder,
     fingerprint: &Fingerprint,
     local: LocalSeed<'_>,
     obstacle: Option<&str>,
-) -> Vec<String> {
+) -> SeedReport {
     let shown = path.display();
     let missing = folder.topics.keys().filter(|name| image.topic(name).is_none());
     let missing = Vec::from_iter(missing.map(String::as_str));
@@ -194,7 +194,35 @@ fn warnings(
              `ottla faults reset` again"
         ));
     }
-    all
+    SeedReport { mismatches: all.clone(), warnings: all }
+}
+
+/// Names the topics of the folder that clients have deleted or emptied since the load. That is no warning,
+/// because whoever does it on their own broker means it. Only this broker's replicas are looked at.
+pub fn deleted_data(parts: &BrokerParts, path: &Path, folder: &Folder) -> Option<String> {
+    let image = parts.controller.image();
+    let is_empty = |name: &str, partition| {
+        let offsets = parts.partitions.get(name, partition).map(|it| it.offsets());
+        offsets.is_ok_and(|it| it.log_start == it.log_end)
+    };
+    let mut names = Vec::new();
+    for (name, seeded) in &folder.topics {
+        let is_gone = image.topic(name).is_none_or(|topic| {
+            let mut partitions = (0..).take(topic.partitions.len());
+            partitions.all(|it| is_empty(name, it)) && seeded.has_nonempty_file()
+        });
+        if is_gone {
+            names.push(name.as_str());
+        }
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "These topics from the seed folder '{}' have been deleted or emptied: {}. To load it \
+             again, use an empty data directory",
+            path.display(),
+            listed(&names)
+        )
+    })
 }
 
 /// Waits while it is up to another broker to load the seed. Returns `Serve` or `Load`.

@@ -89,7 +89,7 @@ async fn run(
         Ok(broker) => broker,
         Err(error) => return report(Err(error.into())),
     };
-    broker.seed_warnings.iter().for_each(|warning| print(warning));
+    broker.seed_report.warnings.iter().for_each(|warning| print(warning));
     seen.begin(&broker.core.parts);
     let serving = async {
         let mut images = broker.core.parts.image.subscribe();

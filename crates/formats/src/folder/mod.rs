@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use ottla_config::definition::Table;
+use ottla_config::nearest::nearest;
 use ottla_config::seed::{SCHEMAS, SUBJECTS};
 use ottla_schemas::json::Node;
 use ottla_types::{Sort as _, SortedMap, SortedSet, text_file};
@@ -67,6 +68,8 @@ pub struct Folder {
     pub topics: SortedMap<String, Topic>,
     pub subjects: Subjects,
     pub warnings: Vec<String>,
+    /// Those of the warnings that name a file which is meant as seed data, but is not loaded.
+    pub unread_data: Vec<String>,
     /// In the records that were read so far.
     used_ids: Mutex<UsedIds>,
     /// See [`Self::schema_checksums`].
@@ -77,6 +80,7 @@ impl Folder {
     /// `table` has the settings that topics can have.
     pub fn open(path: &Path, table: &Table) -> Result<Self> {
         let mut warnings = Vec::new();
+        let mut others = Vec::new();
         fs::read_dir(path).map_err(|error| in_file(path, error))?;
         for (name, other) in entries(path)? {
             if name == INCOMPLETE {
@@ -84,18 +88,21 @@ impl Folder {
             } else if ENTRIES[..6].contains(&&*name) {
                 check_reachable(&other)?;
             } else if !ENTRIES.contains(&&*name) {
-                warnings.push(in_file(
-                    &other,
-                    format!("it is not read, only {}", ENTRIES[..6].join(", ")),
-                ));
+                let reason = format!("it is not read, only {}", ENTRIES[..6].join(", "));
+                warnings.push(in_file(&other, &reason));
+                others.push((name, in_file(&other, reason)));
             }
         }
         let topics = topics::read(&path.join(TOPICS), table, &mut warnings)?;
         let subjects = Subjects::read(path, 0, &mut warnings)?;
         let (used_ids, schema_checksums) = Default::default();
         let path = path.to_owned();
-        let mut folder = Self { path, topics, subjects, warnings, used_ids, schema_checksums };
+        let unread_data = subjects.unread_files.clone();
+        let mut folder =
+            Self { path, topics, subjects, warnings, unread_data, used_ids, schema_checksums };
         folder.find_records()?;
+        others.retain(|(name, _)| folder.is_misplaced(name));
+        folder.unread_data.extend(others.into_iter().map(|(_, warning)| warning));
         folder.read_offsets()?;
         folder.read_offset_metadata()?;
         folder.move_added_schemas()?;
@@ -108,6 +115,31 @@ impl Folder {
             Some(topic) => at_line(&self.path.join(TOPICS), topic.line, reason),
             None => reason,
         }
+    }
+
+    /// Returns true if an unknown entry of the folder stands for something that the seed lacks: it is a
+    /// misspelt entry, or the records or the schema of a topic. Scripts and sources may lie there too.
+    fn is_misplaced(&self, name: &str) -> bool {
+        // The lines of `subjects.jsonl` can name files in any directory.
+        let has = |entry: &str| {
+            self.path.join(entry).exists() || entry == SCHEMAS && self.path.join(SUBJECTS).exists()
+        };
+        let absent = ENTRIES[..6].iter().copied().filter(|it| !has(it));
+        let is_misspelt = nearest(&name.to_ascii_lowercase(), absent).is_some();
+        let lacks_subject = |subject: &str| {
+            let topic = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"));
+            topic.is_some_and(|it| self.topics.contains_key(it))
+                && !self.subjects.registry.has_subject(subject)
+        };
+        let lacks_records =
+            |topic: &str| self.topics.get(topic).is_some_and(|it| it.records.is_none());
+        is_misspelt
+            || match name.rsplit_once('.') {
+                Some((stem, "jsonl" | "ndjson")) => lacks_records(stem),
+                Some((stem, "json")) => lacks_records(stem) || lacks_subject(stem),
+                Some((stem, "avsc" | "proto")) => lacks_subject(stem),
+                _ => false,
+            }
     }
 
     fn find_records(&mut self) -> Result<()> {

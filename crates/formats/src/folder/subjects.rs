@@ -139,6 +139,8 @@ pub struct Subjects {
     pub(super) loose: Vec<String>,
     /// The highest id of the lines. Higher ones were chosen here.
     pub(super) last_given_id: i32,
+    /// The warnings about files that lie among the versions of a subject, but are not one of them.
+    pub(super) unread_files: Vec<String>,
 }
 
 impl Subjects {
@@ -224,9 +226,13 @@ impl Subjects {
             let has_versions = path.is_dir() && is_of_topic(&name);
             if has_versions || exported.contains(&*path) {
                 let unnamed = entries(&path)?.into_iter().filter(|it| !named.contains_key(&it.1));
-                warnings.extend(unnamed.map(|it| {
-                    in_file(&it.1, format!("it is not read, since no line of {SUBJECTS} names it"))
-                }));
+                let reason = format!("it is not read, since no line of {SUBJECTS} names it");
+                let unread = Vec::from_iter(unnamed.map(|it| in_file(&it.1, &reason)));
+                // A version without an id is read with the files that it imports.
+                if !named.iter().any(|(file, has_id)| !has_id && file.starts_with(&path)) {
+                    self.unread_files.extend_from_slice(&unread);
+                }
+                warnings.extend(unread);
             } else if !path.is_dir() && !named.contains_key(&path) {
                 let stem = name.rsplit_once('.').map_or(&*name, |it| it.0);
                 let subject = names::decoded(stem.strip_suffix(".schema").unwrap_or(stem));

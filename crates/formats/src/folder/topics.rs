@@ -29,6 +29,12 @@ impl Topic {
         self.records.is_some()
     }
 
+    /// Returns true if the topic has a file that is large enough for a record, without reading it.
+    pub fn has_nonempty_file(&self) -> bool {
+        let size = self.records.as_ref().and_then(|path| path.metadata().ok()).map(|it| it.len());
+        size.is_some_and(|size| size >= r#"{"value":0}"#.len() as u64)
+    }
+
     pub fn has_offsets(&self) -> bool {
         !self.offsets.is_empty()
     }
