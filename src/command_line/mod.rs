@@ -1,6 +1,6 @@
 //! The command line.
 //!
-//! [`run`] executes every command except the default one, for which it returns the configuration of
+//! `run` executes every command except the default one, for which it returns the configuration of
 //! the broker to start, unless that is one for tests.
 //!
 //! Exit codes: 0 on success, 1 on failure, 2 for invalid arguments. `ottla run` has its command's.

@@ -149,7 +149,8 @@ impl<'c> RecordChecks<'c> {
             {
                 continue;
             }
-            let is_valid = encoding.is_valid_id(part, record, origin).unwrap_or(!is_copy(json));
+            let is_valid =
+                encoding.is_valid_id(part, record, origin).unwrap_or_else(|| !is_copy(json));
             if !is_valid && self.origin_count(producer).is_none() {
                 return Err(format!(
                     "the {name} has the schema id {id}, which is not known to mean the same in this \
