@@ -137,6 +137,18 @@ def test_a_report_begins_after_the_last_millisecond_of_the_previous_test() -> No
             assert broker._journal._since_ms > end_ms
 
 
+def test_a_report_does_not_follow_a_frozen_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    real = time.time_ns
+    with ottla.broker_with_faults() as broker:
+        # As freezegun does, this replaces the function in every module that has it.
+        for module in list(sys.modules.values()):
+            for name in [name for name, value in getattr(module, "__dict__", {}).items() if value is real]:
+                monkeypatch.setattr(module, name, lambda: 0)
+        start_ms = real() // 1_000_000
+        broker._journal.advance()
+        assert broker._journal._since_ms > start_ms
+
+
 def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:
     suite = "from ottla.fixture import ottla, _brokers\ndef test_death(ottla):\n _brokers[ottla]._journal._process.kill()\n assert False"
     assert "- Ottla at" in failures(tmp_path, suite)["test_death"]

@@ -6,12 +6,11 @@ import logging
 import os
 import subprocess
 import sys
-import time
 from contextlib import suppress
 from time import sleep
 from typing import IO, Any
 
-from . import _log
+from . import _clock, _log
 from .faults import FaultError, Faults, Hint, _parse
 
 LAST_LINES = 15
@@ -88,7 +87,7 @@ class Journal:
         self.marks, self._is_marked = None, False
         # Otherwise the window could include the end of the previous test.
         sleep(CLOCK_TICK_SECONDS)
-        self._since_ms = time.time_ns() // 1_000_000
+        self._since_ms = _clock.time_ns() // 1_000_000
         self._offsets = {log: os.fstat(log.fileno()).st_size for log in self._offsets}
 
     def hints(self) -> list[Hint]:

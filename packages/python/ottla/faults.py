@@ -13,6 +13,8 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 from urllib.parse import urlencode, urlsplit
 
+from . import _clock
+
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
 
@@ -113,9 +115,9 @@ class Rule:
 
     def wait(self, hits: int = 1, timeout: float = 30) -> None:
         """Waits until the rule has fired so often; raises `TimeoutError` after `timeout` seconds."""
-        deadline = time.monotonic() + timeout
+        deadline = _clock.monotonic() + timeout
         while self.hits < hits:
-            if time.monotonic() > deadline:
+            if _clock.monotonic() > deadline:
                 raise TimeoutError(f"{self} has not fired {hits} times within {timeout} s")
             time.sleep(0.01)
 
