@@ -207,7 +207,7 @@ def test_the_commands_wait_and_report(broker: ottla.Broker) -> None:
 
 
 def test_an_invalid_wait_is_refused(broker: ottla.Broker) -> None:
-    for count, timeout in (-1, 1), (1, -1), (1, 301):
+    for count, timeout in (-1, 1), (0, 1), (1, -1), (1, 301):
         with pytest.raises(ottla.FaultError) as refusal:
             broker.wait_for_records("orders", count, timeout)
         assert refusal.value.status == 400

@@ -52,8 +52,8 @@ enum Condition {
     Records {
         /// The name of the topic.
         topic: String,
-        /// The number of records to wait for. Records in aborted or open transactions are not
-        /// counted.
+        /// The number of records to wait for, at least 1. Records in aborted or open transactions
+        /// are not counted.
         count: u64,
         /// Count only records after this mark, which `ottla wait mark` prints.
         #[arg(long, value_name = "MARK", allow_hyphen_values = true)]

@@ -30,6 +30,8 @@ async fn waits_and_reports_cover_all_nodes() {
     assert!(text.starts_with("Timed out after 0 s waiting until topic \"orders\" has 10 records"));
     assert!(text.contains("\nTopic \"orders\": 9 records written by"), "{text}");
 
+    assert!(kafka.wait_blocking(Wait::for_records("orders", 0)).is_err());
+
     let mark = kafka.mark("orders").unwrap();
     tool("verifiable-producer --repeating-keys 9").await.unwrap();
     assert!(kafka.wait_blocking(Wait::for_commit("billing").after(&mark)).is_err());

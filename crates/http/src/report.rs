@@ -169,6 +169,7 @@ pub(super) async fn respond(
     result.map_err(|failure| {
         let status = match failure {
             WaitFailure::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
+            WaitFailure::ZeroCount => StatusCode::BAD_REQUEST,
             WaitFailure::NeedsHints => StatusCode::CONFLICT,
             WaitFailure::Forbidden => StatusCode::FORBIDDEN,
         };

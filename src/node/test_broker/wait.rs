@@ -27,7 +27,8 @@ impl Wait {
         Self::new(Condition::Committed { group: group.to_owned(), topic: None })
     }
 
-    /// Until the topic has at least so many records that a consumer with `read_committed` gets.
+    /// Until the topic has at least so many records that a consumer with `read_committed` gets. The wait
+    /// fails if `count` is 0.
     pub fn for_records(topic: &str, count: u64) -> Self {
         Self::new(Condition::Records(Records { topic: topic.to_owned(), count, after: None }))
     }
@@ -69,7 +70,7 @@ impl Wait {
     }
 }
 
-/// A wait has timed out, its mark does not fit, or no node runs. Its text has the reason and the broker's report.
+/// A wait has timed out, its count or mark is invalid, or no node runs. Its text has the reason and the broker's report.
 #[derive(Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct WaitError(pub(super) String);

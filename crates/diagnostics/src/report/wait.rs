@@ -34,6 +34,11 @@ pub enum WaitFailure {
     Forbidden,
     #[error("To know when consumers have begun, all brokers need ottla.hints.enable=true.")]
     NeedsHints,
+    #[error(
+        "The count must be at least 1, because a wait for 0 records would always succeed. To check \
+         that a topic is empty, read it to its end."
+    )]
+    ZeroCount,
 }
 
 /// Why one check has not ended the wait.
@@ -53,6 +58,9 @@ impl From<String> for Unmet {
 impl Inspector<'_> {
     /// Checks at least once, and for the last time when the timeout has passed.
     pub async fn wait(&self, condition: &Condition, timeout: Duration) -> Result<(), WaitFailure> {
+        if matches!(condition, Condition::Records(records) if records.count == 0) {
+            return Err(WaitFailure::ZeroCount);
+        }
         let clock = &self.parts.clock;
         let start = clock.monotonic();
         let waited = || clock.monotonic().saturating_sub(start);
