@@ -5,8 +5,6 @@
 //! only after a preflight request, which is refused. And it cannot pose as this site, because the host
 //! name must be one that nobody else can own.
 
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::http::request;
 use hyper::{Method, StatusCode};
@@ -18,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::login::Peer;
 use super::responses::{Refusal, json_answer};
-use super::{Answer, HttpState, access};
+use super::{Answer, HttpState, RequestBody, access};
 
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
@@ -89,7 +87,7 @@ pub(super) async fn answer(
     node: &HttpState,
     peer: &Peer,
     request: &request::Parts,
-    body: Incoming,
+    body: RequestBody,
 ) -> Answer {
     let error = |status, reason: &str| json_answer(status, json!({ "error": reason }).to_string());
     match respond(node, peer, request, body).await {
@@ -126,13 +124,11 @@ async fn respond(
     node: &HttpState,
     peer: &Peer,
     request: &request::Parts,
-    body: Incoming,
+    body: RequestBody,
 ) -> Result<String, Failure> {
     // First, because a connection that is closed with unread bytes can lose its response.
-    let body = Limited::new(body, MAX_BODY_BYTES).collect().await.map_err(|_| {
-        let reason = format!("The body can have at most {MAX_BODY_BYTES} bytes.");
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
-    })?;
+    let body =
+        body.read(MAX_BODY_BYTES).await.map_err(|(status, reason)| Refusal::new(status, reason))?;
     let starting = || FaultError::Unavailable("The broker is starting.".to_owned());
     let broker = node.started.get().ok_or_else(starting)?;
     let faults = ottla_broker::faults::faults_of(&broker.parts)?;
@@ -141,7 +137,7 @@ async fn respond(
     site.map_err(|(status, reason)| Refusal::new(status, reason))?;
     let user = access::identify(broker, &node.logins, peer, &request.headers).await?;
     access::require_super_user(broker, &user)?;
-    route(&faults, request, &body.to_bytes()).await
+    route(&faults, request, &body).await
 }
 
 async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result<String, Failure> {

@@ -42,21 +42,17 @@ mod tiering;
 mod view;
 mod worker;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Body as _, Bytes, Incoming};
+use http_body_util::Full;
+use hyper::body::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::http::request;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Response, StatusCode};
 use ottla_broker::{Broadcast, BrokerParts};
 use ottla_config::{Config, keys};
 use ottla_metadata::raft::QuorumStatus;
@@ -80,7 +76,7 @@ pub use self::access::needs_credentials;
 use self::figures::Collector;
 use self::first_bytes::open_http;
 pub use self::first_bytes::require_http;
-use self::half_close::HiddenEnd;
+pub use self::half_close::{RequestBody, serve_request};
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
@@ -359,13 +355,12 @@ async fn serve(
     ports: &Ports,
     close: &Arc<Notify>,
 ) {
-    let is_end_hidden = &AtomicBool::new(false);
-    let respond = move |mut request: Request<Incoming>| async move {
+    let respond = move |mut request: request::Parts, body| async move {
         if routes == Routes::Exporter {
-            let path = if request.uri().path() == "/-/healthy" { "/health" } else { "/metrics" };
-            *request.uri_mut() = hyper::Uri::from_static(path);
+            let path = if request.uri.path() == "/-/healthy" { "/health" } else { "/metrics" };
+            request.uri = hyper::Uri::from_static(path);
         }
-        let path = request.uri().path();
+        let path = request.uri.path();
         if matches!(path, "/metrics" | "/hints" | "/report")
             || path.starts_with("/api/")
             || faults::owns(path)
@@ -376,24 +371,16 @@ async fn serve(
         let is_health = path == "/health";
         // The slot must be free as soon as the connection has ended, even if the worker is blocked.
         let (node, peer, slot) = (Arc::clone(node), peer.cloned(), Arc::downgrade(slot));
-        let answering = Box::pin(async move { node.answer(request, peer.as_ref(), &slot).await });
-        let answer = if is_health {
-            Some(answering.await)
-        } else {
-            ports.worker.run(answering, || is_end_hidden.store(false, Ordering::Relaxed)).await
-        };
+        let answering =
+            Box::pin(async move { node.answer(request, body, peer.as_ref(), &slot).await });
+        let answer =
+            if is_health { Some(answering.await) } else { ports.worker.run(answering).await };
         let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "the request was not completed\n");
-        Ok::<_, Infallible>(answer.unwrap_or_else(failed))
+        answer.unwrap_or_else(failed)
     };
-    let service = service_fn(move |request| {
-        // hyper may read again, and find the end, before it first polls the response.
-        is_end_hidden.store(true, Ordering::Relaxed);
-        respond(request)
-    });
     let mut server = http1::Builder::new();
-    server.keep_alive(false).max_buf_size(HEAD);
-    let _ =
-        server.serve_connection(TokioIo::new(HiddenEnd { stream, is_end_hidden }), service).await;
+    server.max_buf_size(HEAD);
+    serve_request(server, stream, respond).await;
 }
 
 /// Makes the TLS handshake, if there is one. Plain text on a port with TLS has no [`Peer`].
@@ -429,11 +416,11 @@ async fn open(
 impl HttpState {
     async fn answer(
         &self,
-        request: Request<Incoming>,
+        request: request::Parts,
+        body: RequestBody,
         peer: Option<&Peer>,
         slot: &Weak<Mutex<Slot>>,
     ) -> Answer {
-        let (request, body) = request.into_parts();
         if peer.is_some_and(|peer| self.would_expose_password(peer, request.uri.path())) {
             return text(StatusCode::FORBIDDEN, NO_PASSWORDS_WITHOUT_HTTPS);
         }
@@ -449,13 +436,13 @@ impl HttpState {
                 Ok(limit) => limit,
                 Err(refusal) => return json_result(Err(refusal)),
             };
-            let Ok(body) = Limited::new(body, limit).collect().await else {
-                let reason =
-                    format!("the form is too large: over {} KiB when encoded\n", limit >> 10);
-                return text(StatusCode::PAYLOAD_TOO_LARGE, reason);
-            };
-            form = Some(String::from_utf8_lossy(&body.to_bytes()).into_owned());
-        } else if !matches!(request.method, Method::GET | Method::HEAD) {
+            match body.read(limit).await {
+                Ok(body) => form = Some(String::from_utf8_lossy(&body).into_owned()),
+                Err((status, reason)) => return text(status, reason + "\n"),
+            }
+        } else if matches!(request.method, Method::GET | Method::HEAD) {
+            drop(body);
+        } else {
             let mut answer =
                 text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
             answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -510,9 +497,9 @@ impl HttpState {
         &self,
         peer: Option<&Peer>,
         request: &request::Parts,
-        body: &Incoming,
+        body: &RequestBody,
     ) -> Result<usize, Refusal> {
-        let is_small = body.size_hint().exact().is_some_and(|len| len <= FORM as u64);
+        let is_small = body.declared_len().is_some_and(|len| len <= FORM as u64);
         match (self.started.get(), peer) {
             (Some(broker), Some(peer))
                 if !is_small && LARGE_FORM_PATHS.contains(&request.uri.path()) =>

@@ -4,14 +4,11 @@
 //! ran on the thread that accepts connections, one scrape during a disk stall would keep `/health`
 //! from answering, and Kubernetes would restart a node that only has to wait.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 
 use ottla_system::sys::tasks::CancelOnDrop;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
 /// The thread that answers all requests except those for `/health`.
 #[derive(Debug)]
@@ -30,29 +27,15 @@ impl Worker {
 
     /// Runs `request` on the worker's thread, and cancels it when this future is dropped. Returns
     /// `None` if the request has panicked, or the server stops.
-    ///
-    /// If the worker cannot complete the request at once, this calls `on_wait` and wakes its own task.
     pub async fn run<T: Send + 'static>(
         &self,
         request: impl Future<Output = T> + Send + 'static,
-        on_wait: impl FnOnce(),
     ) -> Option<T> {
         let permit = Arc::clone(&self.requests).acquire_owned().await.ok()?;
-        let (waits, has_waited) = oneshot::channel();
         let mut task = CancelOnDrop(self.runtime.spawn(async move {
             let _permit = permit;
-            let mut request = pin!(request);
-            if let Poll::Ready(result) = poll_fn(|cx| Poll::Ready(request.as_mut().poll(cx))).await
-            {
-                return result;
-            }
-            let _ = waits.send(());
             request.await
         }));
-        if has_waited.await.is_ok() {
-            on_wait();
-            tokio::task::yield_now().await;
-        }
         (&mut task.0).await.ok()
     }
 }

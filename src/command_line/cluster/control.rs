@@ -3,21 +3,19 @@
 //! It outlives any node. Rules and recent requests are in the [`Ledger`], actions on processes happen
 //! here, and other actions go to the node that can do them. The nodes check bodies and credentials.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Incoming;
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::http::request;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{Method, Response, StatusCode};
+use hyper_util::rt::TokioTimer;
 use ottla_diagnostics::report::MAX_TIMEOUT;
 use ottla_http::faults::{MAX_BODY_BYTES, check_site};
+use ottla_http::{RequestBody, serve_request};
 use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::os::ChildSignal;
 use ottla_types::Sort as _;
@@ -88,25 +86,32 @@ impl Control {
                 continue;
             };
             let control = Arc::clone(&self);
-            let service = service_fn(move |request: Request<Incoming>| {
-                let control = Arc::clone(&control);
-                async { Ok::<_, Infallible>(control.dispatch(request).await) }
-            });
+            let respond = move |request, body| Arc::clone(&control).dispatch(request, body);
             tokio::spawn(async move {
                 let port = stream.local_addr().map_or(0, |address| address.port());
                 let opening = ottla_http::require_http(stream, client, port, None);
                 let Some(Some(stream)) = within(READ_TIMEOUT, opening).await else { return };
                 let mut server = http1::Builder::new();
-                server.keep_alive(false).max_buf_size(MAX_BODY_BYTES);
+                server.max_buf_size(MAX_BODY_BYTES);
                 server.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
-                within(TIMEOUT, server.serve_connection(TokioIo::new(stream), service)).await;
+                within(TIMEOUT, serve_request(server, stream, respond)).await;
                 drop(slot);
             });
         }
     }
 
-    async fn dispatch(self: Arc<Self>, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        let result = match (request.method().as_str(), request.uri().path()) {
+    async fn dispatch(
+        self: Arc<Self>,
+        request: request::Parts,
+        body: RequestBody,
+    ) -> Response<Full<Bytes>> {
+        let late = || Err((StatusCode::REQUEST_TIMEOUT, "The body is incomplete.".to_owned()));
+        let body = match within(READ_TIMEOUT, body.read(MAX_BODY_BYTES)).await.unwrap_or_else(late)
+        {
+            Ok(body) => body,
+            Err((status, reason)) => return json_response(Err(Refusal::new(status, reason))),
+        };
+        let result = match (request.method.as_str(), request.uri.path()) {
             ("GET", "/") => match pages::web_ui(&self.processes) {
                 Ok(redirect) => return redirect,
                 Err(refusal) => Err(refusal),
@@ -114,12 +119,10 @@ impl Control {
             ("GET", ottla_client::services::INSTANCE_PATH) => {
                 return Response::new(self.processes.layout.instance.clone().into());
             }
-            ("GET", "/hints") => pages::hints(&self.processes, &request.into_parts().0).await,
-            (_, path) if ottla_http::report::owns(path) => {
-                self.report(request.into_parts().0).await
-            }
+            ("GET", "/hints") => pages::hints(&self.processes, &request).await,
+            (_, path) if ottla_http::report::owns(path) => self.report(request).await,
             // In a task of its own, so that a client that disconnects leaves nothing half done.
-            _ => tokio::spawn(self.respond(request)).await.unwrap_or_else(failed),
+            _ => tokio::spawn(self.respond(request, body)).await.unwrap_or_else(failed),
         };
         json_response(result)
     }
@@ -139,22 +142,18 @@ impl Control {
         report::respond(&self.processes, caller, &request, sees_logs).await
     }
 
-    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Value, Refusal> {
-        let (request, body) = request.into_parts();
-        let body = within(READ_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
-        let body = body.and_then(Result::ok).ok_or_else(|| {
-            let reason = format!("The body can have at most {MAX_BODY_BYTES} bytes.");
-            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
-        })?;
+    async fn respond(
+        self: Arc<Self>,
+        request: request::Parts,
+        body: Bytes,
+    ) -> Result<Value, Refusal> {
         check_site(&request, None).map_err(|(status, reason)| Refusal::new(status, reason))?;
         let authorization = request.headers.get(AUTHORIZATION);
         let caller = Caller { layout: &self.processes.layout, authorization };
         self.ledger.lock().await.authorize(&self.processes, caller).await?;
         let late =
             || Err(Refusal::unavailable("No result in time: the cluster may lack running nodes."));
-        within(ACTION_TIMEOUT, self.route(caller, &request, body.to_bytes()))
-            .await
-            .unwrap_or_else(late)
+        within(ACTION_TIMEOUT, self.route(caller, &request, body)).await.unwrap_or_else(late)
     }
 
     async fn route(

@@ -396,24 +396,15 @@ async fn health_answers_while_scrapes_wait_for_a_hung_write() {
 
 /// `nc` closes its side of the connection as soon as it has sent the request.
 #[tokio::test]
-async fn an_http_client_that_closes_its_side_gets_a_response_unless_its_request_waits() {
+async fn an_http_client_that_closes_its_side_gets_a_response() {
     let node = StalledNode::start(&[("ottla.http.listener", "127.0.0.1:0")]).await;
     node.create("t");
-    let get_and_close = |path| {
-        let stream = node.get(path);
-        stream.shutdown(Shutdown::Write).unwrap();
-        stream
-    };
     let _producer = node.hang("t");
-    let scrape = get_and_close("/metrics");
+    let scrape = node.get("/metrics");
+    scrape.shutdown(Shutdown::Write).unwrap();
     // This gives the server the time to see the end of that stream before it has the metrics.
     (0..3).for_each(|_| assert_ok(node.get("/health")));
     node.hold("t", &[]);
     assert_ok(scrape);
-
-    let mut wait = get_and_close("/wait/records?topic=t&count=100&timeout_ms=60000");
-    let mut response = String::new();
-    wait.read_to_string(&mut response).unwrap();
-    assert_eq!(response, "", "the server cancels a wait whose client may be gone");
     node.stop().await;
 }

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
@@ -251,10 +251,13 @@ async fn read_body(mut body: Incoming) -> Result<Bytes, Response> {
         return Ok(Bytes::new());
     }
     let reading = async {
-        let read = Limited::new(&mut body, MAX_BODY_BYTES).collect().await.ok();
+        let read = Limited::new(&mut body, MAX_BODY_BYTES).collect().await;
         // Most clients see no response before they have sent everything.
         while let Some(Ok(_)) = body.frame().await {}
-        read.map(|all| all.to_bytes()).ok_or_else(|| Response::error(413, "The body exceeds 4 MiB"))
+        read.map(|all| all.to_bytes()).map_err(|error| match error.is::<LengthLimitError>() {
+            true => Response::error(413, "The body exceeds 4 MiB"),
+            false => Response::error(400, "The body is incomplete"),
+        })
     };
     within(TIMEOUT, reading).await.ok_or_else(|| Response::error(408, "The body is incomplete"))?
 }
