@@ -31,6 +31,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use ottla_config::flags::Flags;
 use ottla_config::private::parse_host;
 use ottla_config::{Config, Sources};
+use ottla_tools::shared_options;
 
 /// A Kafka-compatible broker. Without a command, it runs a single node.
 #[derive(Debug, Parser)]
@@ -196,9 +197,8 @@ pub fn run(
         let _ = writeln!(err, "{hint}");
         return Action::Exit(2);
     }
-    let matches = Arguments::command().try_get_matches_from(arguments);
-    let (arguments, matches) = match matches
-        .and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it)))
+    let matches = Arguments::command().try_get_matches_from(&arguments);
+    let (parsed, matches) = match matches.and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it)))
     {
         Ok(parsed) => parsed,
         Err(mut refusal) => {
@@ -217,8 +217,12 @@ pub fn run(
             return Action::Exit(u8::try_from(refusal.exit_code()).unwrap_or(2));
         }
     };
-    match overrides::check(&matches) {
-        Ok(()) => execute(arguments, out, err),
+    let repeated = match matches.subcommand_name() {
+        Some("faults" | "wait") => shared_options::check(Arguments::command(), &arguments),
+        _ => Ok(()),
+    };
+    match repeated.map_err(CommandError::from).and_then(|()| overrides::check(&matches)) {
+        Ok(()) => execute(parsed, out, err),
         Err(error) => exit(Err(error), err),
     }
 }

@@ -1,6 +1,6 @@
 //! How an Ottla broker tells a command where its HTTP listener and its schema registry are. `[P]`
 
-use std::net::SocketAddr;
+use core::net::SocketAddr;
 
 use ottla_protocol::RawTaggedField;
 

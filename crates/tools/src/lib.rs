@@ -23,6 +23,7 @@ mod progress;
 mod records;
 mod schemas;
 mod security;
+pub mod shared_options;
 mod spelling;
 mod storage;
 mod syntax;

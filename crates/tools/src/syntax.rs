@@ -17,7 +17,7 @@ use crate::client_config::unless_secret;
 use crate::console::Escaping;
 use crate::progress::Messages;
 use crate::target::CONFIG_VARIABLE;
-use crate::{Console, Failure, Spelling, Tool, spelling, variable};
+use crate::{Console, Failure, Spelling, Tool, shared_options, spelling, variable};
 
 /// The id of `--bootstrap-server`.
 const SERVERS: &str = "bootstrap_server";
@@ -236,6 +236,7 @@ fn run_native(
     line: Line<'_>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    shared_options::check(command.clone(), &arguments)?;
     let done = command
         .try_get_matches_from(arguments)
         .and_then(|matches| (tool.start)(&line.with(&matches), console));

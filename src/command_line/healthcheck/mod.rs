@@ -178,6 +178,9 @@ fn named_servers(arguments: &Arguments) -> Result<Option<Vec<Check>>, CommandErr
             "a broker's file and options have no effect with -b. Leave out one of them".to_owned(),
         ));
     }
+    if arguments.command_property.iter().any(|it| it.starts_with("bootstrap.servers=")) {
+        return Err(CommandError::Usage("name the broker with -b, not with a setting".to_owned()));
+    }
     let is_own_node = settings.are_given() || *in_sync || watch.is_some() || ready_port.is_some();
     if bootstrap_server.is_none() && (is_own_node || std::env::var_os(SERVERS_VARIABLE).is_none()) {
         return Ok(None);

@@ -24,6 +24,9 @@ const SYNONYMS: [&[&str]; 3] = [
 const NAMES_FOR_SERVERS: [&str; 6] =
     ["bootstrap", "bootstrap.brokers", "broker", "broker.list", "brokers", "kafka.servers"];
 
+const TUNING_WORDS: &str = "api broker buffering bytes client compression debug flight log memory \
+    messages metadata metric metrics ms records size socket";
+
 fn words(list: &'static str) -> impl Iterator<Item = &'static str> {
     list.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace)
 }
@@ -48,6 +51,11 @@ pub fn is_harmless(key: &str) -> bool {
 /// Returns true if some Kafka client knows the key, and the key concerns security.
 pub fn is_about_security(key: &str) -> bool {
     security_keys().any(|known| known == key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key))
+}
+
+/// Returns true if the key affects only the speed, the timeouts or the diagnostics of a client.
+pub fn is_tuning(key: &str) -> bool {
+    key.split(['.', '_']).any(|word| TUNING_WORDS.split(' ').any(|known| known == word))
 }
 
 fn is_known(key: &str) -> bool {
@@ -77,6 +85,11 @@ pub fn check_typed(typed: &Properties) -> Result<(), Failure> {
     let meant = meant_key(key).or_else(|| similar().map(str::to_owned));
     let advice = meant.map_or_else(String::new, |meant| format!(". Did you mean {meant}?"));
     Err(Failure::Usage(format!("-X: no Kafka client has the setting {}{advice}", shown(key))))
+}
+
+/// Returns the error for a key after `-X` to which an option gives another value.
+pub fn overridden(key: &str) -> Failure {
+    Failure::Usage(format!("-X {key} contradicts another option. Leave out one of them"))
 }
 
 /// Fails if a file has its address or a security setting only under a name that is not read. The command

@@ -72,6 +72,8 @@ pub struct ClientConfig {
     pub registry_of_file: Option<String>,
     /// True if the command has set up a connection to a schema registry.
     pub calls_registry: bool,
+    /// An option has replaced the value that `-X` has given to this key.
+    overridden: Option<String>,
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
@@ -110,12 +112,20 @@ impl ClientConfig {
         let mut properties = BTreeMap::new();
         let mut sources = SortedMap::new();
         let mut withheld = Vec::new();
+        let mut overridden = None;
         for property in given {
             if property.source == Source::Withheld {
                 withheld.push(property.clone());
             } else {
-                properties.insert(property.key.clone(), property.value.clone());
-                sources.insert(property.key.clone(), property.source);
+                let Property { key, value, source } = property.clone();
+                let earlier = properties.insert(key.clone(), value);
+                let was_typed = sources.insert(key.clone(), source) == Some(Source::Typed);
+                if was_typed
+                    && source == Source::Command
+                    && earlier.as_ref() != Some(&property.value)
+                {
+                    overridden = Some(key);
+                }
             }
         }
         let env = Sources::from_process(None, Vec::new()).env;
@@ -137,6 +147,7 @@ impl ClientConfig {
             withheld,
             registry_of_file,
             calls_registry: false,
+            overridden,
             unresolved,
             read: RefCell::default(),
             warnings: Vec::new(),

@@ -6,9 +6,29 @@
 //! or if it concerns security.
 
 use super::property::Source;
-use super::{ClientConfig, is_for_registry, keys, simple_name, spring};
+use super::{ClientConfig, boolean, is_for_registry, keys, simple_name, spring};
 use crate::Failure;
 use crate::target::REGISTRY_SETTING;
+
+/// A command that does not read one of these settings behaves as if it had this value.
+const DEFAULTS: [(&str, &str); 16] = [
+    ("acks", "all"),
+    ("acks", "-1"),
+    ("allow.auto.create.topics", "false"),
+    ("auto.offset.reset", "earliest"),
+    ("auto.register.schemas", "false"),
+    ("check.crcs", "true"),
+    ("enable.auto.commit", "false"),
+    ("enable.auto.offset.store", "true"),
+    ("enable.idempotence", "true"),
+    ("enable.partition.eof", "false"),
+    ("enable.ssl.certificate.verification", "true"),
+    ("group.protocol", "classic"),
+    ("isolation.level", "read_committed"),
+    ("request.required.acks", "-1"),
+    ("request.required.acks", "all"),
+    ("use.latest.version", "true"),
+];
 
 impl ClientConfig {
     /// Returns all warnings, including those about settings that were not read. This is for Kafka's
@@ -33,6 +53,9 @@ impl ClientConfig {
         if let Some(problem) = self.unusable.first() {
             return Err(Failure::Usage(problem.clone()));
         }
+        if let Some(key) = &self.overridden {
+            return Err(keys::overridden(key));
+        }
         let mut typed = self.unread().into_iter().filter(|key| self.source(key) == Source::Typed);
         if let Some(key) = typed.find(|key| self.is_essential(key)) {
             let advice = match keys::is_about_security(&key) && !is_for_registry(&key) {
@@ -48,20 +71,22 @@ impl ClientConfig {
         Ok(self.into_warnings())
     }
 
-    /// Returns true if ignoring this setting is more than a matter of tuning.
+    /// Returns true unless this setting is a matter of tuning, or asks for what happens anyway.
     fn is_essential(&self, key: &str) -> bool {
         let value = self.properties.get(key).map_or("", |value| value.trim());
-        match key {
-            "enable.ssl.certificate.verification" => super::boolean(value) != Some(true),
-            "transactional.id" | "interceptor.classes" | "plugin.library.paths" => {
-                !value.is_empty()
-            }
-            "bootstrap.controllers" | "topic.blacklist" | "use.schema.id" => true,
+        let is_default = |(known, default): &(&str, &str)| {
+            let is_same_flag = boolean(value).is_some() && boolean(value) == boolean(default);
+            *known == key && (is_same_flag || value.eq_ignore_ascii_case(default))
+        };
+        if value.is_empty() || DEFAULTS.iter().any(is_default) {
+            false
+        } else if keys::is_about_security(key) {
+            self.calls_registry || !is_for_registry(key)
+        } else if key.ends_with("serializer") {
             // The commands read and write bytes, which is what these classes do.
-            _ if key.ends_with("serializer") => {
-                !["String", "ByteArray"].iter().any(|name| simple_name(value).starts_with(name))
-            }
-            _ => keys::is_about_security(key) && (self.calls_registry || !is_for_registry(key)),
+            !["String", "ByteArray"].iter().any(|name| simple_name(value).starts_with(name))
+        } else {
+            !keys::is_tuning(key)
         }
     }
 

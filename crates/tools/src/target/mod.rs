@@ -137,6 +137,14 @@ impl Arguments {
             }
             keys::check_typed(&typed)?;
             typed.iter_mut().for_each(|property| property.source = Source::Typed);
+            let registry = given(REGISTRY_SETTING, self.registry.as_deref(), Source::Option);
+            let both = [
+                self.brokers().zip(servers_in(&typed)),
+                registry.zip(last(&typed, REGISTRY_SETTING)),
+            ];
+            if let Some((option, _)) = both.iter().flatten().find(|(a, b)| a.value != b.value) {
+                return Err(keys::overridden(&option.key));
+            }
         }
         Ok(typed)
     }

@@ -153,7 +153,7 @@ struct Describe {
     #[command(flatten)]
     topics: TopicOptions,
     /// Describe the topic with this id.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["name", "topic"])]
     topic_id: Option<String>,
     /// Succeed even if the topic does not exist.
     #[arg(long, requires = "named")]
