@@ -11,7 +11,7 @@ use crate::tools::{Finished, Tools, finish, ottla};
 const APP_CREDENTIALS: &str = "Basic YXBwOnNlY3JldA==";
 
 /// Runs a command with these settings in the file that `OTTLA_COMMAND_CONFIG` names.
-fn with_file(command: &mut Command, settings: &str, input: &str) -> Finished {
+pub fn with_file(command: &mut Command, settings: &str, input: &str) -> Finished {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, settings).unwrap();
     finish(command.env("OTTLA_COMMAND_CONFIG", file.path()), input)
@@ -19,7 +19,7 @@ fn with_file(command: &mut Command, settings: &str, input: &str) -> Finished {
 
 /// Returns the only line on stderr.
 #[track_caller]
-fn only_warning(done: &Finished) -> &str {
+fn only_note(done: &Finished) -> &str {
     assert!(done.code == Some(0) && done.err.lines().count() == 1, "{done:?}");
     &done.err
 }
@@ -98,7 +98,7 @@ fn the_credentials_in_a_file_go_only_to_the_registry_that_it_names() {
         ] {
             let done = with_file(&mut command, &file, "");
             assert_eq!(other.authorization(), "none", "{command:?}");
-            assert!(only_warning(&done).contains("are not sent") && !done.err.contains("secret"));
+            assert!(only_note(&done).contains("are not sent") && !done.err.contains("secret"));
         }
         let same_server = format!("--schema-registry {}/contexts/.test/", team.url);
         for options in ["", &same_server] {
@@ -171,33 +171,23 @@ fn a_file_cannot_make_a_backup_empty() {
 }
 
 #[test]
-fn a_risky_setting_in_a_file_gets_one_warning_whose_advice_ends_it() {
+fn the_keys_of_an_application_are_ignored_in_its_file() {
     let tools = Tools::with_topic();
-    for (line, file, advice) in [
-        ("produce t", "acks=1", "-X acks=all"),
-        ("produce t", "acks=0\nenable.idempotence=0", "-X acks=all -X enable.idempotence=true"),
-        ("produce t", "retries=0", "-X retries=2147483647"),
-        ("console-producer --topic t", "acks=1", "--command-property acks=all"),
-        ("consume t -e -g a", "enable.auto.commit=false", "-X enable.auto.commit=true"),
-        ("consume t -e -g b", "auto.offset.reset=latest", "-X auto.offset.reset=earliest"),
-        ("consume t -n 0", "auto.offset.reset=end", "-X auto.offset.reset=earliest"),
-        ("consume t -e", "auto.offset.reset=by_duration:PT1H", "-X auto.offset.reset=earliest"),
-        ("consume t -e", "isolation.level=read_uncommitted", "-X isolation.level=read_committed"),
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let settings = "group.id=shop\ngroup.instance.id=a\nacks=0\nenable.idempotence=true\nretries=x\n\
+                    delivery.timeout.ms=x\nauto.offset.reset=latest\nenable.auto.commit=false\n\
+                    isolation.level=x";
+    std::fs::write(&file, settings).unwrap();
+    for (line, out) in [
+        ("produce t", ""),
+        ("consume t -e", "a\n"),
+        ("consume t -e -g mine", "a\n"),
+        ("consume t -e -g mine", ""),
     ] {
-        let done = with_file(&mut tools.command(line), file, "a\n");
-        let warning = only_warning(&done);
-        let (key, _) = file.split_once('=').unwrap();
-        assert!(warning.starts_with(&format!("Warning: {key}=")), "{warning}");
-        assert!(warning.contains("OTTLA_COMMAND_CONFIG") && warning.contains(advice), "{warning}");
-        let done = with_file(&mut tools.command(&format!("{line} {advice}")), file, "a\n");
-        assert_eq!((done.code, &*done.err), (Some(0), ""), "{line} {advice}");
+        let done = finish(tools.command(line).arg("--command-config").arg(file.path()), "a\n");
+        assert_eq!((done.code, &*done.out, &*done.err), (Some(0), out, ""), "{line}");
     }
-    // These settings were typed, or do not apply to the command.
-    let file = "acks=1\nenable.auto.commit=false\nauto.offset.reset=latest";
-    for line in ["produce t -X acks=1", "consume t --last 1 -n 0", "topics --list"] {
-        let done = with_file(&mut tools.command(line), file, "a\n");
-        assert_eq!((done.code, &*done.err), (Some(0), ""), "{line}");
-    }
+    assert_eq!(tools.out("consumer-groups --list"), "mine\n");
 }
 
 #[test]
@@ -228,10 +218,10 @@ fn unused_settings_get_a_warning_only_if_they_are_unknown_typed_or_about_securit
     for (line, more, key) in [
         ("topics --list", "lingr.ms=1", "lingr.ms"),
         ("topics --list", "ssl.truststore.location=ca.pem", "ssl.truststore.location"),
-        ("topics --list", "consumer.security.protocol=SSL", "consumer.security.protocol"),
         ("consume t -e -X acks=all", "", "acks"),
     ] {
-        let expected = format!("Warning: the setting {key} has no effect.\n");
+        let label = if line.contains("--list") { "Warning" } else { "Note" };
+        let expected = format!("{label}: the setting {key} has no effect.\n");
         assert_eq!(run(line, more).err, expected);
     }
 }

@@ -189,8 +189,9 @@ fn check_mistyped_name(command: &Listed) {
 /// The command must name the address at once, and say what to do about it.
 fn check_without_broker(command: &Listed, closed: &str) {
     let (name, arguments) = (&command.name, command.arguments());
-    let is_top_level = !name.contains(' ');
-    if command.has_verbs() {
+    // The subcommands of these three share the code that connects, so one of each is enough.
+    let is_covered = ["schemas ", "wait ", "faults "].iter().any(|parent| name.starts_with(parent));
+    if command.has_verbs() || is_covered {
         return;
     }
     let (line, advice) = if name == "healthcheck" {
@@ -201,10 +202,6 @@ fn check_without_broker(command: &Listed, closed: &str) {
         (format!("{name} -b {closed} {arguments}"), "schema.registry.url")
     } else if command.has_option("--bootstrap-server") {
         (format!("{name} -b {closed} {arguments}"), "`ottla --dev`, or name one with -b")
-    } else if is_top_level && command.has_option("--url") {
-        (format!("{name} {arguments} --url {closed}"), "--url")
-    } else if name == "schemas" {
-        (format!("{name} {arguments} --schema-registry http://{closed}"), "--schema-registry")
     } else {
         return;
     };

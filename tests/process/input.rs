@@ -129,12 +129,11 @@ fn an_avro_container_needs_a_schema_and_has_one() {
 #[test]
 fn commands_read_a_properties_file_as_the_broker_does() {
     let tools = Tools::start(&[]);
-    tools.run("produce t", "a").ok();
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, b"# M\xfcller\ngroup.id=b\xfcro").unwrap();
-    finish(tools.command("consume t -e --command-config").arg(file.path()), "").ok();
-    let groups = finish(tools.command("groups list").env("OTTLA_COMMAND_CONFIG", file.path()), "");
-    assert!(groups.out.contains("büro"), "{groups:?}");
+    std::fs::write(&file, b"# M\xfcller\nclient.id=b\xfcro").unwrap();
+    finish(tools.command("produce t --command-config").arg(file.path()), "a").ok();
+    let report = finish(tools.command("report").env("OTTLA_COMMAND_CONFIG", file.path()), "");
+    assert!(report.out.contains("büro"), "{report:?}");
 }
 
 #[test]

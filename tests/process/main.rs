@@ -35,6 +35,7 @@ mod signals;
 mod single_node;
 mod status;
 mod streams_reset;
+mod target;
 mod test_broker;
 mod tools;
 mod zookeeper;

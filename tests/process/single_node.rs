@@ -163,8 +163,14 @@ fn a_start_waits_for_the_port_and_the_lock_of_a_process_that_is_ending() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
     let start = |directory: &Path| {
-        let mut command = ottla(&["--port", &port, "--stop-with-stdin", "--override=tell=me"]);
-        command.arg("--data-dir").arg(directory).env_remove("RUST_LOG").spawn().unwrap()
+        let mut command = ottla(&["--port", &port, "--stop-with-stdin"]);
+        command
+            .env("KAFKA_TELL", "me")
+            .arg("--data-dir")
+            .arg(directory)
+            .env_remove("RUST_LOG")
+            .spawn()
+            .unwrap()
     };
     let mut running = start(data.path());
     read_until(&mut running, "Web UI at");

@@ -427,9 +427,9 @@ fn a_secured_cluster_needs_no_flags() {
         let with = |flags: &str, servers: &str, file: &str| {
             run(ottla(&format!("{line} {flags}")).env("OTTLA_BOOTSTRAP_SERVER", servers), file)
         };
-        assert_eq!(with("", &address, "away").ok(), "a\n");
-        with("--command-config good", "no:port", "wrong").ok();
-        with(&format!("--bootstrap-server {address}"), "no:port", "away").ok();
+        assert_eq!(with("--command-config good", "", "away").ok(), "a\n");
+        with("", &address, "away").fails(1, "pass it with --command-config");
+        with(&format!("--bootstrap-server {address}"), "no:port", "good").ok();
         with("", &address, "wrong").fails(1, "failed authentication");
         with("", "", "good").fails(1, "OTTLA_BOOTSTRAP_SERVER is empty");
         with("", "a:s3cret@", "good").fails(1, "Invalid url");
@@ -464,19 +464,6 @@ fn help_names_a_tool_as_it_was_called() {
         assert!(text(&mut ottla("help")).contains(&format!("  {name} ")));
         assert!(text(&mut ottla("completions bash")).contains(flag));
     }
-}
-
-#[test]
-fn the_variable_with_the_file_of_an_application_does_not_move_its_group() {
-    let tools = Tools::with_topic();
-    tools.run("produce t", "a\n").ok();
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(b"group.id=shop\n").unwrap();
-    let look = finish(tools.command("consume t -e").env("OTTLA_COMMAND_CONFIG", file.path()), "");
-    assert!(look.err.contains("group.id") && look.out == "a\n", "{look:?}");
-    assert_eq!(tools.out("consume t -e -g shop"), "a\n");
-    let member = finish(tools.command("consume t -e --command-config").arg(file.path()), "");
-    assert!(member.err.contains("joins the group \"shop\""), "{member:?}");
 }
 
 #[test]

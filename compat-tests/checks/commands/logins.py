@@ -76,7 +76,7 @@ def passwords(binary: Path, directory: Path) -> None:
         without_mechanism = saved(directory, own.read_text().replace("sasl.mechanism=PLAIN", ""))
         expect("needs sasl.mechanisms", tool(binary, "consume", "orders", "--command-config", without_mechanism, code=1).stderr)
         of_spring = saved(directory, "spring.kafka.properties.sasl.mechanism=PLAIN")
-        expect("write sasl.mechanism", tool(binary, "topics", "list", "-b", ready["bootstrap_servers"], "--command-config", of_spring).stderr)
+        expect("write sasl.mechanism", tool(binary, "topics", "list", "-b", ready["bootstrap_servers"], "--command-config", of_spring, code=2).stderr)
 
 
 def client_certificates(binary: Path, directory: Path) -> None:

@@ -89,7 +89,7 @@ def a_banner_and_then_only_news(binary: Path) -> None:
 def warnings_and_errors_are_shown(binary: Path) -> None:
     client, controller = free_ports(2)
     start = [binary, "--temporary", f"--override=listeners=PLAINTEXT://:{client},CONTROLLER://127.0.0.1:{controller}", "--override=ottla.http.listener="]
-    with closing(Terminal(*start, "--override=no.such\x1b[2J.key=1")) as terminal:
+    with closing(Terminal("env", "KAFKA_NO_SUCH\x1b[2J_KEY=1", *start)) as terminal:
         terminal.see(r"(?s)Warning: .*no\.such.*is ready.*\nWarning: Other hosts can connect[^\n]{,48}\n +Run with --verbose")
         refute(r"\x1b", terminal.text())
         same(terminal.text().count("Other hosts"), 1)

@@ -16,6 +16,9 @@ from rig.seeds import serving, tool
 from rig.steps import expect, refute, require, run_steps, select_steps, until
 from rig.values import same
 
+# This resolves to 127.0.0.1, but the commands take it for another computer. They would not follow a single broker to another port of localhost.
+FAR_HOST = "127.1"
+
 
 @contextlib.contextmanager
 def far_broker(binary: Path, directory: Path, advertised: str) -> Iterator[tuple[list[str], list[str]]]:
@@ -35,7 +38,8 @@ def write(binary: Path, directory: Path, value: str, options: list[str], code: i
 
 
 def no_command_uses_another_cluster_at_the_advertised_address(binary: Path, directory: Path) -> None:
-    with serving([binary, "--temporary"], directory / "own.log") as own, far_broker(binary, directory, own["bootstrap_servers"]) as (named, mapped):
+    with (serving([binary, "--temporary"], directory / "own.log") as own,
+          far_broker(binary, directory, own["bootstrap_servers"].replace("127.0.0.1", FAR_HOST)) as (named, mapped)):
         local = ["-b", own["bootstrap_servers"]]
         write(binary, directory, "local", local)
         for command in (f"export {directory}/seed --all-records --no-schemas", "consume orders -e", "consume orders -e --group billing", "groups list"):
@@ -57,11 +61,11 @@ def the_option_is_named_long_before_a_timeout(binary: Path, directory: Path) -> 
     # With its queue full, a listener drops packets as a firewall does.
     with socket.create_server(("127.0.0.1", 0), backlog=0) as silent, socket.create_connection(silent.getsockname()):
         for port in (free_ports(1)[0], silent.getsockname()[1]):
-            with far_broker(binary, directory, f"127.0.0.1:{port}") as (named, _), log.open("w") as errors, contextlib.ExitStack() as stack:
+            with far_broker(binary, directory, f"{FAR_HOST}:{port}") as (named, _), log.open("w") as errors, contextlib.ExitStack() as stack:
                 command = [str(binary), "consume", "orders", "-e", "-X", "request.timeout.ms=600000", *named]
                 stack.callback(stack.enter_context(subprocess.Popen(command, stderr=errors)).kill)
                 until("a warning names the option", lambda: "--map-address" in log.read_text(), 30)
-                expect(f"--map-address 127.0.0.1:{port}=localhost:PORT", log.read_text())
+                expect(f"--map-address {FAR_HOST}:{port}=localhost:PORT", log.read_text())
 
 
 def a_consumer_outlives_a_temporary_broker(binary: Path, directory: Path) -> None:

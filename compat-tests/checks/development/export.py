@@ -187,7 +187,7 @@ def a_failed_export_names_its_gaps_and_leaves_the_previous_one(source: Source) -
 
 
 def the_source_is_unchanged(source: Source) -> None:
-    source.export(source.directory / "with-all-rights", *WHOLE, "-X", "group.id=billing", login=source.security.admin)
+    source.export(source.directory / "with-all-rights", *WHOLE, login=source.security.admin)
     same(source.log_sizes(), source.logs, "its logs")
 
 

@@ -175,9 +175,9 @@ def only_the_credentials_in_a_file_apply_to_a_listener_that_needs_them(binary: P
 def only_options_configure_the_broker(binary: Path) -> None:
     with new_user(binary) as user:
         user.variables.update(KAFKA_NUM_PARTITIONS="many")
-        output, errors = user.run("echo $KAFKA_NUM_PARTITIONS", "--override=num.partitons=3")
+        output, errors = user.run("echo $KAFKA_NUM_PARTITIONS", "--override=group.coordinator.threads=3")
         same(output, "many\n")
-        expect(rf"^ottla: .*num.partitons.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n{NO_CLIENT}$", errors)
+        expect(rf"^ottla: .*group.coordinator.threads.*\nottla: .*KAFKA_NUM_PARTITIONS.*\n{NO_CLIENT}$", errors)
         expect("Invalid value none", user.run("touch ran", "--override=num.partitions=none", code=NO_BROKER)[1])
         expect("--port cannot", user.run("touch ran", "--override=listeners=PLAINTEXT://127.0.0.1:0", code=2)[1])
         expect("not from a file", user.run("touch ran", "server.properties", code=2)[1])
