@@ -35,8 +35,8 @@ body:
       label: Report and hints
       description: >
         While the broker is still running, run `ottla report` and `ottla hints`, and paste their output. With Docker, put `docker exec CONTAINER`
-        in front of each command. A broker that runs from a properties file answers them only if the file sets `ottla.http.listener`; pass that address
-        with `--url`. Leave this empty if the broker does not start or does not answer.
+        in front of each command. A broker that runs from a properties file answers them only if the file sets `ottla.http.listener`.
+        Leave this empty if the broker does not start or does not answer.
       render: text
   - type: textarea
     id: log
