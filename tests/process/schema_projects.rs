@@ -114,7 +114,7 @@ fn a_record_of_another_message_is_not_shown_as_empty() {
 #[test]
 fn references_are_registered_only_if_all_subjects_take_their_files() {
     let project = Project::new(&shop());
-    project.run("schemas check s api", "").ok();
+    project.run("schemas check s api --new-subject", "").ok();
     assert_eq!(project.subjects(), "");
     for file in ["api", "api/shop/order.proto"] {
         assert_eq!(project.run(&format!("schemas register s {file}"), "").ok(), "4\n");
@@ -221,6 +221,7 @@ fn an_old_copy_does_not_take_the_place_of_a_file() {
         ("shop/order.proto", "libs", r#"{"a":{"n":1}}"#, "\n\x02\x08\x01"),
     ] {
         project.refuses(file, "and differs in");
+        project.run(&format!("schemas register s {file}"), "").fails(1, "and differs in");
         assert_eq!(project.encoded(&format!("{file} -I {folder}"), json), bytes);
     }
 }
@@ -240,10 +241,11 @@ fn a_reference_is_found_in_either_spelling_and_only_in_its_context() {
     project.write("id.proto", proto("message Part {} message Id { int32 p = 1; }").as_bytes());
     project.run("schemas register :.other:s order.proto", "").ok();
     project.run("schemas check s order.proto", "").fails(1, "id.proto would refuse");
-    // A file that is valid on its own does not fail because of its imports.
+    // A file that is valid on its own can be registered without its imports.
     for text in ["message Id { int32 p = 1; }", "message Id { Missing p = 1; }"] {
         project.write("id.proto", proto(text).as_bytes());
-        let done = project.run("schemas register free free.proto", "");
+        project.run("schemas register free free.proto", "").fails(1, "--partial");
+        let done = project.run("schemas register free free.proto --partial", "");
         assert!(done.code == Some(0) && done.err.contains("left out"), "{done:?}");
     }
 }

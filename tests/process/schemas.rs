@@ -62,7 +62,10 @@ fn schemas_are_registered_checked_listed_and_shown() {
         registry.run(&line, &required).fails(1, "age");
         registry.run(&line, &optional).ok();
     }
-    assert!(registry.run("schemas check typo - -t avro", AVRO).err.contains("no versions"));
+    for line in ["schemas check typo - -t avro", "schemas compatibility typo NONE"] {
+        registry.run(line, AVRO).fails(1, "--new-subject");
+        registry.run(&format!("{line} --new-subject"), AVRO).ok();
+    }
     let table = "SUBJECT  VERSION  ID       TYPE\na/ü      2        2        AVRO\n";
     assert_eq!(registry.out("schemas list"), table);
     let first = &registry.json("schemas list a/ü")[0];

@@ -26,7 +26,12 @@ pub enum RegistryError {
     #[error("{0}")]
     Unavailable(String),
     #[error("{message} (status {status} of the schema registry)")]
-    Refused { status: u16, message: String },
+    Refused {
+        status: u16,
+        /// The field `error_code` of the response.
+        code: Option<u64>,
+        message: String,
+    },
     /// By [`RegistryClient::restricted_to`].
     #[error("you may not read {0}")]
     Denied(String),
@@ -36,6 +41,12 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
+    /// Returns true if the registry says that a subject or version does not exist, or is soft-deleted.
+    /// The status does not tell: a wrong URL also gives 404, and Apicurio has 409 for one of these.
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Self::Refused { code: Some(40401 | 40402 | 40404 | 40406), .. })
+    }
+
     /// True if the cause is the registry or the login, and not what was asked for.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Refused { status: 401 | 429 | 500.., .. })
@@ -403,13 +414,16 @@ fn body_of(response: RawResponse) -> Result<Vec<u8>, RegistryError> {
         return Ok(body);
     }
     let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let code = error["error_code"].as_u64();
     Err(match (error["message"].as_str(), status) {
-        (Some(message), _) => RegistryError::Refused { status, message: shortened(message) },
-        (None, 401 | 403) => RegistryError::Refused { status, message: "Access denied".into() },
+        (Some(message), _) => RegistryError::Refused { status, code, message: shortened(message) },
+        (None, 401 | 403) => {
+            RegistryError::Refused { status, code, message: "Access denied".into() }
+        }
         (None, 407) => RegistryError::Unavailable(
             "the proxy needs a login: set proxy=http://USER:PASSWORD@HOST:PORT".into(),
         ),
-        (None, 429) => RegistryError::Refused { status, message: "Too many requests".into() },
+        (None, 429) => RegistryError::Refused { status, code, message: "Too many requests".into() },
         (None, _) => RegistryError::Unavailable(format!("{} (status {status})", malformed())),
     })
 }

@@ -25,6 +25,10 @@ pub struct Registration {
     named_references: Vec<SchemaReference>,
     pub normalize: bool,
     pub warnings: Vec<String>,
+    /// The first of the warnings about files that compete for an import.
+    pub ambiguity: Option<String>,
+    /// True if one of the warnings is about a reference that is left out.
+    pub lacks_references: bool,
 }
 
 impl Registration {
@@ -45,6 +49,8 @@ impl Registration {
             named_references: references,
             normalize: false,
             warnings: Vec::new(),
+            ambiguity: None,
+            lacks_references: false,
         }
     }
 
@@ -68,7 +74,11 @@ impl Registration {
     fn alone(subject: &str, format: Format, text: String, reason: &str) -> Self {
         let warning =
             format!("its imports are left out, so some deserializers will fail: {reason}");
-        Self { warnings: vec![warning], ..Self::of_text(subject, format, text, Vec::new()) }
+        Self {
+            warnings: vec![warning],
+            lacks_references: true,
+            ..Self::of_text(subject, format, text, Vec::new())
+        }
     }
 
     /// If the registry would refuse, references whose subjects belong to other files get their own.
@@ -107,7 +117,9 @@ impl Registration {
         this.json_files = project.json_files_on_disk();
         this.written = this.units.iter().map(|unit| unit.text.clone()).collect();
         this.warnings = [&project.warnings[..], &project.gaps].concat();
-        if !project.gaps.is_empty() {
+        this.ambiguity.clone_from(&project.ambiguity);
+        this.lacks_references = !project.gaps.is_empty();
+        if this.lacks_references {
             this.warnings.push("a reference is missing, so some deserializers will fail.".into());
         }
         let last = this.units.len() - 1;

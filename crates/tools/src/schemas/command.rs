@@ -8,9 +8,7 @@ use ottla_formats::escape::{append_json, visible};
 use ottla_formats::schemas::client::{SchemaReference, malformed, segment};
 use ottla_formats::schemas::listing::{Listing, Versions};
 use ottla_formats::schemas::loader::{declares_json_schema, text_of};
-use ottla_formats::schemas::{
-    Loader, Registration, RegistryClient, RegistryError, SchemaId, SchemaVersion,
-};
+use ottla_formats::schemas::{Loader, Registration, RegistryClient, SchemaId, SchemaVersion};
 use ottla_schemas::Format;
 use serde::Deserialize as _;
 
@@ -97,7 +95,13 @@ enum Action {
 Example:
   ottla schemas check orders-value order-v2.avsc"
     )]
-    Check(NewSchema),
+    Check {
+        #[command(flatten)]
+        schema: NewSchema,
+        /// Succeed even if the subject has no versions yet.
+        #[arg(long)]
+        new_subject: bool,
+    },
     /// Print a subject's compatibility level, or set it.
     #[command(after_help = "Examples:
   ottla schemas compatibility orders-value
@@ -108,6 +112,9 @@ Example:
         /// The new level.
         #[arg(value_parser = LEVELS, ignore_case = true)]
         level: Option<String>,
+        /// Succeed even if the subject has no versions yet.
+        #[arg(long)]
+        new_subject: bool,
         #[command(flatten)]
         settings: SettingOptions,
     },
@@ -144,6 +151,9 @@ struct NewSchema {
     /// Ask the registry to normalize the schema first.
     #[arg(long)]
     normalize: bool,
+    /// Leave out unneeded imports that are missing or would be refused.
+    #[arg(long)]
+    partial: bool,
     #[command(flatten)]
     settings: SettingOptions,
 }
@@ -189,9 +199,18 @@ impl NewSchema {
                 .without_refused_references(registry),
         };
         registration.normalize = self.normalize;
-        for warning in &registration.warnings {
-            writeln!(console.err, "Warning: {}", visible(warning))?;
+        if let Some(ambiguity) = &registration.ambiguity {
+            return Err(Failure::Message(visible(ambiguity)));
         }
+        let remarks = registration.warnings.iter().map(|it| visible(it));
+        if registration.lacks_references && !self.partial {
+            return Err(Failure::Message(format!(
+                "The schema would lack a reference:\n  {}\nName the imports' directory with -I, or \
+                 add --partial to do without them.",
+                Vec::from_iter(remarks).join("\n  ")
+            )));
+        }
+        remarks.for_each(|remark| console.note(&format!("Note: {remark}")));
         Ok(registration)
     }
 
@@ -256,7 +275,7 @@ impl Tool for Options {
             Action::List { settings, .. }
             | Action::Show { settings, .. }
             | Action::Compatibility { settings, .. } => settings,
-            Action::Register(new) | Action::Check(new) => &new.settings,
+            Action::Register(new) | Action::Check { schema: new, .. } => &new.settings,
             Action::Delete(deletion) => &deletion.settings,
         };
         let mut config = ClientConfig::new(&settings.properties()?);
@@ -281,14 +300,18 @@ impl Tool for Options {
                 let id = new.read(&registry, console)?.register(&registry)?;
                 Ok(writeln!(console.out, "{id}")?)
             }
-            Action::Check(new) => check(&registry, &new, console),
+            Action::Check { schema, new_subject } => {
+                check(&registry, &schema, new_subject, console)
+            }
             Action::Delete(deletion) => deletion.run(&registry, console),
-            Action::Compatibility { subject, level, .. } => {
+            Action::Compatibility { subject, level, new_subject, .. } => {
+                if !new_subject {
+                    require_subject(&registry, &subject)?;
+                }
                 let level = match level.map(|it| it.to_ascii_uppercase()) {
                     Some(level) => registry.set_compatibility(&subject, &level).map(|()| level)?,
                     None => registry.compatibility(&subject)?,
                 };
-                warn_if_unknown(&registry, &subject, console)?;
                 Ok(writeln!(console.out, "{}", visible(&level))?)
             }
         }
@@ -310,8 +333,8 @@ fn list(
             .collect(),
         None => {
             let subjects = listing.subjects(false)?;
-            if let Some(warning) = subjects.warning {
-                writeln!(console.err, "Warning: {warning}.")?;
+            if let Some(doubt) = subjects.warning {
+                console.gap(&format!("{doubt}."));
             }
             listed = listing.versions("latestOnly=true").unwrap_or_default();
             subjects.names.into_iter().map(|name| (name, "latest".into())).collect()
@@ -327,7 +350,7 @@ fn list(
         let known = listed.get(subject).and_then(|versions| versions.last()).cloned();
         match known.map(Ok).or_else(|| fetched.next()).ok_or_else(malformed)? {
             // It was deleted meanwhile.
-            Err(RegistryError::Refused { status: 404, .. }) => {}
+            Err(error) if error.is_missing() => {}
             found => versions.push(SchemaVersion::deserialize(&found?).map_err(|_| malformed())?),
         }
     }
@@ -337,6 +360,7 @@ fn list(
 fn check(
     registry: &RegistryClient<'_>,
     new: &NewSchema,
+    may_be_new: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let subject = &new.subject;
@@ -346,20 +370,23 @@ fn check(
             "The schema is not compatible with {subject}:{lines}"
         )));
     }
-    warn_if_unknown(registry, subject, console)?;
+    if !may_be_new {
+        require_subject(registry, subject)?;
+    }
     Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
 }
 
-/// A misspelt subject takes any schema, and any level.
-fn warn_if_unknown(
-    registry: &RegistryClient<'_>,
-    subject: &str,
-    console: &mut Console<'_>,
-) -> io::Result<()> {
-    if matches!(registry.versions(subject), Err(RegistryError::Refused { status: 404, .. })) {
-        writeln!(console.err, "Warning: {subject} has no versions to compare with.")?;
+/// Returns an error unless the subject has versions. A misspelt one takes any schema, and any level.
+fn require_subject(registry: &RegistryClient<'_>, subject: &str) -> Result<(), Failure> {
+    match registry.versions(subject) {
+        Ok(versions) if !versions.is_empty() => Ok(()),
+        Err(error) if !error.is_missing() => Err(error.into()),
+        _ => Err(Failure::Message(format!(
+            "The subject {} has no versions. `ottla schemas list` shows all subjects. If this one \
+             is new, add --new-subject.",
+            visible(subject)
+        ))),
     }
-    Ok(())
 }
 
 fn print_table(versions: &[SchemaVersion], console: &mut Console<'_>) -> Result<(), Failure> {

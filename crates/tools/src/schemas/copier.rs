@@ -192,9 +192,9 @@ impl Copier {
         match post("/versions").and_then(|_| post("")) {
             Ok(copy) if found["ruleSet"].is_null() || !copy["ruleSet"].is_null() => typed(&copy),
             Ok(_) => Err(invalid(&format!("the target drops the ruleSet of {subject}"))),
-            Err(RegistryError::Refused { status, message }) => {
+            Err(RegistryError::Refused { status, code, message }) => {
                 let message = format!("{subject} in the target: {message}");
-                Err(RegistryError::Refused { status, message })
+                Err(RegistryError::Refused { status, code, message })
             }
             Err(error) => Err(invalid(&format!("{subject} in the target: {error}"))),
         }

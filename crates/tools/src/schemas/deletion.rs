@@ -25,11 +25,6 @@ pub struct Deletion {
     pub settings: SettingOptions,
 }
 
-/// A registry answers so both for what never existed and for what is already soft-deleted.
-fn is_missing(error: &RegistryError) -> bool {
-    matches!(error, RegistryError::Refused { status: 404, .. })
-}
-
 impl Deletion {
     pub fn run(
         &self,
@@ -43,17 +38,17 @@ impl Deletion {
         };
         // A registry accepts a hard delete only after a soft delete.
         let mut result = registry.delete(&self.subject, self.version);
-        if self.permanent && result.as_ref().err().is_none_or(is_missing) {
+        if self.permanent && result.as_ref().err().is_none_or(RegistryError::is_missing) {
             let was_soft_deleted_now = result.is_ok();
             result = registry.delete_permanently(&self.subject, self.version);
             if was_soft_deleted_now && result.is_err() {
-                writeln!(console.err, "Deleted {name}, but not permanently.")?;
+                console.gap(&format!("Deleted {name}, but not permanently."));
             }
         }
         match result {
             Ok(()) if self.permanent => Ok(writeln!(console.out, "Permanently deleted {name}.")?),
             Ok(()) => Ok(writeln!(console.out, "Deleted {name}.")?),
-            Err(error) if self.if_exists && is_missing(&error) => Ok(()),
+            Err(error) if self.if_exists && error.is_missing() => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
