@@ -18,6 +18,7 @@ mod consume;
 mod data_directory;
 #[cfg(unix)]
 mod defaults;
+mod deleting;
 mod every_command;
 mod export;
 mod filters;

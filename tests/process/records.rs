@@ -302,7 +302,7 @@ fn words_manage_topics_and_groups() {
     tools.out("consume a-b -e -g g");
     assert_eq!(tools.json("groups list")[0]["name"], "g");
     assert_eq!(tools.json("groups describe g")[0]["state"], "Empty");
-    tools.out("consumer-groups reset-offsets g --topic a-b --to-earliest --execute");
+    tools.out("consumer-groups reset-offsets g --create --topic a-b --to-earliest --execute");
     assert_eq!(tools.out("consume a-b -e -g g"), "x\n");
     tools.out("groups delete g");
     assert_eq!(tools.json("groups list"), json!([]));

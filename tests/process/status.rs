@@ -7,7 +7,7 @@ use crate::tools::Tools;
 #[test]
 fn the_status_counts_topics_and_groups_and_fails_without_a_broker() {
     let tools = Tools::with_topic();
-    tools.out("groups reset-offsets readers --topic t --to-earliest --execute");
+    tools.out("groups reset-offsets readers --create --topic t --to-earliest --execute");
     let id = tools.out("cluster cluster-id").replace("Cluster ID: ", "").trim().to_owned();
     let status = tools.json("status");
     let (node, address) = (&status["brokers"][0]["id"], status["brokers"][0]["address"].as_str());

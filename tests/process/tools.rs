@@ -281,9 +281,9 @@ fn topics_alter_changes_and_removes_settings() {
     let described = || tools.json("topics describe t")[0].clone();
     assert_eq!(tools.out("topics alter t -c retention.ms=5 -c cleanup.policy=compact,delete"), "");
     assert_eq!(described()["configs"]["retention.ms"], "5");
-    let mistyped = tools.run("topics alter t --delete-config retention.m", "");
-    assert!(mistyped.err.contains("topic t has no setting 'retention.m'"), "{mistyped:?}");
-    mistyped.ok();
+    let mistyped = tools.run("topics alter t -c retention.ms=6 --delete-config retention.m", "");
+    mistyped.fails(1, "no setting 'retention.m'");
+    assert_eq!(described()["configs"]["retention.ms"], "5");
     let removed = tools.run("topics alter t --delete-config retention.ms -p 4", "");
     assert_eq!((removed.code, &*removed.err), (Some(0), ""));
     assert_eq!(described()["configs"].get("retention.ms"), None);
@@ -291,9 +291,8 @@ fn topics_alter_changes_and_removes_settings() {
     // Partitions cannot be removed, so a refused setting must keep them from being added.
     tools.run("topics alter t -c retention.ms=soon -p 5", "").fails(1, "were not changed");
     assert_eq!(described()["partition_count"], 4);
-    tools
-        .run("topics alter t -c retention.ms=7 -p 2", "")
-        .fails(1, "Only the settings were changed");
+    tools.run("topics alter t -c retention.ms=7 -p 2", "").fails(1, "already has 4 partitions");
+    assert_eq!(described()["configs"].get("retention.ms"), None);
     tools.run("topics alter t", "").fails(2, "say what to change");
     tools.run("topics alter other -c retention.ms=5", "").fails(1, "'other' does not exist");
     tools.out("topics alter other -c retention.ms=5 --if-exists");
@@ -303,7 +302,7 @@ fn topics_alter_changes_and_removes_settings() {
 fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
     let tools = Tools::with_topic();
     tools.run("produce t -p 0", "a\nb\n").ok();
-    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute");
+    tools.out("groups reset-offsets g --create --topic t:0 --to-offset 1 --execute");
     let preview = tools.run("groups reset-offsets g --topic t:0 --to-latest", "");
     assert_eq!(
         preview.err,
@@ -319,7 +318,7 @@ fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
 fn a_verb_refuses_kafkas_spellings_and_changes_nothing() {
     let tools = Tools::with_topic();
     tools.run("produce t -p 0", "a\nb\n").ok();
-    tools.out("groups reset-offsets g --topic t:0 --to-offset 1 --execute");
+    tools.out("groups reset-offsets g --create --topic t:0 --to-offset 1 --execute");
     for line in [
         "groups delete --all-groups=false",
         "groups delete --all-groups --state Stable",

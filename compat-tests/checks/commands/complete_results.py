@@ -85,7 +85,7 @@ class ChangingCluster:
 
     def commit_like_kafka_streams(self, group: str, topic: str) -> None:
         """An export recognizes an application by the stream time in the metadata of its offsets."""
-        self.admin("groups", "reset-offsets", group, "--topic", topic, "--to-earliest", "--execute")
+        self.admin("groups", "reset-offsets", group, "--create", "--topic", topic, "--to-earliest", "--execute")
         partition = struct.pack(">iq", 0, 1) + wire.text(base64.b64encode(b"\2" + bytes(8)).decode())
         body = wire.text(group) + struct.pack(">i", -1) + wire.text("") + struct.pack(">q", -1) + wire.array([wire.text(topic) + wire.array([partition])])
         errors = []
@@ -175,7 +175,7 @@ def export_names_records_that_are_deleted_meanwhile(source: ChangingCluster) -> 
 
 
 def consume_names_records_that_are_deleted_meanwhile(source: ChangingCluster) -> None:
-    source.admin("groups", "reset-offsets", "billing", "--topic", source.create("in-group"), "--to-earliest", "--execute")
+    source.admin("groups", "reset-offsets", "billing", "--create", "--topic", source.create("in-group"), "--to-earliest", "--execute")
     in_group = source.run("consume in-group --stop-at-end --group billing", lambda: source.delete_records("in-group"), code=1)
     alone = source.run(f"consume {source.create('alone')} --stop-at-end", lambda: source.delete_records("alone"), code=1)
     for topic, done in (("in-group", in_group), ("alone", alone)):

@@ -24,7 +24,7 @@ def kafka_has_a_status(binary: Path) -> None:
     with tempfile.TemporaryDirectory() as directory, Broker(directory, kafka=True, settings=["offsets.topic.num.partitions=2", "broker.rack=east"]) as broker:
         broker.format().start()
         tool(binary, "topics", "create", "orders", "-p", "3", "-b", broker.address)
-        tool(binary, "groups", "reset-offsets", "readers", "--topic", "orders", "--to-earliest", "--execute", "-b", broker.address)
+        tool(binary, "groups", "reset-offsets", "readers", "--create", "--topic", "orders", "--to-earliest", "--execute", "-b", broker.address)
         found = status(binary, broker.address)
         expect(f"cluster.id={found.pop('cluster_id')}\n", (broker.data / "meta.properties").read_text())
         same(found, {"controller": 1, "brokers": [{"id": 1, "address": broker.address, "rack": "east", "fenced": False}], "topics": 1, "internal_topics": 1,

@@ -113,8 +113,8 @@ def scripts_get_the_whole_log(binary: Path) -> None:
 def commands_that_succeed_are_not_accused(binary: Path) -> None:
     with local_broker(binary, "ottla.faults.enable=true", "share.coordinator.state.topic.num.partitions=1") as broker:
         for command in ["produce t", "faults lose-response Produce --times 1", "produce t", "consume t -e", "consume t -e -g g", "groups describe g",
-                        "groups list", "groups reset-offsets new --topic t --to-earliest --execute", "groups delete g",
-                        "share-groups reset-offsets queue --topic t --to-earliest --execute", "topics create other", "topics describe other",
+                        "groups list", "groups reset-offsets new --create --topic t --to-earliest --execute", "groups delete g",
+                        "share-groups reset-offsets queue --create --topic t --to-earliest --execute", "topics create other", "topics describe other",
                         "topics create other --if-not-exists", "topics delete other", "topics delete other --if-exists", "console-producer --topic lines",
                         "configs --alter --topic t --add-config retention.ms=9000000", "get-offsets --topic t", "report", "wait records t 2"]:
             broker.run(command, "record")
@@ -147,8 +147,8 @@ def errors_fail_except_in_kafkas_spelling(binary: Path) -> None:
                 expect("Error: ", broker.run(f"{tool} --{action} --group missing {more}").stdout)
         for command in "groups describe missing", "streams-groups describe missing", "streams-groups delete missing", "topics describe missing":
             expect("missing", broker.run(command, code=1).stderr)
-        expect("has no offsets", broker.run("groups reset-offsets g --all-topics --to-latest --execute", code=1).stderr)
-        broker.run("groups reset-offsets g --topic t --to-latest --execute")
+        expect("has no offsets", broker.run("groups reset-offsets g --create --all-topics --to-latest --execute", code=1).stderr)
+        broker.run("groups reset-offsets g --create --topic t --to-latest --execute")
         broker.run("groups delete-offsets g --topic none", code=1)
         broker.run("groups delete-offsets g --topic t")
 
@@ -172,16 +172,16 @@ def lists_are_tables_on_a_terminal(binary: Path) -> None:
         broker.run("produce orders -p 0", "a\nb\nc\n")
         broker.run("produce orders -p 1", "d\ne\n")
         broker.run("delete-records --offset-json-file /dev/stdin", '{"partitions": [{"topic": "orders", "partition": 0, "offset": 1}]}')
-        broker.run("groups reset-offsets billing --topic orders --to-offset 1 --execute")
-        broker.run("share-groups reset-offsets workers --topic orders --to-earliest --execute")
+        broker.run("groups reset-offsets billing --create --topic orders --to-offset 1 --execute")
+        broker.run("share-groups reset-offsets workers --create --topic orders --to-earliest --execute")
         directories = json.loads(broker.run("log-dirs --describe --topic-list orders").stdout.splitlines()[-1])
         size = sum(replica["size"] for replica in directories["brokers"][0]["logDirs"][0]["partitions"])
-        same(broker.show("topics list"), f"TOPIC   PARTITIONS  REPLICAS  RECORDS  SIZE\norders  2           1         4        {size} B\n")
-        for command in "topics list --include-internal", "topics list --topic __.*", "topics describe __consumer_offsets", "topics --list":
+        same(broker.show("topics list"), f"TOPIC   PARTITIONS  REPLICAS  OFFSETS  SIZE\norders  2           1         4        {size} B\n")
+        for command in "topics list --include-internal", "topics list --topic __.* --include-internal", "topics describe __consumer_offsets", "topics --list":
             expect("__consumer_offsets", broker.show(command))
         expect("__consumer_offsets", broker.show("topics describe --at-min-isr-partitions"))
         expect(r"\A__consumer_offsets\n(.*\n)?orders\n\Z", broker.run("topics list").stdout)
-        expect(r"(?s)\ATopic +orders\n.*\nRecords +4\n.* retention.ms=9000000\n.*\nPARTITION +LEADER +REPLICAS +ISR +START-OFFSET +END-OFFSET +RECORDS +SIZE\n"
+        expect(r"(?s)\ATopic +orders\n.*\nOffsets +4\n.* retention.ms=9000000\n.*\nPARTITION +LEADER +REPLICAS +ISR +START-OFFSET +END-OFFSET +OFFSETS +SIZE\n"
                r"0 +1 +1 +1 +1 +3 +2 +\d+ B\n1 +1 +1 +1 +0 +2 +2 +\d+ B\n\Z", broker.show("topics describe"))
         same(broker.show("groups list"), "GROUP    TYPE     STATE  LAG\nbilling  Classic  Empty  3\nworkers  Share    Empty  4\n")
         same(broker.show("groups list --state stable"), "No groups found.\n")
@@ -196,7 +196,7 @@ def lists_do_without_leaders_that_cannot_be_reached(binary: Path) -> None:
         port = broker.address.rpartition(":")[2]
         # Only the bootstrap address works, as through a tunnel.
         tunnel = f"-b tunnel:1 --map-address tunnel:1=127.0.0.1:{port} --map-address {broker.address}=127.0.0.1:{closed.getsockname()[1]}"
-        expect(r"(?s)Warning: record counts and sizes are unknown.*\norders +1 +1 +- +-\n\Z", broker.show(f"topics list {tunnel}"))
+        expect(r"(?s)Error: The offsets and sizes are unknown.*\norders +1 +1 +- +-\n\Z", broker.show(f"topics list {tunnel}"))
 
 
 def each_tool_has_a_description_on_a_terminal(binary: Path) -> None:
@@ -223,8 +223,9 @@ def emptying_keeps_the_topic_and_names_what_refuses(binary: Path) -> None:
         expect("<TOPIC>", broker.run("topics empty", code=2).stderr)
         done = broker.run("topics empty --topic .*", code=1)
         same(done.stdout, "Emptied topic a-b.\nEmptied topic a.b.\n")
-        expect("(?s)__consumer_offsets-0 .*internal topic.*a-compact-0 was not emptied", done.stderr)
-        refute("__consumer_offsets", broker.run("topics empty --topic .* --exclude-internal", code=1).stderr)
+        expect("a-compact-0 was not emptied", done.stderr)
+        refute("__consumer_offsets", done.stderr)
+        expect("__consumer_offsets-0 .*internal topic", broker.run("topics empty __consumer_offsets", code=1).stderr)
         same(broker.run("consume a.b a-b a-compact -e").stdout, "old\n" * 30)
 
 

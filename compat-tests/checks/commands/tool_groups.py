@@ -20,7 +20,7 @@ def make_idle_groups(broker: LocalBroker, topic: str) -> None:
     broker.run(f"produce {topic}", "record\n" * 10)
     broker.run("delete-records --offset-json-file /dev/stdin", f'{{"partitions": [{{"topic": "{topic}", "partition": 0, "offset": 3}}]}}')
     for kind in "consumer", "share":
-        broker.run(f"{kind}-groups reset-offsets {topic}-{kind} --topic {topic} --to-offset 5 --execute")
+        broker.run(f"{kind}-groups reset-offsets {topic}-{kind} --create --topic {topic} --to-offset 5 --execute")
     groups = live_groups.LiveGroups(broker.address)
     groups.join_streams_group(f"{topic}-streams", "thread", topic)
     groups.commit(f"{topic}-streams", "thread", topic, {0: 5})
@@ -57,7 +57,7 @@ def only_a_missing_group_is_no_error_with_if_exists(broker: LocalBroker) -> None
         same(again.stdout + again.stderr, "")
         broker.run(f"{tool} delete {group}", code=1)
         expect("'busy' could not", broker.run(f"{tool} delete busy --if-exists", code=1).stderr)
-        expect("if-exists", broker.run(f"{tool} describe busy --if-exists", code=1).stderr)
+        expect("if-exists", broker.run(f"{tool} describe busy --if-exists", code=2).stderr)
 
 
 def check_descriptions(broker: LocalBroker, tool: str, group: str) -> None:

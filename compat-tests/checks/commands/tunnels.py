@@ -99,7 +99,7 @@ def no_command_takes_one_broker_for_three(binary: Path, directory: Path) -> None
 
         tool(binary, "topics", "create", "orders", "--partitions", 3, *named)
         for group in "abcdef":
-            tool(binary, "groups", "reset-offsets", group, "--topic", "orders", "--to-earliest", "--execute", *named)
+            tool(binary, "groups", "reset-offsets", group, "--create", "--topic", "orders", "--to-earliest", "--execute", *named)
         export, consume = ["export", directory / "groups", "--groups"], ["consume", "orders", "-e"]
         expect("6 groups", tool(binary, *export, *mapped(tunnels)).stderr)
         tool(binary, *consume, *mapped(tunnels))

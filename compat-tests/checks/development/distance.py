@@ -38,7 +38,7 @@ COMMANDS = [
     ("groups describe new", 12, "wide", 1),
     ("groups describe --all-groups", 13, "'of-topic", 1),
     ("groups describe --all-groups --json", 13, "of-topic", 1),
-    ("groups reset-offsets --all-groups --all-topics --shift-by 1 --execute", 16, "of-topic", 1),
+    ("groups reset-offsets --all-groups --all-topics --shift-by 1 --nearest --execute", 16, "of-topic", 1),
     ("groups reset-offsets --all-groups --topic topic0 --by-duration P1D --dry-run", 16, "of-topic", 1),
     ("groups delete-offsets new --topic wide", 9, "wide", 1),
     ("groups delete --all-groups", 8, "of-topic", 1),
@@ -130,7 +130,7 @@ def an_export_outlasts_a_quota_and_a_restart(binary: Path, directory: Path) -> N
         cluster.start()
         lines = write_lines(directory / "lines", INPUT_LINES)
         for command in [*(f"topics create {it} --partitions 12" for it in topics), *(f"produce {it} -K : -i {lines}" for it in topics),
-                        "groups reset-offsets billing --topic orders --to-offset 7 --execute",
+                        "groups reset-offsets billing --create --topic orders --to-offset 7 --execute",
                         "acls --add --allow-principal User:client --operation Read --topic * --group *",
                         "configs --alter --user client --add-config consumer_byte_rate=262144"]:
             tool(binary, *command.split(), "--bootstrap-server", address, "--command-config", security.admin.file(directory))

@@ -227,7 +227,7 @@ def a_short_export_starts_an_equal_node(binary: Path) -> None:
             broker, registry = ("-b", ready["bootstrap_servers"]), ready["schema_registry"]
             tool(binary, "topics", "create", "orders", "-p", 3, "-c", "max.message.bytes=2000000", *broker)
             tool("kcat", "-P", *broker, "-t", "orders", "-K", ":", "-Z", "-H", "from=shop", "-l", directory / "lines")
-            tool(binary, "groups", "reset-offsets", "billing", "--topic", "orders", "--to-offset", 2, "--execute", *broker)
+            tool(binary, "groups", "reset-offsets", "billing", "--create", "--topic", "orders", "--to-offset", 2, "--execute", *broker)
             Registry(int(registry.rpartition(":")[2])).wait_until_ready().require("POST", "/subjects/users-value/versions", {"schema": '"string"'})
             expected = state(ready)
             messages = tool(binary, "export", directory / "folder", *WHOLE, *broker, "--schema-registry", registry).stderr

@@ -376,7 +376,7 @@ def own_tools_work(address: str) -> None:
         return f"exit {done.returncode}: {done.stdout}{done.stderr}"
 
     expect("^exit 0", output("console-producer --topic own", "book\n"))
-    expect("^exit 0", output("groups reset-offsets own --topic own --to-earliest --execute"))
+    expect("^exit 0", output("groups reset-offsets own --create --topic own --to-earliest --execute"))
     expect(r"(?s)^exit 0.*own +0 +0 +1 +1", output("groups describe own"))
     expect("^exit 1.*(not found|does not exist)", output("groups describe missing"))
     done = run_tool(f"features --bootstrap-server {address} upgrade --feature transaction.version=2 --dry-run")

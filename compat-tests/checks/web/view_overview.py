@@ -53,7 +53,7 @@ def a_stopped_group_was_stuck_in_one_partition(visit: Visit) -> None:
     visit.broker.run("topics create halves --partitions 3")
     for partition in 0, 1:
         visit.broker.run(f"produce halves --partition {partition}", "record\n" * 7)
-    visit.broker.run("consumer-groups reset-offsets half --topic halves:0 --to-latest --execute")
+    visit.broker.run("consumer-groups reset-offsets half --create --topic halves:0 --to-latest --execute")
     visit.go("groups/half", "Lag ≤ 7 no commit in 1 partition")
     visit.act("Reset offsets", "halves-1 – 7", to="latest")
     visit.see("Lag 0 Type")

@@ -364,7 +364,7 @@ def other_assignor(trial: Trial) -> None:
 def no_offset(trial: Trial) -> None:
     trial.start()
     trial.fill()
-    trial.ottla("groups reset-offsets shipping --topic orders --to-earliest --execute")
+    trial.ottla("groups reset-offsets shipping --create --topic orders --to-earliest --execute")
     (trial.directory / "purge.json").write_text('{"partitions": [{"topic": "orders", "partition": 0, "offset": -1}]}')
     trial.ottla("delete-records --offset-json-file purge.json")
     trial.fill()

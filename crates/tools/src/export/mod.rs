@@ -41,11 +41,11 @@ use self::schema_ids::TopicSchemaIds;
 use self::selection::Selection;
 use self::staging::Staging;
 use crate::client_config::ClientConfig;
-use crate::pattern::Pattern;
 use crate::progress::Progress;
 use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
 use crate::target::REGISTRY_SETTING;
+use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals};
 
 /// Export a cluster's topics and schemas to a seed folder, without changing the cluster.
@@ -185,8 +185,8 @@ impl Tool for Options {
     }
 }
 
-fn pattern(text: &str) -> Result<Pattern, Failure> {
-    Pattern::new(text).map_err(Failure::Usage)
+fn pattern<'n>(text: &str, topics: impl Iterator<Item = &'n str>) -> Result<TopicPattern, Failure> {
+    Ok(TopicPattern::new(text)?.among(topics))
 }
 
 fn listed(names: &[String]) -> String {

@@ -161,7 +161,8 @@ impl Selection {
         }
         rules.extend(self.all_records_of.iter().map(|text| (Some(text), Extent::All)));
         for (text, extent) in rules {
-            let pattern = text.map(|text| pattern(text)).transpose()?;
+            let existing = topics.ids.keys().map(String::as_str);
+            let pattern = text.map(|text| pattern(text, existing)).transpose()?;
             let names = topics
                 .partitions
                 .keys()

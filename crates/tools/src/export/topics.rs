@@ -122,10 +122,11 @@ impl Export<'_> {
 
     fn choose_topics(&mut self) -> Result<Topics, Failure> {
         let named = &self.selection.topic;
+        let all = self.client.topics()?;
+        let pattern = |text: &str| pattern(text, all.iter().filter_map(|it| it.name.as_deref()));
         let include = self.selection.include.iter().map(|text| pattern(text));
         let include = include.collect::<Result<Vec<_>, _>>()?;
         let exclude = self.selection.exclude.as_deref().map(pattern).transpose()?;
-        let all = self.client.topics()?;
         let exists = |name: &str| all.iter().any(|it| it.name.as_deref() == Some(name));
         self.report_unmatched(&all, &include);
         let mut partitions = Partitions::new();

@@ -14,7 +14,9 @@ use super::group_options::{
     GroupOptions, ListOptions, Selection, View, chosen, escape_names, exclude_each_other,
     print_error, report_deletions, require_one, usage,
 };
-use super::groups_reset::{Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS};
+use super::groups_reset::{
+    Allowed, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS,
+};
 use super::shared_lookups::SharedLookups;
 use super::{groups_delete_offsets, groups_describe, groups_reset, json_output, overview};
 use crate::{Console, Failure, Given, Tool};
@@ -80,6 +82,13 @@ impl Tool for Options {
 
 impl Options {
     fn check(&self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.groups.check_available(given, &["members", "verbose", "offsets", "state"])?;
+        if self.kind.is_some() && !self.groups.list {
+            return Err(Failure::message(
+                "Option(s) [type] are unavailable given other options on the command line",
+            ));
+        }
+        GroupOptions::check_dry_run(given)?;
         if !given.has("validate-regex") {
             given.require(&["bootstrap-server"])?;
         }
@@ -130,7 +139,14 @@ impl Options {
             describe(client, groups, options.view(), console)
         } else if options.reset_offsets {
             let Self { topic: topics, all_topics, reset: options, relative, .. } = self;
-            let reset = Reset { groups, topics, all_topics: *all_topics, options, relative };
+            let reset = Reset {
+                groups,
+                topics,
+                all_topics: *all_topics,
+                options,
+                relative,
+                allowed: Allowed::AS_IN_KAFKA,
+            };
             reset_offsets(client, reset, console)
         } else if options.delete_offsets {
             let group = options.group.first().map_or("", String::as_str);
@@ -179,18 +195,17 @@ pub fn reset_offsets(
     reset: Reset<'_>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let groups = reset.groups.names(client, GroupType::Consumer)?;
+    let groups = reset.group_names(client, GroupType::Consumer, console.spelling)?;
     let mut plans = Plans::new();
     let names = Vec::from_iter(groups.iter().map(String::as_str));
     let planned = plan_resets(client, reset, &names, &mut plans, console);
-    // As with Kafka's tool, the groups before one that cannot be planned are reset.
-    if reset.options.execute {
+    if reset.executes(&planned, console) {
         let changed = plans.iter().filter(|(_, offsets)| !offsets.is_empty());
         let commits = Vec::from_iter(changed.map(|(group, offsets)| (*group, offsets)));
         commit_each(client, &commits).into_iter().collect::<Result<(), _>>()?;
     }
     planned?;
-    reset.options.print(&plans, reset.groups.is_one_group(), GroupType::Consumer, console)
+    reset.print(&plans, GroupType::Consumer, console.has_failed, console)
 }
 
 fn plan_resets<'g>(
@@ -224,13 +239,17 @@ fn plan_resets<'g>(
     for (group, described) in groups.iter().copied().zip(described) {
         let offsets = plans.entry(group).or_default();
         let described = groups_reset::describe_for_reset(client, reset.options, group, described);
-        if !groups_reset::is_inactive(group, described, console)? {
+        if !groups_reset::is_inactive(
+            group,
+            described,
+            (GroupType::Consumer, reset.allowed),
+            console,
+        )? {
             continue;
         }
-        let plan =
-            Plan { options: reset.options, relative: reset.relative, group, current, lookups };
+        let plan = Plan { reset, group, current, lookups };
         *offsets = if reset.options.from_file.is_some() {
-            plan.of_file(client, reset.groups.is_one_group(), console)?
+            plan.of_file(client, console)?
         } else if reset.all_topics {
             let names = Vec::from_iter(current(client, group)?.into_keys());
             plan.of_partitions(client, &names, console)?

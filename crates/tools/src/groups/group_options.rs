@@ -241,6 +241,11 @@ impl GroupOptions {
         }
     }
 
+    /// Returns an error for a deletion with `--dry-run`, which Kafka's tools would carry out.
+    pub fn check_dry_run(given: &Given<'_>) -> Result<(), Failure> {
+        given.exclude("dry-run", &["delete", "delete-offsets"])
+    }
+
     pub fn client(&self) -> Result<Client, Failure> {
         let mut properties = self.connect.properties()?;
         set(&mut properties, "default.api.timeout.ms", self.timeout);

@@ -18,6 +18,11 @@ pub fn of_topics(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let (mut partitions, mut results) = (SortedSet::new(), Results::new());
+    if console.spelling == Spelling::Ottla {
+        let names = groups_reset::all_partitions(client, topics, console.spelling)?;
+        groups_reset::check_existence(client, &names)?;
+        return of_partitions(client, group, names.into_iter().collect(), results, console);
+    }
     for topic in topics {
         match groups_reset::partitions(client, topic) {
             Ok(found) => partitions.extend(found),
@@ -52,7 +57,6 @@ pub fn of_partitions(
     match &failure {
         Some(text) => print_error(console, text)?,
         // Kafka reports a success also if a topic does not exist.
-        None if !results.is_empty() && console.spelling == Spelling::Ottla => {}
         None => {
             writeln!(console.out, "Request succeeded for deleting offsets from group {group}.")?
         }

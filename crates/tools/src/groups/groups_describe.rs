@@ -3,12 +3,12 @@
 use ottla_client::groups::{
     Committed, Group, GroupMember, GroupResults, committed_by_each, describe_each,
 };
-use ottla_client::leaders::{Results, without_leader};
-use ottla_client::offsets::{LATEST, list_offsets};
+use ottla_client::offsets::LogOffsets;
 use ottla_client::{Client, ClientError};
 use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 use super::group_options::{MISSING, cell, escape_members, print_error};
+use super::lag::TopicLogs;
 use super::layout::{Layout, print_narrow};
 use crate::{Console, Failure, Spelling};
 
@@ -42,6 +42,9 @@ fn comment(
         }
         "Stable" => return Ok(rows > 0),
         "Empty" => format!("Consumer group '{name}' has no active members."),
+        _ if console.spelling == Spelling::Ottla => {
+            format!("Consumer group '{name}' is rebalancing.")
+        }
         _ => format!("Warning: Consumer group '{name}' is rebalancing."),
     };
     let note = Layout::of(console).sentence(note);
@@ -53,7 +56,7 @@ fn comment(
 pub struct Row {
     pub name: TopicPartition,
     pub committed: Option<Committed>,
-    pub end: Option<i64>,
+    pub log: Option<LogOffsets>,
     member: [String; 3],
 }
 
@@ -73,6 +76,7 @@ const OFFSET_TITLES: [&str; 10] = [
 impl Row {
     fn cells(&self, group: &str) -> [String; 10] {
         let offset = self.committed.map(|committed| committed.offset);
+        let end = self.log.map(|log| log.end);
         let [member, host, client] = self.member.clone();
         [
             group.to_owned(),
@@ -80,8 +84,8 @@ impl Row {
             self.name.partition.to_string(),
             cell(self.committed.and_then(|committed| committed.leader_epoch)),
             cell(offset),
-            cell(self.end),
-            cell(offset.zip(self.end).map(|(offset, end)| end.saturating_sub(offset))),
+            cell(end),
+            cell(offset.zip(end).map(|(offset, end)| end.saturating_sub(offset))),
             member,
             host,
             client,
@@ -97,7 +101,8 @@ pub fn offsets(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let groups = described(client, groups, console)?;
-    let all = rows_of_each(client, &Vec::from_iter(groups.iter().map(|(name, it)| (&**name, it))));
+    let named = Vec::from_iter(groups.iter().map(|(name, it)| (&**name, it)));
+    let all = rows_of_each(client, &named, console.spelling == Spelling::Ottla);
     for ((name, group), rows) in groups.into_iter().zip(all) {
         let rows = rows?;
         let name = console.name(&name);
@@ -138,7 +143,9 @@ fn print_offsets(
 
 /// A consumer that is stuck on its first record has only dashes, which look harmless.
 fn explain_missing_lag(rows: &[Row], console: &mut Console<'_>) -> Result<(), Failure> {
-    let is_unknown = rows.iter().any(|row| row.committed.is_none() && row.end > Some(0));
+    let is_unknown = rows
+        .iter()
+        .any(|row| row.committed.is_none() && row.log.is_some_and(|it| it.end > it.start));
     if is_unknown && console.spelling == Spelling::Ottla {
         let text = "Where nothing is committed, the lag is unknown: all records may be waiting.";
         writeln!(console.err, "\n{text}")?;
@@ -146,35 +153,37 @@ fn explain_missing_lag(rows: &[Row], console: &mut Console<'_>) -> Result<(), Fa
     Ok(())
 }
 
-/// The table of each group. The ends of all their partitions are looked up together.
-pub fn rows_of_each(client: &mut Client, groups: &[(&str, &Group)]) -> GroupResults<Vec<Row>> {
+/// The table of each group. The ends of all their partitions are looked up together. Kafka's tool
+/// leaves out partitions with neither a member nor an offset, which `has_whole_topics` adds.
+pub fn rows_of_each(
+    client: &mut Client,
+    groups: &[(&str, &Group)],
+    has_whole_topics: bool,
+) -> GroupResults<Vec<Row>> {
     let committed =
         committed_by_each(client, &Vec::from_iter(groups.iter().map(|(name, _)| *name)));
     let members = groups.iter().flat_map(|(_, group)| &group.members);
     let assigned = members.flat_map(|member| &member.assigned);
-    let names =
-        committed.iter().flatten().flat_map(SortedMap::keys).chain(assigned).cloned().collect();
-    let ends = without_leader(client, &names).and_then(|offline| {
-        list_offsets(client, &names.difference(&offline).map(|it| (it.clone(), LATEST)).collect())
-    });
+    let names = committed.iter().flatten().flat_map(SortedMap::keys).chain(assigned);
+    let logs = TopicLogs::look_up(client, names);
     let tables = groups.iter().zip(committed).map(|((_, group), committed)| {
-        Ok(rows(group, &committed?, ends.as_ref().map_err(Clone::clone)?))
+        Ok(rows(group, &committed?, logs.as_ref().map_err(Clone::clone)?, has_whole_topics))
     });
     tables.collect()
 }
 
-/// First the partitions of members, beginning with the member that has most, then other partitions
-/// with committed offsets.
+/// First the partitions of members, beginning with the member that has most, then the others.
 fn rows(
     group: &Group,
     committed: &SortedMap<TopicPartition, Committed>,
-    ends: &Results<i64>,
+    logs: &TopicLogs,
+    has_whole_topics: bool,
 ) -> Vec<Row> {
     let assigned: SortedSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
     let row = |name: &TopicPartition, member: [String; 3]| Row {
         name: name.clone(),
         committed: committed.get(name).copied(),
-        end: ends.get(name).and_then(|end| end.as_ref().ok()).copied(),
+        log: logs.get(name),
         member,
     };
     let mut members: Vec<_> = group.members.iter().collect();
@@ -184,7 +193,11 @@ fn rows(
         let who = [&member.id, &member.host, &member.client_id].map(Clone::clone);
         rows.extend(member.assigned.iter().map(|name| row(name, who.clone())));
     }
-    let others = committed.keys().filter(|name| !assigned.contains(name));
+    let mut names = SortedSet::from_iter(committed.keys().chain(assigned.iter().copied()).cloned());
+    if has_whole_topics {
+        names.extend(logs.others(&names));
+    }
+    let others = names.iter().filter(|name| !assigned.contains(name));
     rows.extend(others.map(|name| row(name, [MISSING; 3].map(str::to_owned))));
     rows
 }

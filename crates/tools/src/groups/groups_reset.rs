@@ -10,7 +10,7 @@ use ottla_client::{Client, ClientError};
 use ottla_config::group::duration_millis;
 use ottla_formats::offsets_file::{self, export};
 use ottla_protocol::ErrorCode;
-use ottla_types::{Sort as _, SortedMap, TopicPartition};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 use super::group_options::{Selection, print_error};
 use super::shared_lookups::SharedLookups;
@@ -89,6 +89,47 @@ pub struct Reset<'r> {
     pub all_topics: bool,
     pub options: &'r ResetOptions,
     pub relative: &'r RelativeOptions,
+    pub allowed: Allowed,
+}
+
+/// What a reset does only on request, because it more often follows from a typing error.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Allowed {
+    /// Create the group if it does not exist.
+    #[arg(long)]
+    create: bool,
+    /// Use a partition's start or end if the offset is outside it.
+    #[arg(long)]
+    nearest: bool,
+}
+
+impl Allowed {
+    /// Kafka's tools do both without asking.
+    pub const AS_IN_KAFKA: Self = Self { create: true, nearest: true };
+
+    /// Returns an error unless the reset may create this missing group.
+    pub fn check_creation(self, name: &str, kind: GroupType) -> Result<(), Failure> {
+        if self.create {
+            return Ok(());
+        }
+        Err(Failure::Message(format!(
+            "There is no {} group '{name}'. `ottla groups list` shows all groups with their types. \
+             To create this one, add --create.",
+            kind.name().to_lowercase()
+        )))
+    }
+}
+
+impl ResetOptions {
+    /// Returns an error unless exactly one of `--dry-run` and `--execute` is given.
+    pub fn check_mode(&self) -> Result<(), Failure> {
+        let text = match (self.dry_run, self.execute) {
+            (true, true) => "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
+            (false, false) => "Option [reset-offsets] takes the option: [execute] or [dry-run]",
+            _ => return Ok(()),
+        };
+        Err(Failure::Usage(text.to_owned()))
+    }
 }
 
 impl Reset<'_> {
@@ -107,29 +148,49 @@ impl Reset<'_> {
         ];
         given.into_iter().filter(|is_given| *is_given).count()
     }
-}
 
-impl ResetOptions {
-    /// Returns an error unless exactly one of `--dry-run` and `--execute` is given.
-    pub fn check_mode(&self) -> Result<(), Failure> {
-        let text = match (self.dry_run, self.execute) {
-            (true, true) => "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
-            (false, false) => "Option [reset-offsets] takes the option: [execute] or [dry-run]",
-            _ => return Ok(()),
+    /// Returns the names of the groups to reset. Ottla's own commands take all groups to mean those
+    /// of `--from-file`, so that none of its lines is ignored.
+    pub fn group_names(
+        &self,
+        client: &mut Client,
+        kind: GroupType,
+        spelling: Spelling,
+    ) -> Result<Vec<String>, Failure> {
+        let (Selection::All, Some(file), Spelling::Ottla) =
+            (self.groups, &self.options.from_file, spelling)
+        else {
+            return Ok(self.groups.names(client, kind)?);
         };
-        Err(Failure::Usage(text.to_owned()))
+        let names =
+            SortedSet::from_iter(rows(&read_text(file)?, None)?.into_iter().map(|row| row.group));
+        if names.is_empty() {
+            return Err(Failure::Message(format!("{} has no offsets.", file.display())));
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    /// Returns true if the plans are carried out. Ottla's own commands reset all groups or none, and
+    /// Kafka's tools reset the groups before one that cannot be planned.
+    pub fn executes(&self, planned: &Result<(), Failure>, console: &Console<'_>) -> bool {
+        let is_complete = planned.is_ok() && !console.has_failed;
+        self.options.execute && (is_complete || console.spelling == Spelling::Kafka)
     }
 
     /// Prints the new offsets. An export names the groups unless the options name only one.
+    /// `is_refused` is true if a group could not be planned.
     pub fn print(
         &self,
         plans: &Plans<'_>,
-        is_only: bool,
         kind: GroupType,
+        is_refused: bool,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let is_empty = plans.values().all(Offsets::is_empty);
-        if is_empty && console.has_failed && console.spelling == Spelling::Ottla {
+        if is_refused && console.spelling == Spelling::Ottla && (is_empty || self.options.execute) {
+            if !is_empty {
+                console.note("No offset was changed, because not all groups can be reset.");
+            }
             return Ok(());
         }
         let rows = plans.iter().flat_map(|(group, offsets)| {
@@ -138,8 +199,11 @@ impl ResetOptions {
                 [(*group).to_owned(), topic, partition, offset.to_string()]
             })
         });
-        if self.export {
-            export(rows, is_only, &mut console.out)?;
+        if self.options.export {
+            export(rows, self.groups.is_one_group(), &mut console.out)?;
+            if console.spelling == Spelling::Ottla {
+                return Ok(());
+            }
         } else if !plans.is_empty() {
             let (names, last) = match kind {
                 GroupType::Streams => (["GROUP", "TOPIC"].map(|name| Column::fixed(name, 30)), 15),
@@ -173,29 +237,22 @@ pub fn describe_for_reset(
     describe_as(client, name, group.kind)
 }
 
-/// True if the group has no members, or does not exist. Otherwise prints why it cannot be reset.
+/// True if the group has no members, or may be created. Otherwise prints why it cannot be reset.
 pub fn is_inactive(
     name: &str,
     described: Result<Group, ClientError>,
+    (kind, allowed): (GroupType, Allowed),
     console: &mut Console<'_>,
 ) -> Result<bool, Failure> {
     let state = match described {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-            // As in Kafka, the reset creates the group. Scripts do that on purpose, but a person has
-            // more often mistyped the name.
-            if console.is_interactive() {
-                writeln!(
-                    console.err,
-                    "Warning: The group '{name}' does not exist yet, and a reset creates it. \
-                     `ottla groups list` shows the existing groups."
-                )?;
-            }
-            return Ok(true);
-        }
+        // Brokers before Kafka 4.0 report a missing group with this state.
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".to_owned(),
         described => described?.state,
     };
-    if matches!(state.as_str(), "Empty" | "Dead") {
-        return Ok(true);
+    match state.as_str() {
+        "Dead" => return allowed.check_creation(name, kind).map(|()| true),
+        "Empty" => return Ok(true),
+        _ => {}
     }
     let mut text = format!(
         "Assignments can only be reset if the group '{name}' is inactive, but the current state is \
@@ -236,16 +293,22 @@ pub fn all_partitions(
     Ok(names)
 }
 
+/// The partitions of `TOPIC:0,1,2`, or `None` for a whole topic.
+fn listed_partitions(text: &str) -> Result<Option<Vec<TopicPartition>>, Failure> {
+    let Some((topic, partitions)) = text.split_once(':') else { return Ok(None) };
+    let partition = |index: &str| match index.parse() {
+        Ok(index) => Ok(TopicPartition::new(topic, index)),
+        Err(_) => Err(Failure::Usage(format!(
+            "Invalid partition '{index}' specified in topic arg '{text}''"
+        ))),
+    };
+    partitions.split(',').map(partition).collect::<Result<_, _>>().map(Some)
+}
+
 /// The partitions of `TOPIC`, or those of `TOPIC:0,1,2`.
 pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>, Failure> {
-    if let Some((topic, partitions)) = text.split_once(':') {
-        let partition = |index: &str| match index.parse() {
-            Ok(index) => Ok(TopicPartition::new(topic, index)),
-            Err(_) => Err(Failure::Usage(format!(
-                "Invalid partition '{index}' specified in topic arg '{text}''"
-            ))),
-        };
-        return partitions.split(',').map(partition).collect();
+    if let Some(listed) = listed_partitions(text)? {
+        return Ok(listed);
     }
     let metadata = client.retry(|client| client.metadata(Some(&[text])))?;
     let mut found = Vec::new();
@@ -260,8 +323,7 @@ pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>
 
 /// How the new offsets of a group are found.
 pub struct Plan<'o> {
-    pub options: &'o ResetOptions,
-    pub relative: &'o RelativeOptions,
+    pub reset: Reset<'o>,
     pub group: &'o str,
     /// Gets the offsets that the group has now.
     pub current: &'o dyn Fn(&mut Client, &str) -> Result<Offsets, ClientError>,
@@ -269,26 +331,32 @@ pub struct Plan<'o> {
 }
 
 impl Plan<'_> {
-    /// The offsets of `--from-file`. With `is_only`, its lines need not name the group.
+    /// The offsets of `--from-file`. If only one group is reset, its lines need not name the group.
     pub fn of_file(
         &self,
         client: &mut Client,
-        is_only: bool,
         console: &mut Console<'_>,
     ) -> Result<Offsets, Failure> {
-        let text = self.options.from_file.as_deref().map(read_text).transpose();
+        let text = self.reset.options.from_file.as_deref().map(read_text).transpose();
         let text = text
             .map_err(|error| console.failure_like_usage(error.to_string()))?
             .unwrap_or_default();
-        let offsets = from_file(&text, self.group, is_only)?;
+        let lines = lines_of_group(&text, self.group, self.reset.groups.is_one_group())?;
+        let offsets = match console.spelling {
+            Spelling::Kafka => lines.into_iter().collect(),
+            Spelling::Ottla => chosen_lines(lines, self.reset.topics)?,
+        };
         if offsets.is_empty() {
             print_error(console, &format!("No reset plan for group {} found.", self.group))?;
             return Ok(offsets);
         }
         if !self.lookups.covers(offsets.keys()) {
+            if console.spelling == Spelling::Ottla {
+                check_existence(client, &Vec::from_iter(offsets.keys().cloned()))?;
+            }
             check_leaders(client, offsets.keys())?;
         }
-        within_log(self.lookups, client, offsets, console)
+        within_log(self, client, offsets, console)
     }
 
     /// The new offsets of these partitions.
@@ -298,7 +366,8 @@ impl Plan<'_> {
         names: &[TopicPartition],
         console: &mut Console<'_>,
     ) -> Result<Offsets, Failure> {
-        if names.is_empty() && console.spelling == Spelling::Ottla {
+        let is_named = matches!(self.reset.groups, Selection::Named(_));
+        if names.is_empty() && is_named && console.spelling == Spelling::Ottla {
             let group = console.name(self.group);
             print_error(console, &format!("Group '{group}' has no offsets, so name a topic."))?;
         }
@@ -321,13 +390,13 @@ fn new_offsets(
     names: &[TopicPartition],
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
-    let Plan { options, relative, group, current, lookups } = *plan;
+    let Plan { reset: Reset { options, relative, .. }, group, current, lookups } = *plan;
     let all = |time: i64| names.iter().map(|name| (name.clone(), time)).collect::<Offsets>();
     match () {
         () if options.to_earliest => Ok(lookups.offsets_at(client, &all(EARLIEST))?),
         () if options.to_latest => Ok(lookups.offsets_at(client, &all(LATEST))?),
         () if options.to_offset.is_some() => {
-            within_log(lookups, client, all(options.to_offset.unwrap_or_default()), console)
+            within_log(plan, client, all(options.to_offset.unwrap_or_default()), console)
         }
         () if relative.shift_by.is_some() => {
             let by = relative.shift_by.unwrap_or_default();
@@ -339,47 +408,38 @@ fn new_offsets(
                      offset"
                 ))),
             });
-            within_log(lookups, client, shifted.collect::<Result<_, _>>()?, console)
+            within_log(plan, client, shifted.collect::<Result<_, _>>()?, console)
         }
-        () if options.to_current => {
-            let now = current(client, group)?;
-            let (known, new): (Vec<_>, Vec<_>) =
-                names.iter().cloned().partition(|name| now.contains_key(name));
-            let mut offsets = lookups
-                .offsets_at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
-            let known = known.into_iter().filter_map(|name| Some((*now.get(&name)?, name)));
-            offsets.extend(known.map(|(offset, name)| (name, offset)));
-            Ok(offsets)
-        }
+        () if options.to_current => current_or_latest(plan, client, names, console),
         () if options.to_datetime.is_some() => {
             let text = options.to_datetime.as_deref().unwrap_or_default();
             let time = timestamp_millis(text).ok_or_else(|| {
                 // Kafka's message has the zone that was assumed.
                 let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
                 let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
-                Failure::Client(unparseable(match console.spelling {
-                    Spelling::Kafka => format!("Unparseable date: \"{text}{zone}\""),
-                    Spelling::Ottla => format!(
+                match console.spelling {
+                    Spelling::Kafka => {
+                        unparseable(format!("Unparseable date: \"{text}{zone}\"")).into()
+                    }
+                    Spelling::Ottla => Failure::Usage(format!(
                         "Unparseable date: \"{text}\". Write it with milliseconds, as in \
                          2026-01-31T12:00:00.000."
-                    ),
-                }))
+                    )),
+                }
             })?;
-            from_time(lookups, client, &all(time.max(0)), console)
+            from_time(plan, client, names, time, console)
         }
         () if relative.by_duration.is_some() => {
             let text = relative.by_duration.as_deref().unwrap_or_default();
-            let advice = match console.spelling {
-                Spelling::Ottla => {
-                    ". Write PT10M for ten minutes, PT1H for an hour or P2D for two days."
-                }
-                _ => "",
-            };
-            let length = duration_millis(text).ok_or_else(|| {
-                Failure::Client(unparseable(format!("Text cannot be parsed to a Duration{advice}")))
+            let length = duration_millis(text).ok_or_else(|| match console.spelling {
+                Spelling::Kafka => unparseable("Text cannot be parsed to a Duration".into()).into(),
+                Spelling::Ottla => Failure::Usage(format!(
+                    "'{text}' is no duration. Write PT10M for ten minutes, PT1H for an hour or P2D \
+                     for two days."
+                )),
             })?;
             let time = lookups.reset_time(client).0.saturating_sub(length);
-            from_time(lookups, client, &all(time.max(0)), console)
+            from_time(plan, client, names, time, console)
         }
         () => Err(Failure::Usage(
             "Option '[reset-offsets]' requires one of the following scenarios: [to-offset], \
@@ -390,11 +450,33 @@ fn new_offsets(
     }
 }
 
+/// The offsets of `--to-current`. Where a group has none, Kafka's tools skip all waiting records.
+fn current_or_latest(
+    plan: &Plan<'_>,
+    client: &mut Client,
+    names: &[TopicPartition],
+    console: &mut Console<'_>,
+) -> Result<Offsets, Failure> {
+    let now = (plan.current)(client, plan.group)?;
+    let known = names.iter().filter_map(|name| Some((name.clone(), *now.get(name)?)));
+    let mut offsets = Offsets::from_iter(known);
+    let new = names.iter().filter(|name| !now.contains_key(*name));
+    if console.spelling == Spelling::Kafka {
+        offsets.extend(
+            plan.lookups.offsets_at(client, &new.map(|it| (it.clone(), LATEST)).collect())?,
+        );
+    } else if offsets.is_empty() && !names.is_empty() && plan.reset.groups.is_one_group() {
+        print_error(console, &format!("Group '{}' has no offsets in these topics.", plan.group))?;
+    }
+    Ok(offsets)
+}
+
 fn unparseable(text: String) -> ClientError {
     ClientError::refused(ErrorCode::InvalidRequest, text)
 }
 
-fn check_existence(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
+/// Returns an error if one of these does not exist.
+pub fn check_existence(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
     let mut missing = Vec::new();
     let mut topics: Vec<&str> = names.iter().map(|name| &*name.topic).collect();
     topics.order();
@@ -435,20 +517,34 @@ fn check_leaders<'n>(
     Err(ClientError::refused(ErrorCode::LeaderNotAvailable, text))
 }
 
-/// The offsets at these timestamps, or the end of partitions without a later record.
+/// The offsets at this timestamp, or the end of partitions without a later record.
 fn from_time(
-    lookups: &SharedLookups,
+    plan: &Plan<'_>,
     client: &mut Client,
-    times: &Offsets,
+    names: &[TopicPartition],
+    time: i64,
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
-    let mut offsets = lookups.offsets_at(client, times)?;
+    let lookups = plan.lookups;
+    let times = names.iter().map(|name| (name.clone(), time.max(0))).collect();
+    let mut offsets = lookups.offsets_at(client, &times)?;
     let late: Offsets = offsets
         .iter()
         .filter(|(_, offset)| **offset < 0)
         .map(|(n, _)| (n.clone(), LATEST))
         .collect();
+    if !late.is_empty() && time > lookups.reset_time(client).0 && !plan.reset.allowed.nearest {
+        return Err(Failure::message(
+            "That time is in the future, so the group would skip all records. A time without a zone \
+             is in UTC. To move to the end, add --nearest or use --to-latest.",
+        ));
+    }
     for name in late.keys() {
+        if console.spelling == Spelling::Ottla {
+            console
+                .note(&format!("Partition {name} has no record since then, so its end is used."));
+            continue;
+        }
         writeln!(
             console.out,
             "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
@@ -459,13 +555,14 @@ fn from_time(
     Ok(offsets)
 }
 
-/// Replaces offsets outside of a partition by its start or end.
+/// Replaces offsets outside of a partition by its start or end, if that is allowed.
 fn within_log(
-    lookups: &SharedLookups,
+    plan: &Plan<'_>,
     client: &mut Client,
     mut offsets: Offsets,
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
+    let Plan { lookups, reset, .. } = plan;
     let all = |time| offsets.keys().map(|name| (name.clone(), time)).collect::<Offsets>();
     let (first, last) = (all(EARLIEST), all(LATEST));
     let (first, last) = (lookups.offsets_at(client, &first)?, lookups.offsets_at(client, &last)?);
@@ -475,28 +572,76 @@ fn within_log(
             (Some(first), _) if *offset < *first => ("lower than earliest", *first),
             _ => continue,
         };
-        // A closed standard error must not keep the reset from being done.
-        let _ = writeln!(
-            console.err,
-            "WARN New offset ({offset}) is {relation} offset for topic partition {name}. Value will \
-             be set to {limit}."
-        );
+        let (side, option) =
+            if *offset > limit { ("end", "--to-latest") } else { ("start", "--to-earliest") };
+        // To go back by more records than there are is to read all of them again.
+        let is_expected = *offset < limit && reset.relative.shift_by.is_some();
+        let outside =
+            format!("Offset {offset} is outside partition {name}, whose {side} is {limit}");
+        if !reset.allowed.nearest && !is_expected {
+            return Err(Failure::Message(format!(
+                "{outside}. To move there, add --nearest or use {option}."
+            )));
+        }
+        console.note(&match console.spelling {
+            Spelling::Ottla => format!("{outside}, so that is used."),
+            Spelling::Kafka => format!(
+                "WARN New offset ({offset}) is {relation} offset for topic partition {name}. Value \
+                 will be set to {limit}."
+            ),
+        });
         *offset = limit;
     }
     Ok(offsets)
 }
 
-/// The offsets of one group in a file.
-fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
-    let rows = offsets_file::parse(text, is_only.then_some(group))
-        .map_err(|(line, problem)| unparseable(format!("Line {line} {problem}")))?;
+fn rows(text: &str, only_group: Option<&str>) -> Result<Vec<offsets_file::Row>, ClientError> {
+    offsets_file::parse(text, only_group)
+        .map_err(|(line, problem)| unparseable(format!("Line {line} {problem}")))
+}
+
+/// The offsets of one group in a file, in the order of its lines.
+fn lines_of_group(
+    text: &str,
+    group: &str,
+    is_only: bool,
+) -> Result<Vec<(TopicPartition, i64)>, Failure> {
+    let rows = rows(text, is_only.then_some(group))?;
     let own = rows.into_iter().filter(|row| row.group == group || row.group.trim() == group);
     Ok(own.map(|row| (row.name, row.offset)).collect())
+}
+
+/// Keeps the lines for `topics`, which are written as `TOPIC` or `TOPIC:0,1,2`, or all lines if there
+/// are no topics. Each of them must have a line, and no two lines may disagree.
+fn chosen_lines(lines: Vec<(TopicPartition, i64)>, topics: &[String]) -> Result<Offsets, Failure> {
+    let mut all = Offsets::new();
+    for (name, offset) in lines {
+        if all.insert(name.clone(), offset).is_some_and(|earlier| earlier != offset) {
+            return Err(Failure::Message(format!("The file has two offsets for {name}.")));
+        }
+    }
+    if topics.is_empty() {
+        return Ok(all);
+    }
+    let mut chosen = Offsets::new();
+    for text in topics {
+        let of_topic = || Vec::from_iter(all.keys().filter(|name| *name.topic == **text).cloned());
+        let names = listed_partitions(text)?.unwrap_or_else(of_topic);
+        if names.is_empty() || !names.iter().all(|name| all.contains_key(name)) {
+            return Err(Failure::Message(format!("The file lacks offsets for {text}.")));
+        }
+        chosen.extend(names.into_iter().map(|name| (name.clone(), all[&name])));
+    }
+    Ok(chosen)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
+        chosen_lines(lines_of_group(text, group, is_only)?, &[])
+    }
 
     #[test]
     fn plans_are_for_one_group_or_name_theirs() {

@@ -62,7 +62,7 @@ pub fn describe(
     }
     let groups = Vec::from_iter(names.into_iter().zip(&groups));
     let has_rows = (shows_all || view.offsets) && kind != GroupType::Share;
-    let mut tables = rows_of_each(client, if has_rows { &groups } else { &[] }).into_iter();
+    let mut tables = rows_of_each(client, if has_rows { &groups } else { &[] }, true).into_iter();
     for (name, group) in groups {
         let mut fields = vec![
             ("name", name.into()),
@@ -128,22 +128,25 @@ fn offsets(
     name: &str,
     rows: Option<Vec<Row>>,
 ) -> Result<Vec<Value>, ClientError> {
-    let entry =
-        |name: &TopicPartition, epoch: Option<i32>, [offset, end, lag]: [Option<i64>; 3]| {
-            let mut fields = partition_fields(name);
-            fields.extend([
-                ("offset", offset.into()),
-                ("leader_epoch", epoch.into()),
-                ("end_offset", end.into()),
-                ("lag", lag.into()),
-            ]);
-            object(fields)
-        };
+    let entry = |name: &TopicPartition,
+                 epoch: Option<i32>,
+                 [offset, end, lag, max_lag]: [Option<i64>; 4]| {
+        let mut fields = partition_fields(name);
+        fields.extend([
+            ("offset", offset.into()),
+            ("leader_epoch", epoch.into()),
+            ("end_offset", end.into()),
+            ("lag", lag.into()),
+            ("max_lag", max_lag.into()),
+        ]);
+        object(fields)
+    };
     let mut all = Vec::new();
     let Some(mut rows) = rows else {
         for (partition, start) in start_offsets(client, name)? {
             let start = start?;
-            let numbers = [start.map(|it| it.offset), None, start.and_then(|it| it.lag)];
+            let lag = start.and_then(|it| it.lag);
+            let numbers = [start.map(|it| it.offset), None, lag, lag];
             all.push(entry(&partition, start.and_then(|it| it.leader_epoch), numbers));
         }
         return Ok(all);
@@ -151,9 +154,11 @@ fn offsets(
     rows.order_by(|a, b| a.name.cmp(&b.name));
     for row in rows {
         let offset = row.committed.map(|it| it.offset);
-        let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
+        let end = row.log.map(|log| log.end);
+        let max_lag = row.log.map(|log| log.end.saturating_sub(offset.unwrap_or(log.start)));
+        let lag = offset.and(max_lag);
         let epoch = row.committed.and_then(|it| it.leader_epoch);
-        all.push(entry(&row.name, epoch, [offset, row.end, lag]));
+        all.push(entry(&row.name, epoch, [offset, end, lag, max_lag]));
     }
     Ok(all)
 }

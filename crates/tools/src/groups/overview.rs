@@ -1,14 +1,13 @@
 //! The table that `ottla groups list` prints on a terminal, with the state and lag of each group.
 
-use ottla_client::groups::{GroupType, committed_by_each};
-use ottla_client::leaders::with_leader;
-use ottla_client::offsets::{LATEST, list_offsets};
+use ottla_client::groups::{GroupType, committed_by_each, describe_each};
 use ottla_client::share_groups::start_offsets;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
-use ottla_types::SortedMap;
+use ottla_types::{SortedMap, TopicPartition};
 
 use super::group_options::{MISSING, cell};
+use super::lag::{TopicLogs, TotalLag};
 use crate::table::{self, titles};
 use crate::{Console, Failure, OPTIONAL_LOOKUP_TIMEOUT};
 
@@ -24,7 +23,7 @@ pub fn print(
     let lags = match lags(&mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT), groups) {
         Ok(lags) => lags,
         Err(error) => {
-            writeln!(console.err, "Warning: the lag is unknown. {error}")?;
+            console.gap(&format!("The lag is unknown. {error}"));
             SortedMap::new()
         }
     };
@@ -47,12 +46,12 @@ pub fn print(
     Ok(table::print_aligned(&rows, console.out)?)
 }
 
-/// Returns the lag of each group, summed over the partitions in which it has an offset. A group is
-/// left out if it has no offsets, or if the lag of one partition is unknown.
+/// Returns the lag of each group, summed over the topics that it reads. A group is left out if no such
+/// topic is known, or if the lag of one partition is unknown.
 fn lags<'g>(
     client: &mut Client,
     groups: &'g [ListedGroup],
-) -> Result<SortedMap<&'g str, i64>, ClientError> {
+) -> Result<SortedMap<&'g str, TotalLag>, ClientError> {
     let mut lags = SortedMap::new();
     let mut committing = Vec::new();
     for group in groups {
@@ -69,24 +68,36 @@ fn lags<'g>(
         };
         let fetched = starts.into_values().filter_map(Result::transpose);
         if let Some(lag) = total(fetched.map(|start| start.ok()?.lag).collect()) {
-            lags.insert(name, lag);
+            lags.insert(name, TotalLag { offsets: lag, is_exact: true });
         }
     }
     let committed = committed_by_each(client, &committing);
-    let partitions = committed.iter().flatten().flat_map(SortedMap::keys).cloned().collect();
-    let online = with_leader(client, &partitions)?;
-    let ends = list_offsets(client, &online.into_iter().map(|name| (name, LATEST)).collect())?;
+    let assigned = assignments(client, groups);
+    let with_offsets = committed.iter().flatten().flat_map(SortedMap::keys);
+    let logs = TopicLogs::look_up(client, with_offsets.chain(assigned.values().flatten()))?;
     for (name, offsets) in committing.into_iter().zip(committed) {
-        let Ok(offsets) = offsets else { continue };
-        let each = offsets.iter().map(|(partition, committed)| {
-            let end = ends.get(partition)?.as_ref().ok()?;
-            Some(end.saturating_sub(committed.offset))
-        });
-        if let Some(lag) = total(each.collect()) {
+        let assigned = assigned.get(name).map(Vec::as_slice).unwrap_or_default();
+        if let Some(lag) = offsets.ok().and_then(|offsets| logs.total_lag(&offsets, assigned)) {
             lags.insert(name, lag);
         }
     }
     Ok(lags)
+}
+
+/// Returns the partitions of each running consumer group. They reveal a topic without any commit.
+fn assignments<'g>(
+    client: &mut Client,
+    groups: &'g [ListedGroup],
+) -> SortedMap<&'g str, Vec<TopicPartition>> {
+    let running =
+        groups.iter().filter(|it| it.protocol_type == "consumer" && it.group_state != "Empty");
+    let names = Vec::from_iter(running.map(|group| &*group.group_id));
+    let mut assignments = SortedMap::new();
+    for (name, group) in names.iter().zip(describe_each(client, &names)) {
+        let members = group.into_iter().flat_map(|group| group.members);
+        assignments.insert(*name, members.flat_map(|member| member.assigned).collect());
+    }
+    assignments
 }
 
 /// Adds the lags of partitions. An offset beyond the end must not hide the lag of another partition.

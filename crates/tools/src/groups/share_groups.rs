@@ -5,21 +5,23 @@
 
 use clap::Parser;
 use ottla_client::groups::{self, Group, GroupType};
-use ottla_client::share_groups::{self, alter_offsets, start_offsets};
+use ottla_client::share_groups::{self, StartOffset, alter_offsets, start_offsets};
 use ottla_client::{Client, ClientError};
 use ottla_protocol::ErrorCode;
-use ottla_types::{Sort as _, SortedMap, SortedSet};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 use super::group_options::{
     GroupOptions, ListOptions, Selection, View, cell, check_deletion, escape_members,
     exclude_each_other, groups_of, print_error, print_list, report_deletions, require_one, usage,
 };
-use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions};
+use super::groups_reset::{
+    self, Allowed, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions,
+};
 use super::layout::Layout;
 use super::shared_lookups::SharedLookups;
 use super::{groups_describe, json_output};
 use crate::table::{self, Column};
-use crate::{Console, Failure, Given, Tool};
+use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// Shows share groups with their members and lag, moves their start offsets, or deletes them.
 #[derive(Debug, Parser)]
@@ -58,6 +60,7 @@ impl Options {
     fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
         let options = &self.groups;
         options.check_available(given, &["members", "offsets", "state", "verbose"])?;
+        GroupOptions::check_dry_run(given)?;
         given.require(&["bootstrap-server"])?;
         options.check_describe(given, &["members", "offsets", "state"])?;
         if options.delete {
@@ -113,7 +116,14 @@ impl Options {
         } else if options.reset_offsets {
             let Self { topic: topics, all_topics, reset: options, .. } = self;
             let relative = &RelativeOptions::default();
-            let reset = Reset { groups, topics, all_topics: *all_topics, options, relative };
+            let reset = Reset {
+                groups,
+                topics,
+                all_topics: *all_topics,
+                options,
+                relative,
+                allowed: Allowed::AS_IN_KAFKA,
+            };
             reset_offsets(client, reset, console)
         } else if options.delete_offsets {
             delete_offsets(client, groups.only_group()?, &self.topic, console)
@@ -176,7 +186,7 @@ pub fn describe(
             () if view.members && group.members.is_empty() => continue,
             () if view.members => members(name, group, view.verbose, layout),
             () if view.state => state(client, name, group, view.verbose, layout),
-            () => offsets(client, name, view.verbose, layout)?,
+            () => offsets(client, name, view.verbose, console)?,
         };
         writeln!(console.out, "\n{}", lines.join("\n"))?;
     }
@@ -189,36 +199,38 @@ pub fn reset_offsets(
     reset: Reset<'_>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let Reset { options, relative, .. } = reset;
+    let Reset { options, allowed, .. } = reset;
     let group = reset.groups.only_group()?;
     match share_groups::describe(client, group) {
         Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
         Ok(_) => return Err(Failure::Message(format!("Share group '{group}' is not empty."))),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            allowed.check_creation(group, GroupType::Share)?;
+        }
         Err(error) => return Err(Failure::Message(error.to_string())),
     }
     let lookups = &SharedLookups::default();
-    let plan = Plan { options, relative, group, current: &current_offsets, lookups };
+    let plan = Plan { reset, group, current: &current_offsets, lookups };
     let offsets = if options.from_file.is_some() {
-        plan.of_file(client, true, console)?
+        plan.of_file(client, console)?
     } else {
         let names = match reset.all_topics {
-            true => {
-                let all = start_offsets(client, group)?.into_iter();
-                all.filter(|(_, start)| start.is_ok()).map(|(name, _)| name).collect()
-            }
+            true => readable_offsets(client, group, console)?
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect(),
             false => groups_reset::all_partitions(client, reset.topics, console.spelling)?,
         };
         plan.of_partitions(client, &names, console)?
     };
     let mut plans = Plans::new();
     if !offsets.is_empty() {
-        if options.execute {
+        if reset.executes(&Ok(()), console) {
             alter_offsets(client, group, &offsets).map_err(|it| not_altered(it, &offsets))?;
         }
         plans.insert(group, offsets);
     }
-    options.print(&plans, true, GroupType::Share, console)
+    reset.print(&plans, GroupType::Share, console.has_failed, console)
 }
 
 /// Deletes the start offsets that a group has in these topics.
@@ -261,22 +273,39 @@ fn not_altered(error: ClientError, offsets: &Offsets) -> ClientError {
     ClientError::refused(code, text)
 }
 
+/// The partitions whose start offsets can be read. Kafka's tool says nothing about the others.
+fn readable_offsets(
+    client: &mut Client,
+    group: &str,
+    console: &mut Console<'_>,
+) -> Result<Vec<(TopicPartition, Option<StartOffset>)>, ClientError> {
+    let mut readable = Vec::new();
+    for (name, start) in start_offsets(client, group)? {
+        match start {
+            Ok(start) => readable.push((name, start)),
+            Err(_) if console.spelling == Spelling::Kafka => {}
+            Err(error) => console.gap(&format!("The start offset of {name} is unknown. {error}")),
+        }
+    }
+    Ok(readable)
+}
+
 fn offsets(
     client: &mut Client,
     name: &str,
     verbose: bool,
-    layout: Layout,
+    console: &mut Console<'_>,
 ) -> Result<Vec<String>, ClientError> {
-    let rows = start_offsets(client, name)?.into_iter().filter_map(|(partition, start)| {
-        let start = start.ok()?;
-        Some([
+    let layout = Layout::of(console);
+    let rows = readable_offsets(client, name, console)?.into_iter().map(|(partition, start)| {
+        [
             name.to_owned(),
             partition.topic.to_string(),
             partition.partition.to_string(),
             cell(start.and_then(|start| start.leader_epoch)),
             cell(start.map(|start| start.offset)),
             cell(start.and_then(|start| start.lag)),
-        ])
+        ]
     });
     let rows = Vec::from_iter(rows);
     if rows.is_empty() {

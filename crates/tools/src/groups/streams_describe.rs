@@ -51,10 +51,12 @@ pub fn print(
             }
             state(client, name, group, verbose, layout)
         }
-        // As in Kafka, only partitions with an active task are shown.
-        () if group.members.is_empty() => return Ok(()),
+        // Kafka's tool shows only partitions with an active task.
+        () if group.members.is_empty() && (view.members || console.spelling == Spelling::Kafka) => {
+            return Ok(());
+        }
         () if view.members => members(name, group, topology_epoch, verbose, layout),
-        () => offsets(client, name, group, verbose, layout)?,
+        () => offsets(client, name, group, verbose, console)?,
     };
     Ok(writeln!(console.out, "{}", lines.join("\n"))?)
 }
@@ -133,10 +135,11 @@ fn offsets(
     name: &str,
     group: &Group,
     verbose: bool,
-    layout: Layout,
+    console: &Console<'_>,
 ) -> Result<Vec<String>, ClientError> {
     let committed = committed(client, name)?;
-    let names = || group.members.iter().flat_map(|member| &member.assigned);
+    let with_offsets = || committed.keys().filter(|_| console.spelling == Spelling::Ottla);
+    let names = || group.members.iter().flat_map(|member| &member.assigned).chain(with_offsets());
     let mut at = |time| list_offsets(client, &names().map(|it| (it.clone(), time)).collect());
     let (starts, ends) = (at(EARLIEST)?, at(LATEST)?);
     let mut rows = Vec::new();
@@ -163,7 +166,7 @@ fn offsets(
         Column::fixed("LOG-END-OFFSET", 15).only_if(verbose),
         Column::fixed("OFFSET-LAG", if verbose { 15 } else { 0 }),
     ];
-    Ok(layout.lines(columns, rows))
+    Ok(Layout::of(console).lines(columns, rows))
 }
 
 /// Prints the processors of each group. It fails in the end if the broker lacks those of one.

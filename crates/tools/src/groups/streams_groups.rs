@@ -17,12 +17,13 @@ use super::group_options::{
     groups_of, print_error, print_list, report_deletions, require_one, usage,
 };
 use super::groups_reset::{
-    self, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS, committed_offsets,
+    self, Allowed, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS,
+    committed_offsets,
 };
 use super::shared_lookups::SharedLookups;
 use super::{groups_delete_offsets, json_output, streams_describe};
 use crate::topics::operations as topics;
-use crate::{Console, Failure, Given, Tool};
+use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// Shows streams groups with their tasks and lag, resets their offsets, or deletes them.
 #[derive(Debug, Parser)]
@@ -142,6 +143,7 @@ impl Options {
                 all_topics,
                 options: &self.reset,
                 relative: &self.relative,
+                allowed: Allowed::AS_IN_KAFKA,
             };
             let deleted = InternalTopics { all: deletes_all, named: &self.delete_internal_topic };
             reset_offsets(client, reset, deleted, console)
@@ -211,25 +213,39 @@ pub fn reset_offsets(
     deleted: InternalTopics<'_>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let groups = reset.groups.names(client, GroupType::Streams)?;
-    let mut plans = Plans::new();
-    for group in &groups {
+    let groups = reset.group_names(client, GroupType::Streams, console.spelling)?;
+    let (mut plans, mut deletions) = (Plans::new(), Vec::new());
+    let planned = groups.iter().try_for_each(|group| {
         let described = describe_as(client, group, GroupType::Streams);
         let described = groups_reset::describe_for_reset(client, reset.options, group, described);
         let (exists, offsets) = (described.is_ok(), plans.entry(group).or_default());
-        if !groups_reset::is_inactive(group, described, console)? {
-            continue;
+        if groups_reset::is_inactive(
+            group,
+            described,
+            (GroupType::Streams, reset.allowed),
+            console,
+        )? && let Some(planned) = plan(client, reset, group, console)?
+        {
+            if reset.options.execute && exists {
+                deletions.push((group, topics_to_delete(client, group, deleted, console)?));
+            }
+            *offsets = planned;
         }
-        let Some(planned) = plan(client, reset, group, console)? else { continue };
-        *offsets = planned;
-        if reset.options.execute && !offsets.is_empty() {
+        Ok(())
+    });
+    if reset.executes(&planned, console) {
+        for (group, offsets) in plans.iter().filter(|(_, offsets)| !offsets.is_empty()) {
             commit(client, group, offsets)?;
         }
-        if reset.options.execute && exists {
-            delete_topics_after_reset(client, group, deleted, console)?;
-        }
+    } else {
+        deletions.clear();
     }
-    reset.options.print(&plans, reset.groups.is_one_group(), GroupType::Streams, console)
+    let is_refused = console.has_failed;
+    for (group, names) in deletions {
+        delete_topics_after_reset(client, group, names, console)?;
+    }
+    planned?;
+    reset.print(&plans, GroupType::Streams, is_refused, console)
 }
 
 /// The new offsets of a group; `None` after printing why there are none. Its state then stays,
@@ -242,10 +258,9 @@ fn plan(
 ) -> Result<Option<Offsets>, Failure> {
     let current = &committed_offsets;
     let lookups = &SharedLookups::default();
-    let plan = Plan { options: reset.options, relative: reset.relative, group, current, lookups };
+    let plan = Plan { reset, group, current, lookups };
     if reset.options.from_file.is_some() {
-        return Ok(Some(plan.of_file(client, reset.groups.is_one_group(), console)?)
-            .filter(|it| !it.is_empty()));
+        return Ok(Some(plan.of_file(client, console)?).filter(|it| !it.is_empty()));
     }
     let names = if reset.all_topics {
         input_partitions(client, group)?
@@ -266,16 +281,33 @@ fn plan(
     plan.of_partitions(client, &names, console).map(Some)
 }
 
-fn delete_topics_after_reset(
+/// The topics to delete after a reset. Kafka's tool would delete any topic that is named.
+fn topics_to_delete(
     client: &mut Client,
     group: &str,
     deleted: InternalTopics<'_>,
     console: &mut Console<'_>,
+) -> Result<Vec<Str>, Failure> {
+    if deleted.all {
+        return internal_topics(client, group, console);
+    }
+    if console.spelling == Spelling::Ottla && !deleted.named.is_empty() {
+        let described = streams_groups::describe(client, group, false)?;
+        let internal = SortedSet::from_iter(described.internal_topics());
+        if let Some(name) = deleted.named.iter().find(|name| !internal.contains(name.as_str())) {
+            let text = format!("'{name}' is not an internal topic of the group '{group}'.");
+            return Err(Failure::Message(text));
+        }
+    }
+    Ok(deleted.named.iter().map(|name| name.as_str().into()).collect())
+}
+
+fn delete_topics_after_reset(
+    client: &mut Client,
+    group: &str,
+    names: Vec<Str>,
+    console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let names = match deleted.all {
-        true => internal_topics(client, group, console)?,
-        false => deleted.named.iter().map(|name| name.as_str().into()).collect(),
-    };
     let reason = match topics::delete(client, names) {
         Ok(()) => return Ok(()),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {

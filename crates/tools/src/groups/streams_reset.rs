@@ -1,17 +1,16 @@
 //! `kafka-streams-application-reset`: lets a Kafka Streams application process its input again.
 //!
 //! It moves the application's committed offsets, and deletes its repartition and changelog topics.
-//! The options and the output are Kafka's. It is more careful than Kafka's tool in three ways: a dry
-//! run never removes members, a running application is also noticed if it uses the streams
-//! protocol, and `--internal-topics` is checked before any offset is committed.
+//! The options and the output are Kafka's. Unlike Kafka's tool, it checks everything before the first
+//! change, keeps the topics of other applications, and also notices a running application that uses
+//! the streams protocol.
 
 use std::fmt;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use ottla_client::consumer::{FetchSettings, Reset};
-use ottla_client::groups::{GroupType, commit, describe_any, remove_members};
+use ottla_client::groups::{GroupMember, GroupType, commit, describe_any, remove_members};
 use ottla_client::offsets::{LogOffsets, log_offsets};
 use ottla_client::{Client, ClientError};
 use ottla_config::group::duration_millis;
@@ -22,6 +21,7 @@ use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use super::group_options::exclude_each_other;
 use super::groups_reset::{Offsets, committed_offsets};
+use super::other_applications::{Owner, owner};
 use super::shared_lookups::SharedLookups;
 use super::streams_groups::is_named_as_internal;
 use crate::client_config::ClientConfig;
@@ -51,7 +51,7 @@ pub struct Options {
     /// Skips to the end of these topics. This option is deprecated.
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
     intermediate_topics: Vec<String>,
-    /// Deletes only these internal topics, instead of all that --dry-run lists.
+    /// Deletes these internal topics, instead of those that --dry-run lists.
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
     internal_topics: Vec<String>,
     /// Resets to this offset.
@@ -114,6 +114,11 @@ impl Tool for Options {
         }
         self.input_topics.retain(|topic| !topic.is_empty());
         self.intermediate_topics.retain(|topic| !topic.is_empty());
+        // The default is harmless, but any other position would be ignored while the state is deleted.
+        let position = SCENARIOS.iter().find(|it| **it != "to-earliest" && given.has(it));
+        if let Some(position) = position.filter(|_| self.input_topics.is_empty()) {
+            return Err(Failure::Usage(format!("Option [{position}] takes [input-topics]")));
+        }
         let config = ClientConfig::new(&self.connect.properties()?);
         let consumer =
             config.fetching(&FetchSettings { reset: Reset::Latest, ..Default::default() })?;
@@ -123,7 +128,7 @@ impl Tool for Options {
             application: &application,
             consumer,
             client,
-            out: console.out,
+            console,
         };
         reset.run().map_err(|failure| match failure {
             Failure::Client(_) | Failure::Message(_) => {
@@ -134,25 +139,25 @@ impl Tool for Options {
     }
 }
 
-struct ApplicationReset<'r> {
+struct ApplicationReset<'r, 'c> {
     options: &'r Options,
     /// The application's id, which is also the name of its group.
     application: &'r str,
     /// The settings with which Kafka's tool would create its consumer.
     consumer: FetchSettings,
     client: Client,
-    out: &'r mut dyn Write,
+    console: &'r mut Console<'c>,
 }
 
-impl ApplicationReset<'_> {
+impl ApplicationReset<'_, '_> {
     /// Prints a line. A closed output must not stop the reset halfway, so errors are ignored.
     fn say(&mut self, line: fmt::Arguments<'_>) {
-        let _ = writeln!(self.out, "{line}");
+        let _ = writeln!(self.console.out, "{line}");
     }
 
     fn run(&mut self) -> Result<(), Failure> {
         let options = self.options;
-        self.require_stopped()?;
+        let members = self.members_to_remove()?;
         let mut partitions = SortedMap::new();
         for topic in self.client.topics()?.iter().filter(|topic| !topic.is_internal) {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -166,12 +171,24 @@ impl ApplicationReset<'_> {
                  Reset Tool----"
             ));
         }
-        let missing = self.announce_topics(&|topic| partitions.contains_key(topic));
+        let named = options.input_topics.iter().chain(&options.intermediate_topics);
+        let missing =
+            Vec::from_iter(named.filter(|topic| !partitions.contains_key(*topic)).cloned());
+        if !missing.is_empty() {
+            let missing = missing.join(", ");
+            return Err(Failure::Message(format!(
+                "These topics do not exist: {missing}. Nothing was changed."
+            )));
+        }
+        self.announce_topics();
         let of = |topics: &[String]| -> SortedSet<TopicPartition> {
             topics.iter().filter_map(|topic| partitions.get(topic)).flatten().cloned().collect()
         };
         let offsets = self.plan(&of(&options.input_topics), &of(&options.intermediate_topics))?;
         let internal = self.internal_topics(partitions.keys().cloned().collect())?;
+        if !members.is_empty() && !options.dry_run {
+            remove_members(&mut self.client, self.application, &members)?;
+        }
         if !offsets.is_empty() {
             if !options.dry_run {
                 commit(&mut self.client, self.application, &offsets)?;
@@ -181,33 +198,39 @@ impl ApplicationReset<'_> {
         let origin = if options.internal_topics.is_empty() { "inferred" } else { "specified" };
         self.say(format_args!("Deleting {origin} internal topics [{}]", internal.join(", ")));
         if !options.dry_run {
-            let names = SortedSet::from_iter(internal).into_iter().map(|name| name.as_str().into());
-            operations::delete(&mut self.client, names.collect())?;
+            self.delete(internal)?;
         }
         self.say(format_args!("Done."));
-        if missing.is_empty() {
-            return Ok(());
-        }
-        Err(Failure::Message(format!("These topics do not exist: {}", missing.join(", "))))
+        Ok(())
     }
 
-    /// Fails if the application's group has members, unless `--force` can remove them.
-    fn require_stopped(&mut self) -> Result<(), Failure> {
+    fn delete(&mut self, topics: Vec<String>) -> Result<(), Failure> {
+        let names = SortedSet::from_iter(topics).into_iter().map(|name| name.as_str().into());
+        let failures = operations::delete_each(&mut self.client, names.collect(), true);
+        if failures.is_empty() {
+            return Ok(());
+        }
+        let lines = failures.iter().map(|(name, error)| format!("\n{name}: {error}"));
+        Err(Failure::Message(format!(
+            "These topics were not deleted. Repeat the reset before you start the application.{}",
+            String::from_iter(lines)
+        )))
+    }
+
+    /// Returns the members of the application's group, or fails unless `--force` can remove them.
+    fn members_to_remove(&mut self) -> Result<Vec<GroupMember>, Failure> {
         let application = self.application;
         let group = match describe_any(&mut self.client, application) {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(()),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(Vec::new()),
             described => described?,
         };
         if group.members.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let can_remove = matches!(group.kind, GroupType::Classic | GroupType::Consumer);
         if self.options.force && can_remove {
             self.say(format_args!("Force deleting all active members in the group: {application}"));
-            if !self.options.dry_run {
-                remove_members(&mut self.client, application, &group.members)?;
-            }
-            return Ok(());
+            return Ok(group.members);
         }
         let members = Vec::from_iter(group.members.iter().map(|member| visible(&member.id)));
         let advice = match can_remove {
@@ -222,8 +245,8 @@ impl ApplicationReset<'_> {
         )))
     }
 
-    /// Prints which topics will be reset, and returns those that do not exist.
-    fn announce_topics(&mut self, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
+    /// Prints which topics will be reset.
+    fn announce_topics(&mut self) {
         let Options { input_topics: inputs, intermediate_topics: intermediates, .. } = self.options;
         if !intermediates.is_empty() {
             self.say(format_args!("WARN: `--intermediate-topics` is deprecated and will be removed in a future release"));
@@ -237,21 +260,6 @@ impl ApplicationReset<'_> {
                 self.say(format_args!("{action} topics [{}]", topics.join(", ")));
             }
         }
-        let mut all_missing = Vec::new();
-        // Kafka's second label lacks its space.
-        for (kind, label, topics) in
-            [("input", "Topic: ", inputs), ("intermediate", "Topic:", intermediates)]
-        {
-            let missing = Vec::from_iter(topics.iter().filter(|topic| !exists(topic)).cloned());
-            if !missing.is_empty() {
-                self.say(format_args!("Following {kind} topics are not found, skipping them"));
-            }
-            for topic in &missing {
-                self.say(format_args!("{label}{topic}"));
-            }
-            all_missing.extend(missing);
-        }
-        all_missing
     }
 
     /// Finds and prints the new offsets. A topic that is named as both kinds counts as an input.
@@ -400,7 +408,7 @@ impl ApplicationReset<'_> {
     }
 
     /// The topics to delete. The user's own topics are never among them, whatever their names are.
-    fn internal_topics(&self, mut all: Vec<String>) -> Result<Vec<String>, Failure> {
+    fn internal_topics(&mut self, mut all: Vec<String>) -> Result<Vec<String>, Failure> {
         let Options { input_topics, intermediate_topics, internal_topics: chosen, .. } =
             self.options;
         all.retain(|topic| {
@@ -409,7 +417,7 @@ impl ApplicationReset<'_> {
                 && !intermediate_topics.contains(topic)
         });
         if chosen.is_empty() {
-            return Ok(all);
+            return self.without_topics_of_others(all);
         }
         if !chosen.iter().all(|topic| all.contains(topic)) {
             return Err(Failure::message(
@@ -419,5 +427,30 @@ impl ApplicationReset<'_> {
             ));
         }
         Ok(chosen.clone())
+    }
+
+    fn without_topics_of_others(&mut self, topics: Vec<String>) -> Result<Vec<String>, Failure> {
+        if topics.is_empty() {
+            return Ok(topics);
+        }
+        let groups = self.client.groups(&[], &[])?;
+        let groups = Vec::from_iter(groups.iter().map(|group| &*group.group_id));
+        let mut own = Vec::new();
+        for topic in topics {
+            match owner(&topic, self.application, &groups) {
+                Owner::This => own.push(topic),
+                Owner::Other(other) => self.console.note(&format!(
+                    "Keeping {topic}, which belongs to the application '{other}'. Only \
+                     --internal-topics would delete it."
+                )),
+                Owner::Doubtful(other) => {
+                    return Err(Failure::Message(format!(
+                        "The topic {topic} may belong to an application '{other}'. Nothing was \
+                         changed. Name the topics to delete with --internal-topics."
+                    )));
+                }
+            }
+        }
+        Ok(own)
     }
 }

@@ -19,7 +19,6 @@ use ottla_system::sys::clock::wall_now;
 use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
-use super::console_consumer::topics;
 use super::console_format::Format;
 use super::decoding::{Decoding, Policy};
 use super::filtering::FilterOptions;
@@ -31,6 +30,7 @@ use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
+use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.
@@ -347,19 +347,28 @@ impl Options {
             ));
         }
         self.selection().check(group.is_none() && !seeks && settings.reset == Reset::Latest)?;
-        let source = match self.names.clone() {
+        let mut source = match self.names.clone() {
             _ if !self.partition.is_empty() => self.ranges(),
             names if names.len() > 1 => {
                 Source::Matching(Box::new(move |name, _| names.iter().any(|it| it == name)))
             }
-            names => topics(names.first().map(|it| &**it), self.include.as_deref(), &mut config)?,
+            names => Source::Topic(names.concat()),
         };
+        let pattern = self.include.as_deref().map(TopicPattern::new).transpose()?;
+        let matches_internal =
+            pattern.is_some() && config.flag("exclude.internal.topics")? == Some(false);
         let mut client = self.cluster.client(config, "ottla-consume")?;
         let mut topics = SortedSet::from_iter(self.names.clone());
-        if let (Source::Matching(is_wanted), Some(_)) = (&source, &self.include) {
-            let all = client.topics()?.into_iter();
+        if let Some(pattern) = pattern {
+            let all = client.topics()?;
+            let pattern = pattern.among(all.iter().filter_map(|it| it.name.as_deref()));
+            let is_wanted = move |name: &str, is_internal| {
+                pattern.selects(name, is_internal) || matches_internal && pattern.is_match(name)
+            };
+            let all = all.into_iter();
             let all = all.filter_map(|it| it.name.filter(|name| is_wanted(name, it.is_internal)));
             topics.extend(all.map(|name| name.to_string()));
+            source = Source::Matching(Box::new(is_wanted));
         }
         if topics.is_empty() && self.stop_at_end {
             return Err(Failure::message(

@@ -4,7 +4,7 @@ use clap::Parser;
 use ottla_client::Client;
 
 use super::describe::{self, Filter, PARTITIONS_PER_RESPONSE};
-use super::operations::{self, NewTopic, Selection, parse_assignments};
+use super::operations::{self, NewTopic, Purpose, Selection, parse_assignments};
 use crate::{Connect, Console, Failure, Given, Tool, json_output};
 
 /// Lists, creates, describes and deletes topics, and adds partitions to them.
@@ -153,11 +153,12 @@ impl Tool for Options {
 impl Options {
     fn selection(&self) -> Selection<'_> {
         Selection {
-            name: None,
+            purpose: Purpose::KafkaTool,
             pattern: self.topic.as_deref(),
             id: if self.describe { self.topic_id.as_deref() } else { None },
             excludes_internal: self.exclude_internal,
             may_be_missing: self.if_exists,
+            ..Selection::default()
         }
     }
 
@@ -187,7 +188,9 @@ impl Options {
             let limit = self.selection().response_limit(self.partition_size_limit_per_response);
             describe::print(client, &topics, self.filter, limit, self.json, console)
         } else {
-            Ok(operations::delete(client, operations::names(&topics))?)
+            // Kafka's tool does not wait for a quota.
+            let failures = operations::delete_each(client, operations::names(&topics), false);
+            failures.into_iter().next().map_or(Ok(()), |(_, error)| Err(error.into()))
         }
     }
 }

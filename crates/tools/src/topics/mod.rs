@@ -6,6 +6,7 @@ pub mod empty;
 pub mod get_offsets;
 pub mod leader_election;
 pub mod manage;
+pub mod names;
 pub mod operations;
 pub mod reassign_directories;
 pub mod reassign_partitions;

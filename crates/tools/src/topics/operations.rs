@@ -1,5 +1,7 @@
 //! The operations on topics, which `ottla topics` and `kafka-topics` both call.
 
+use std::time::Duration;
+
 use ottla_client::{Client, ClientError, check};
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -15,24 +17,44 @@ use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_types::{SortedSet, parse_uuid};
 
+use super::names::{TopicPattern, is_internal};
 use super::visibility::{wait_for_creation, wait_for_deletion};
 use super::{describe, tables};
 use crate::pattern::Pattern;
-use crate::{Console, Failure, json_output};
+use crate::{Console, Failure, Spelling, json_output};
 
 /// How long the broker may take for a change.
 const TIMEOUT_MS: i32 = 30_000;
+/// How long a deletion waits for the controller's mutation quota, in total.
+const MAX_QUOTA_WAIT: Duration = Duration::from_secs(600);
+/// The shortest pause before a throttled deletion is repeated.
+const MIN_QUOTA_PAUSE: Duration = Duration::from_millis(100);
+
+/// What a command does with the topics that it selects, which decides how it reads a pattern.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Purpose {
+    /// One of Ottla's own commands shows them.
+    #[default]
+    Show,
+    /// One of Ottla's own commands changes them, so every name in a pattern must exist.
+    Change,
+    /// Kafka's tool has one reading for all its actions, which is that of [`Pattern`].
+    KafkaTool,
+}
 
 /// The topics that a command acts on. The default selects all topics.
 #[derive(Debug, Default)]
 pub struct Selection<'s> {
-    /// The exact name of a topic. As a pattern, `a.b` would also select `a-b`.
+    /// The exact name of a topic.
     pub name: Option<&'s str>,
     /// A regular expression that the whole name must match.
     pub pattern: Option<&'s str>,
-    /// The id of a topic. Unless it is the nil id, the name and the pattern are not used.
+    /// The id of a topic. With it, the name and the pattern are not used.
     pub id: Option<&'s str>,
-    /// True if Kafka's internal topics are left out.
+    pub purpose: Purpose,
+    /// True if the pattern can match internal topics.
+    pub includes_internal: bool,
+    /// True if internal topics are left out.
     pub excludes_internal: bool,
     /// True if it is no error that no topic is selected.
     pub may_be_missing: bool,
@@ -41,24 +63,58 @@ pub struct Selection<'s> {
 impl Selection<'_> {
     /// Returns the topics that match the name or the pattern, sorted by name.
     pub fn matching(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        if self.purpose == Purpose::KafkaTool {
+            return self.matching_as_in_kafka(client);
+        }
+        let pattern = self.pattern.map(TopicPattern::new).transpose()?;
+        let mut topics = client.topics()?;
+        let mut pattern =
+            pattern.map(|it| it.among(topics.iter().filter_map(|topic| topic.name.as_deref())));
+        if let Some(pattern) = pattern.as_mut().filter(|_| self.purpose == Purpose::Change)
+            && let Some(name) = pattern.remove_missing_names().first()
+            && !self.may_be_missing
+        {
+            let mut text = format!("Topic '{name}' does not exist.");
+            if name.contains('.') {
+                text += &format!(" To let its dots match any character, write '({name})'.");
+            }
+            return Err(Failure::Message(text));
+        }
+        topics.retain(|topic| {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let fits = match &pattern {
+                Some(pattern) if self.includes_internal => pattern.is_match(name),
+                Some(pattern) => pattern.selects(name, topic.is_internal),
+                None => self.name.is_none_or(|exact| exact == name),
+            };
+            fits && !(self.excludes_internal && is_internal(name, topic.is_internal))
+        });
+        Ok(topics)
+    }
+
+    fn matching_as_in_kafka(
+        &self,
+        client: &mut Client,
+    ) -> Result<Vec<MetadataResponseTopic>, Failure> {
         let pattern = self.pattern.map(Pattern::new).transpose().map_err(Failure::Message)?;
         let mut topics = client.topics()?;
         topics.retain(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
-            let fits = self.name.is_none_or(|exact| exact == name)
-                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
-            fits && !(self.excludes_internal && topic.is_internal)
+            pattern.as_ref().is_none_or(|pattern| pattern.is_match(name))
+                && !(self.excludes_internal && topic.is_internal)
         });
         Ok(topics)
     }
 
     /// Returns the selected topics, or an error if a topic was named and does not exist.
     pub fn existing(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        let is_kafka = self.purpose == Purpose::KafkaTool;
         if let Some(text) = self.id {
             let id = parse_uuid(text).ok_or_else(|| {
                 Failure::Message(format!("Input string `{text}` is not a topic id"))
             })?;
-            if !id.is_nil() {
+            // Kafka's tool takes the nil id for no id.
+            if !(is_kafka && id.is_nil()) {
                 let mut topics = client.topics()?;
                 topics.retain(|topic| topic.topic_id == id);
                 if topics.is_empty() && !self.may_be_missing {
@@ -73,16 +129,21 @@ impl Selection<'_> {
         if !topics.is_empty() || self.may_be_missing {
             return Ok(topics);
         }
-        match (self.name, self.pattern) {
-            (Some(name), _) => Err(Failure::Message(format!(
-                "Topic '{name}' does not exist. `ottla topics list` shows all topics."
-            ))),
-            // As in Kafka, an empty pattern need not match.
-            (None, None | Some("")) => Ok(topics),
-            (None, Some(pattern)) => {
-                Err(Failure::Message(format!("Topic '{pattern}' does not exist as expected")))
+        let text = match (self.name, self.pattern) {
+            (Some(name), _) => {
+                format!("Topic '{name}' does not exist. `ottla topics list` shows all topics.")
             }
-        }
+            (None, None) => return Ok(topics),
+            // As in Kafka, an empty pattern need not match.
+            (None, Some("")) if is_kafka => return Ok(topics),
+            (None, Some(pattern)) if is_kafka => {
+                format!("Topic '{pattern}' does not exist as expected")
+            }
+            (None, Some(pattern)) => {
+                format!("No topic matches '{pattern}'. `ottla topics list` shows all topics.")
+            }
+        };
+        Err(Failure::Message(text))
     }
 
     /// Returns the limit for [`describe::print`]. Like Kafka's tool, it describes a topic that is
@@ -140,8 +201,8 @@ pub fn create(
     let name = new.name;
     let assignments = parse_assignments(new.replica_assignment)?;
     let configs = new.configs.iter().map(|text| setting(text)).collect::<Result<_, _>>()?;
-    // The broker refuses a name that does collide, so a person does not need this warning.
-    if name.contains(['.', '_']) && !console.is_interactive() {
+    // The broker refuses a name that does collide, so only Kafka's tool has this line.
+    if name.contains(['.', '_']) && console.spelling == Spelling::Kafka {
         writeln!(
             console.out,
             "WARNING: Due to limitations in metric names, topics with a period ('.') or \
@@ -261,27 +322,75 @@ pub fn add_partitions(
     Ok(())
 }
 
-/// Deletes topics; returns the first error.
+/// Deletes topics, and waits for the controller's quota; returns the first error.
 pub fn delete(client: &mut Client, names: Vec<Str>) -> Result<(), ClientError> {
-    if names.is_empty() {
-        return Ok(());
+    let failures = delete_each(client, names, true);
+    failures.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Deletes topics, and returns those that could not be deleted. A request that is repeated names only
+/// the topics that are left, because the others would now be unknown.
+pub fn delete_each(
+    client: &mut Client,
+    mut left: Vec<Str>,
+    waits_for_quota: bool,
+) -> Vec<(Str, ClientError)> {
+    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    let mut waited = Duration::ZERO;
+    while !left.is_empty() {
+        let round = client.retry(|client| {
+            let answer = request_deletion(client, &left)?;
+            let throttle = u64::try_from(answer.throttle_time_ms).unwrap_or_default();
+            let pause = Duration::from_millis(throttle).max(MIN_QUOTA_PAUSE);
+            let may_wait = waits_for_quota && waited + pause <= MAX_QUOTA_WAIT;
+            let mut unanswered = SortedSet::from_iter(std::mem::take(&mut left));
+            let mut temporary = None;
+            for result in answer.responses {
+                let Some(name) = result.name.clone().filter(|it| unanswered.remove(it)) else {
+                    continue;
+                };
+                match check(result.error_code, result.error_message.as_ref()) {
+                    Ok(()) => deleted.push(result),
+                    Err(it)
+                        if may_wait && it.code() == Some(ErrorCode::ThrottlingQuotaExceeded) =>
+                    {
+                        left.push(name);
+                    }
+                    Err(error) if error.may_pass() => {
+                        left.push(name);
+                        temporary = Some(error);
+                    }
+                    Err(error) => failures.push((name, error)),
+                }
+            }
+            failures.extend(unanswered.into_iter().map(|name| (name, ClientError::MissingResult)));
+            temporary.map_or(Ok(pause), Err)
+        });
+        match round {
+            Ok(_) if left.is_empty() => {}
+            Ok(pause) => {
+                client.pause(pause);
+                waited += pause;
+            }
+            Err(error) => failures.extend(left.drain(..).map(|name| (name, error.clone()))),
+        }
     }
-    let version = client.retry(|client| client.any()?.version::<DeleteTopicsRequest>())?;
-    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
-    if version >= 6 {
-        let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
-        request.topics = names.into_iter().map(named).collect();
-    } else {
-        request.topic_names = names;
-    }
-    let deleted = client.retry(|client| {
-        let answer: DeleteTopicsResponse = client.call_controller(&request)?;
-        let results = answer.responses.iter();
-        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))?;
-        Ok(answer.responses)
-    })?;
     wait_for_deletion(client, &deleted);
-    Ok(())
+    failures
+}
+
+fn request_deletion(
+    client: &mut Client,
+    names: &[Str],
+) -> Result<DeleteTopicsResponse, ClientError> {
+    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
+    if client.any()?.version::<DeleteTopicsRequest>()? >= 6 {
+        let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
+        request.topics = names.iter().cloned().map(named).collect();
+    } else {
+        request.topic_names = names.to_vec();
+    }
+    client.call_controller(&request)
 }
 
 /// The first error among the results of a request.

@@ -28,7 +28,7 @@ impl Contents {
         client: &Client,
         topics: &[&MetadataResponseTopic],
         console: &mut Console<'_>,
-    ) -> io::Result<Self> {
+    ) -> Self {
         let mut names = SortedSet::new();
         for topic in topics {
             let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
@@ -37,11 +37,11 @@ impl Contents {
         let client = &mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT);
         match log_offsets(client, &names, false) {
             Ok(offsets) => {
-                Ok(Self { offsets, sizes: partition_sizes(client, &names).unwrap_or_default() })
+                Self { offsets, sizes: partition_sizes(client, &names).unwrap_or_default() }
             }
             Err(error) => {
-                writeln!(console.err, "Warning: record counts and sizes are unknown. {error}")?;
-                Ok(Self::default())
+                console.gap(&format!("The offsets and sizes are unknown. {error}"));
+                Self::default()
             }
         }
     }
@@ -50,16 +50,17 @@ impl Contents {
         self.offsets.get(name)?.as_ref().ok().copied()
     }
 
-    /// Returns the cells with the total number of records and the total size of these partitions.
-    /// A total is unknown if one of its parts is.
+    /// Returns the cells with the total number of offsets and the total size of these partitions.
+    /// A total is unknown if one of its parts is. The offsets are no count of records, because
+    /// compaction and transactions leave some without one.
     fn totals(&self, names: &[TopicPartition]) -> [String; 2] {
-        let (mut records, mut size) = (Some(0_i64), Some(0_i64));
+        let (mut span, mut size) = (Some(0_i64), Some(0_i64));
         for name in names {
             let count = self.offsets(name).map(|log| log.end.saturating_sub(log.start));
-            records = records.zip(count).map(|(sum, count)| sum.saturating_add(count));
+            span = span.zip(count).map(|(sum, count)| sum.saturating_add(count));
             size = size.zip(self.sizes.get(name)).map(|(sum, size)| sum.saturating_add(*size));
         }
-        [cell(records), cell(size.map(size_text))]
+        [cell(span), cell(size.map(size_text))]
     }
 
     fn totals_of_topic(&self, topic: &MetadataResponseTopic) -> [String; 2] {
@@ -87,7 +88,7 @@ fn size_text(bytes: i64) -> String {
     format!("{size:.1} TiB")
 }
 
-/// Prints a line for each topic, with its partitions, records and size.
+/// Prints a line for each topic, with its partitions, offsets and size.
 pub fn print_list(
     client: &Client,
     topics: &[MetadataResponseTopic],
@@ -97,13 +98,13 @@ pub fn print_list(
         let text = "No topics found. To create one, run `ottla topics create NAME`.";
         return Ok(writeln!(console.err, "{text}")?);
     }
-    let contents = Contents::look_up(client, &Vec::from_iter(topics), console)?;
-    let mut rows = vec![titles(&["TOPIC", "PARTITIONS", "REPLICAS", "RECORDS", "SIZE"])];
+    let contents = Contents::look_up(client, &Vec::from_iter(topics), console);
+    let mut rows = vec![titles(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "SIZE"])];
     for topic in topics {
         let name = console.name(topic.name.as_deref().unwrap_or_default());
         let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
-        let [records, size] = contents.totals_of_topic(topic);
-        rows.push(vec![name, topic.partitions.len().to_string(), cell(replicas), records, size]);
+        let [span, size] = contents.totals_of_topic(topic);
+        rows.push(vec![name, topic.partitions.len().to_string(), cell(replicas), span, size]);
     }
     Ok(table::print_aligned(&rows, console.out)?)
 }
@@ -121,7 +122,7 @@ pub(super) fn print_descriptions(
         return Ok(writeln!(console.err, "No {missing} found.")?);
     }
     let topics = Vec::from_iter(described.iter().map(|description| description.topic));
-    let contents = Contents::look_up(client, &topics, console)?;
+    let contents = Contents::look_up(client, &topics, console);
     if filter.selects_partitions() {
         let mut rows = vec![titles(&PARTITION_TITLES)];
         for Description { topic, partitions, .. } in described {
@@ -152,13 +153,13 @@ fn print_summary(
     console: &mut Console<'_>,
 ) -> io::Result<()> {
     let topic = description.topic;
-    let [records, size] = contents.totals_of_topic(topic);
+    let [span, size] = contents.totals_of_topic(topic);
     let mut facts = vec![
         ("Topic", topic.name.as_deref().unwrap_or_default().to_owned()),
         ("ID", cell((!topic.topic_id.is_nil()).then(|| uuid_text(topic.topic_id)))),
         ("Partitions", description.partition_count.to_string()),
         ("Replicas", description.replication_factor.to_string()),
-        ("Records", records),
+        ("Offsets", span),
         ("Size", size),
     ];
     for (index, setting) in description.setting_texts().into_iter().enumerate() {
@@ -177,7 +178,7 @@ const PARTITION_TITLES: [&str; 13] = [
     "ISR",
     "START-OFFSET",
     "END-OFFSET",
-    "RECORDS",
+    "OFFSETS",
     "SIZE",
     "ADDING",
     "REMOVING",
@@ -193,7 +194,7 @@ fn partition_row(
 ) -> Vec<String> {
     let name = partition_name(topic, partition.index);
     let offsets = contents.offsets(&name);
-    let [records, size] = contents.totals(&[name]);
+    let [span, size] = contents.totals(&[name]);
     let moving = partition.moving.clone().unwrap_or_default();
     vec![
         shown_topic.to_owned(),
@@ -203,7 +204,7 @@ fn partition_row(
         if partition.isr.is_empty() { "none".to_owned() } else { joined(&partition.isr) },
         cell(offsets.map(|log| log.start)),
         cell(offsets.map(|log| log.end)),
-        records,
+        span,
         size,
         joined(&moving.adding_replicas),
         joined(&moving.removing_replicas),

@@ -7,9 +7,10 @@ use ottla_types::SortedMap;
 
 use super::describe::{self, Filter, PARTITIONS_PER_RESPONSE};
 use super::empty::empty_topics;
-use super::operations::{self, NewTopic, Selection, parse_assignments};
+use super::names::is_internal;
+use super::operations::{self, NewTopic, Purpose, Selection, parse_assignments};
 use crate::cluster::configs::{self, Resource};
-use crate::export::topics::REGISTRY_TOPIC;
+use crate::json::repeated;
 use crate::records::topic_options::ClusterOptions;
 use crate::{Console, Failure, Given, Syntax, Tool};
 
@@ -31,7 +32,7 @@ pub struct Topics {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// List topics, with their partitions, records and size.
+    /// List topics, with their partitions, offsets and size.
     #[command(after_help = "Examples:
   ottla topics list
   ottla topics list --topic 'orders-.*'
@@ -66,7 +67,7 @@ In a pipe, it prints only the names, including those of internal topics.")]
     Empty {
         #[command(flatten)]
         target: Target,
-        /// Skip Kafka's internal topics if the pattern matches them.
+        /// Skip internal topics even if they are named.
         #[arg(long)]
         exclude_internal: bool,
     },
@@ -82,7 +83,7 @@ struct TopicOptions {
     /// The name of the topic.
     #[arg(value_name = "TOPIC")]
     name: Option<String>,
-    /// Use all topics that match this regular expression.
+    /// Use the topics that match this regular expression, except internal ones.
     #[arg(long, value_name = "REGEX", conflicts_with = "name")]
     topic: Option<String>,
 }
@@ -107,16 +108,20 @@ struct Target {
 
 impl Target {
     fn selection(&self) -> Selection<'_> {
-        Selection { may_be_missing: self.if_exists, ..self.topics.selection() }
+        Selection {
+            purpose: Purpose::Change,
+            may_be_missing: self.if_exists,
+            ..self.topics.selection()
+        }
     }
 }
 
 #[derive(Debug, Args)]
 struct DisplayOptions {
-    /// Show internal topics on a terminal too.
+    /// Show internal topics on a terminal too, and let --topic match them.
     #[arg(long, conflicts_with = "exclude_internal")]
     include_internal: bool,
-    /// Leave out Kafka's internal topics in pipes and JSON too.
+    /// Leave out internal topics and _schemas in pipes and JSON too.
     #[arg(long)]
     exclude_internal: bool,
     /// Print a JSON array.
@@ -135,7 +140,7 @@ impl DisplayOptions {
         let is_named = selection.name.or(selection.pattern).or(selection.id).is_some();
         if console.is_interactive() && !self.json && !self.include_internal && !is_named {
             topics.retain(|topic| {
-                !topic.is_internal && topic.name.as_deref() != Some(REGISTRY_TOPIC)
+                !is_internal(topic.name.as_deref().unwrap_or_default(), topic.is_internal)
             });
         }
     }
@@ -148,7 +153,7 @@ impl DisplayOptions {
     "under_min_isr_partitions",
     "at_min_isr_partitions",
 ])))]
-#[command(group = ArgGroup::new("named").args(["name", "topic", "topic_id"]).multiple(true))]
+#[command(group = ArgGroup::new("named").args(["name", "topic", "topic_id"]))]
 struct Describe {
     #[command(flatten)]
     topics: TopicOptions,
@@ -213,6 +218,14 @@ fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
     }
 }
 
+/// Returns an error if a setting is named twice, because only one of the two could apply.
+fn check_distinct<'n>(names: impl Iterator<Item = &'n str>) -> Result<(), Failure> {
+    match repeated(names).first() {
+        Some(name) => Err(Failure::Usage(format!("the setting {name} is given twice"))),
+        None => Ok(()),
+    }
+}
+
 impl Tool for Topics {
     const SYNTAX: Syntax = Syntax::Verbs;
 
@@ -220,14 +233,19 @@ impl Tool for Topics {
         let client = &mut self.cluster.admin_client(None)?;
         match &self.verb {
             Verb::List { topics, display } => {
-                let selection =
-                    Selection { excludes_internal: display.exclude_internal, ..topics.selection() };
+                let selection = Selection {
+                    includes_internal: display.include_internal,
+                    excludes_internal: display.exclude_internal,
+                    ..topics.selection()
+                };
                 let mut topics = selection.matching(client)?;
                 display.hide_internal(&mut topics, &selection, console);
                 operations::list(client, &topics, display.json, console)
             }
             Verb::Describe(describe) => describe.run(client, console),
             Verb::Create(create) => {
+                let settings = create.config.iter().filter_map(|it| it.split_once('='));
+                check_distinct(settings.map(|(name, _)| name.trim()))?;
                 let topic = NewTopic {
                     name: &create.name,
                     partitions: create.partitions,
@@ -247,9 +265,15 @@ impl Tool for Topics {
             }
             Verb::Delete(target) => {
                 let names = operations::names(&target.selection().existing(client)?);
-                operations::delete(client, names.clone())?;
+                let failures = operations::delete_each(client, names.clone(), true);
+                let failures = SortedMap::from_iter(failures);
                 for name in names {
-                    console.confirm(&format!("Deleted topic {name}."))?;
+                    match failures.get(&name) {
+                        Some(error) => {
+                            console.gap(&format!("Topic {name} was not deleted. {error}"))
+                        }
+                        None => console.confirm(&format!("Deleted topic {name}."))?,
+                    }
                 }
                 Ok(())
             }
@@ -261,6 +285,7 @@ impl Describe {
     fn run(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
         let selection = Selection {
             id: self.topic_id.as_deref(),
+            includes_internal: self.display.include_internal,
             excludes_internal: self.display.exclude_internal,
             may_be_missing: self.if_exists,
             ..self.topics.selection()
@@ -284,26 +309,24 @@ impl Alter {
                     .into(),
             ));
         }
+        let set = self.config.iter().map(|(name, _)| name);
+        check_distinct(set.chain(&self.delete_config).map(String::as_str))?;
         let assignments = parse_assignments(self.replica_assignment.as_deref())?;
         let topics = self.target.selection().existing(client)?;
+        topics.iter().try_for_each(|topic| self.check_partitions(topic, &assignments))?;
+        self.check_deletions(client, &topics)?;
         let names = operations::names(&topics);
         // Partitions cannot be removed again, so they are added only if the settings are accepted.
         if changes_settings {
             let added = SortedMap::from_iter(self.config.iter().cloned());
             for name in &names {
                 let topic = Resource::Topic(name.to_string());
-                let unknown = self.unknown_deletions(client, name);
-                for key in &unknown {
-                    writeln!(console.err, "Warning: topic {name} has no setting '{key}'.")?;
-                }
                 configs::alter(client, &topic, &added, &self.delete_config).map_err(|error| {
                     Failure::Message(format!(
                         "The settings of topic {name} were not changed. {error}"
                     ))
                 })?;
-                if !added.is_empty() || unknown.len() < self.delete_config.len() {
-                    console.confirm(&format!("Changed the settings of topic {name}."))?;
-                }
+                console.confirm(&format!("Changed the settings of topic {name}."))?;
             }
         }
         if let Some(count) = self.partitions {
@@ -320,17 +343,56 @@ impl Alter {
         Ok(())
     }
 
-    /// Returns the names in `--delete-config` that the broker does not describe for this topic. It
-    /// accepts them, so a mistyped name would otherwise look like a success.
-    fn unknown_deletions(&self, client: &mut Client, topic: &str) -> Vec<&String> {
-        if self.delete_config.is_empty() {
-            return Vec::new();
+    /// Returns an error if the topic cannot grow as asked. The broker never sees the part of the
+    /// assignment that is about existing partitions.
+    fn check_partitions(
+        &self,
+        topic: &MetadataResponseTopic,
+        assignments: &[Vec<i32>],
+    ) -> Result<(), Failure> {
+        let Some(count) = self.partitions else { return Ok(()) };
+        let (name, old) = (topic.name.as_deref().unwrap_or_default(), topic.partitions.len());
+        let count = usize::try_from(count).unwrap_or_default();
+        if count <= old {
+            return Err(Failure::Message(format!(
+                "Topic {name} already has {old} partitions, and their number can only grow."
+            )));
         }
-        let resource = Resource::Topic(topic.to_owned());
-        let Ok(described) = configs::describe(client, vec![resource], false) else {
-            return Vec::new();
-        };
+        if !assignments.is_empty() && assignments.len() != count {
+            let text = format!("--replica-assignment must list all {count} partitions");
+            return Err(Failure::Usage(text));
+        }
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let wanted = usize::try_from(index).ok().and_then(|index| assignments.get(index));
+            if wanted.is_some_and(|wanted| *wanted != partition.replica_nodes) {
+                return Err(Failure::Message(format!(
+                    "Partition {index} of topic {name} is on the brokers {:?}, and \
+                     --replica-assignment cannot move it. Use `ottla reassign-partitions`.",
+                    partition.replica_nodes
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an error if `--delete-config` names a setting that the broker does not describe. It
+    /// accepts any name, so a mistyped one would look like a success.
+    fn check_deletions(
+        &self,
+        client: &mut Client,
+        topics: &[MetadataResponseTopic],
+    ) -> Result<(), Failure> {
+        if self.delete_config.is_empty() || topics.is_empty() {
+            return Ok(());
+        }
+        let names = operations::names(topics);
+        let resources = names.iter().map(|name| Resource::Topic(name.to_string())).collect();
+        let described = configs::describe(client, resources, false)?;
         let is_known = |key: &str| described.iter().flatten().any(|entry| *entry.name == *key);
-        self.delete_config.iter().filter(|key| !is_known(key)).collect()
+        match self.delete_config.iter().find(|key| !is_known(key)) {
+            Some(key) => Err(Failure::Message(format!("Topics have no setting '{key}'."))),
+            None => Ok(()),
+        }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     Connection, DeleteOptions, GroupName, GroupNames, ResetTopics, check_reset, note_preview,
 };
 use crate::groups::group_options::{ListOptions, View};
-use crate::groups::groups_reset::{RelativeOptions, Reset, ResetOptions};
+use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
 use crate::groups::list::{self, TypeFilter};
 use crate::groups::{consumer_groups, groups_delete_offsets};
 use crate::{Console, Failure, Given, Syntax, Tool};
@@ -110,6 +110,8 @@ Without --execute, it only shows a preview.")]
         options: ResetOptions,
         #[command(flatten)]
         relative: RelativeOptions,
+        #[command(flatten)]
+        allowed: Allowed,
     },
     /// Delete the offsets that a group has committed in a topic.
     #[command(after_help = "Examples:
@@ -160,9 +162,16 @@ impl Verb {
             Self::Describe { groups, view } => {
                 consumer_groups::describe(client, &groups.selection(), *view, console)
             }
-            Self::ResetOffsets { groups, topics, options, relative } => {
+            Self::ResetOffsets { groups, topics, options, relative, allowed } => {
                 let (groups, all_topics) = (&groups.selection(), topics.all_topics);
-                let reset = Reset { groups, topics: &topics.topic, all_topics, options, relative };
+                let reset = Reset {
+                    groups,
+                    topics: &topics.topic,
+                    all_topics,
+                    options,
+                    relative,
+                    allowed: *allowed,
+                };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
                 consumer_groups::reset_offsets(client, reset, console)?;
                 note_preview(&reset, console)
@@ -170,8 +179,9 @@ impl Verb {
             Self::DeleteOffsets { group, topic } => {
                 groups_delete_offsets::of_topics(client, &group.name, topic, console)
             }
-            Self::Delete(DeleteOptions { groups, if_exists }) => {
-                consumer_groups::delete(client, &groups.selection(), *if_exists, console)
+            Self::Delete(options) => {
+                let groups = &options.selection(client)?;
+                consumer_groups::delete(client, groups, options.if_exists, console)
             }
         }
     }

@@ -9,6 +9,7 @@ pub mod streams;
 
 use clap::Args;
 use ottla_client::Client;
+use ottla_types::SortedSet;
 
 use super::group_options::{Selection, usage};
 use super::groups_reset::Reset;
@@ -67,13 +68,31 @@ struct DeleteOptions {
     if_exists: bool,
 }
 
+impl DeleteOptions {
+    /// Returns the groups to delete. If one of several names is mistyped, no group must be deleted.
+    fn selection(&self, client: &mut Client) -> Result<Selection, Failure> {
+        let names = &self.groups.names;
+        if names.len() > 1 && !self.if_exists {
+            let all = client.groups(&[], &[])?;
+            let all = SortedSet::from_iter(all.iter().map(|group| &*group.group_id));
+            if let Some(name) = names.iter().find(|name| !all.contains(name.as_str())) {
+                return Err(Failure::Message(format!(
+                    "Group '{name}' does not exist, so no group was deleted. To skip missing \
+                     groups, add --if-exists."
+                )));
+            }
+        }
+        Ok(self.groups.selection())
+    }
+}
+
 #[derive(Debug, Args)]
 struct ResetTopics {
     /// The topic, or TOPIC:0,1 for some partitions; may be repeated.
     #[arg(long)]
     topic: Vec<String>,
     /// Use all topics in which the group has offsets.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
 }
 

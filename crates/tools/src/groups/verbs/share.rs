@@ -7,7 +7,7 @@ use super::{
     require_mode,
 };
 use crate::groups::group_options::{ListOptions, Selection, View};
-use crate::groups::groups_reset::{RelativeOptions, Reset, ResetOptions};
+use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
 use crate::groups::share_groups;
 use crate::{Console, Failure, Given, Syntax, Tool};
 
@@ -55,6 +55,8 @@ In a pipe, it prints only the names, unless you add --state.")]
         topics: ResetTopics,
         #[command(flatten)]
         options: ResetOptions,
+        #[command(flatten)]
+        allowed: Allowed,
     },
     /// Delete the start offsets that a group has in a topic.
     #[command(after_help = "Examples:
@@ -82,13 +84,14 @@ impl Tool for ShareGroups {
             Verb::Describe { groups, view } => {
                 share_groups::describe(client, &groups.selection(), *view, console)
             }
-            Verb::ResetOffsets { group, topics, options } => {
+            Verb::ResetOffsets { group, topics, options, allowed } => {
                 let reset = Reset {
                     groups: &Selection::Named(vec![group.name.clone()]),
                     topics: &topics.topic,
                     all_topics: topics.all_topics,
                     options,
                     relative: &RelativeOptions::default(),
+                    allowed: *allowed,
                 };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
                 require_mode(&reset)?;
@@ -98,8 +101,9 @@ impl Tool for ShareGroups {
             Verb::DeleteOffsets { group, topic } => {
                 share_groups::delete_offsets(client, &group.name, topic, console)
             }
-            Verb::Delete(DeleteOptions { groups, if_exists }) => {
-                share_groups::delete(client, &groups.selection(), *if_exists, console)
+            Verb::Delete(options) => {
+                let groups = &options.selection(client)?;
+                share_groups::delete(client, groups, options.if_exists, console)
             }
         }
     }

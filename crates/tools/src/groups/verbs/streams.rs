@@ -6,7 +6,7 @@ use super::{
     Connection, DeleteOptions, GroupName, GroupNames, check_reset, note_preview, require_mode,
 };
 use crate::groups::group_options::{ListOptions, View};
-use crate::groups::groups_reset::{RelativeOptions, Reset, ResetOptions};
+use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
 use crate::groups::streams_groups::{self, InternalTopics};
 use crate::{Console, Failure, Given, Syntax, Tool};
 
@@ -42,7 +42,7 @@ In a pipe, it prints only the names, unless you add --state.")]
         #[command(flatten)]
         view: View,
         /// Show the processors of the topology, if the broker stores them.
-        #[arg(long, conflicts_with_all = ["view", "json"])]
+        #[arg(long, conflicts_with_all = ["view", "json", "verbose"])]
         topology: bool,
     },
     /// Move the offsets of an application that is stopped.
@@ -53,7 +53,7 @@ In a pipe, it prints only the names, unless you add --state.")]
     /// Delete the offsets that a group has committed in its input topics.
     #[command(after_help = "Examples:
   ottla streams-groups delete-offsets word-count --input-topic lines")]
-    #[command(group = ArgGroup::new("scope").args(["input_topic", "all_input_topics"]).required(true).multiple(true))]
+    #[command(group = ArgGroup::new("scope").args(["input_topic", "all_input_topics"]).required(true))]
     DeleteOffsets {
         #[command(flatten)]
         group: GroupName,
@@ -78,7 +78,7 @@ struct InputTopics {
     #[arg(long, value_name = "TOPIC")]
     input_topic: Vec<String>,
     /// Use all input topics in which the group has offsets.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "input_topic")]
     all_input_topics: bool,
 }
 
@@ -92,11 +92,13 @@ struct ResetOffsets {
     options: ResetOptions,
     #[command(flatten)]
     relative: RelativeOptions,
+    #[command(flatten)]
+    allowed: Allowed,
     /// Then delete this internal topic; may be repeated.
     #[arg(long, value_name = "TOPIC", conflicts_with = "dry_run")]
     delete_internal_topic: Vec<String>,
     /// Then delete all repartition and changelog topics.
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long, conflicts_with_all = ["dry_run", "delete_internal_topic"])]
     delete_all_internal_topics: bool,
 }
 
@@ -117,6 +119,7 @@ impl Tool for StreamsGroups {
                     all_topics: verb.topics.all_input_topics,
                     options: &verb.options,
                     relative: &verb.relative,
+                    allowed: verb.allowed,
                 };
                 check_reset(&reset, "--input-topic TOPIC or --all-input-topics")?;
                 require_mode(&reset)?;
@@ -138,7 +141,7 @@ impl Tool for StreamsGroups {
                 )
             }
             Verb::Delete { options, delete_all_internal_topics } => {
-                let (groups, if_exists) = (&options.groups.selection(), options.if_exists);
+                let (groups, if_exists) = (&options.selection(client)?, options.if_exists);
                 streams_groups::delete(
                     client,
                     groups,
