@@ -56,7 +56,7 @@ struct Settings {
     /// Listen on this port instead of 9092; 0 picks a free loopback port.
     #[arg(long, conflicts_with = "file")]
     port: Option<u16>,
-    /// Serve other hosts too, on this address; 0.0.0.0 stands for all addresses.
+    /// Serve other hosts too, on this address, such as 0.0.0.0.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "file", value_parser = parse_host)]
     host: Option<String>,
     /// Store data in this directory instead of ./ottla-data.

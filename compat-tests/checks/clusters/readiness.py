@@ -13,7 +13,8 @@ from rig.security import PLAIN, SCRAM_512, Login, Security
 from rig.steps import expect, run_steps, until
 
 REFUSED = "the login at other brokers fails"
-SETTINGS = ["replica.lag.time.max.ms=2000"]
+# /in-sync names partitions only if the metrics show them to anyone.
+SETTINGS = ["replica.lag.time.max.ms=2000", "ottla.http.metrics.login.enable=false"]
 
 
 class Site:

@@ -361,11 +361,12 @@ def the_end_of_the_broker_is_said_at_once(binary: Path) -> None:
         same(ottla.returncode, 3)
 
 
-def a_file_named_run_is_still_a_properties_file(binary: Path) -> None:
+def a_file_named_run_needs_a_path(binary: Path) -> None:
     with new_user(binary) as user:
         file = user.directory / "run"
         file.write_text("process.roles=broker\nnode.id=none\n")
-        expect("Invalid value none", user.call("ottla", "run", code=1)[1])
+        user.call("ottla", "run", code=2)
+        expect("Invalid value none", user.call("ottla", "./run", code=1)[1])
         user.run("rm run")
 
 
@@ -493,7 +494,7 @@ QUICK_STEPS = [
     the_command_inherits_signals_limits_and_descriptors,
     a_kill_leaves_nothing,
     the_end_of_the_broker_is_said_at_once,
-    a_file_named_run_is_still_a_properties_file,
+    a_file_named_run_needs_a_path,
     an_inner_run_has_its_own_broker,
     data_and_log_are_kept_on_request,
     dev_mode_is_on_unless_an_override_turns_it_off,

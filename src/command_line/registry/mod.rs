@@ -26,7 +26,7 @@ pub struct Arguments {
     /// A properties file in the format of Confluent Schema Registry. `SCHEMA_REGISTRY_...`
     /// environment variables override its settings.
     file: Option<PathBuf>,
-    /// Serve other hosts too, on this address; 0.0.0.0 stands for all addresses.
+    /// Serve other hosts too, on this address, such as 0.0.0.0.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "file", value_parser = parse_host)]
     host: Option<String>,
     /// Override a setting of the file or environment, such as

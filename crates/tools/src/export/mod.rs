@@ -45,7 +45,6 @@ use crate::progress::Progress;
 use crate::records::topic_options::{ClusterOptions, explain};
 use crate::schemas::options::RegistryOption;
 use crate::target::REGISTRY_SETTING;
-use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Syntax, Tool, stop_on_signals};
 
 /// Export a cluster's topics and schemas to a seed folder, without changing the cluster.
@@ -183,10 +182,6 @@ impl Tool for Options {
         writeln!(console.err, "Wrote {counts} to {}.", self.folder.display())?;
         Ok(())
     }
-}
-
-fn pattern<'n>(text: &str, topics: impl Iterator<Item = &'n str>) -> Result<TopicPattern, Failure> {
-    Ok(TopicPattern::new(text)?.among(topics))
 }
 
 fn listed(names: &[String]) -> String {

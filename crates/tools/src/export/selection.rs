@@ -9,13 +9,13 @@ use ottla_formats::folder::{SELECTION, in_file};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::pattern;
 use super::plan::Extent;
 use super::records::Extents;
 use super::topics::Topics;
 use crate::Failure;
 use crate::records::consume::{MAX_LAST, time};
 use crate::text_file::read_text;
+use crate::topics::names::TopicPattern;
 
 // The options that select what an export takes. In `selection.json`, each field has the name of its
 // option. This is no doc comment, because clap would show one in the command's help.
@@ -162,7 +162,8 @@ impl Selection {
         rules.extend(self.all_records_of.iter().map(|text| (Some(text), Extent::All)));
         for (text, extent) in rules {
             let existing = topics.ids.keys().map(String::as_str);
-            let pattern = text.map(|text| pattern(text, existing)).transpose()?;
+            let pattern = text.map(|it| TopicPattern::new(it)).transpose()?;
+            let pattern = pattern.map(|it| it.among(existing));
             let names = topics
                 .partitions
                 .keys()

@@ -8,11 +8,11 @@ use ottla_formats::folder::TOPICS;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
-use super::{Export, listed, pattern};
+use super::{Export, listed};
 use crate::Failure;
 use crate::cluster::configs::{Entry, Resource, describe_each};
-use crate::pattern::Pattern;
 use crate::text_file::read_text;
+use crate::topics::names::TopicPattern;
 
 const HEADING: &str =
     "# Written by `ottla export`. Each line is NAME:PARTITIONS and the topic's settings.\n";
@@ -123,7 +123,8 @@ impl Export<'_> {
     fn choose_topics(&mut self) -> Result<Topics, Failure> {
         let named = &self.selection.topic;
         let all = self.client.topics()?;
-        let pattern = |text: &str| pattern(text, all.iter().filter_map(|it| it.name.as_deref()));
+        let names = || all.iter().filter_map(|it| it.name.as_deref());
+        let pattern = |text: &str| TopicPattern::new(text).map(|it| it.among(names()));
         let include = self.selection.include.iter().map(|text| pattern(text));
         let include = include.collect::<Result<Vec<_>, _>>()?;
         let exclude = self.selection.exclude.as_deref().map(pattern).transpose()?;
@@ -190,7 +191,7 @@ impl Export<'_> {
     }
 
     /// Reports a gap for each `--topic` and `--include` that selects nothing.
-    fn report_unmatched(&mut self, all: &[MetadataResponseTopic], include: &[Pattern]) {
+    fn report_unmatched(&mut self, all: &[MetadataResponseTopic], include: &[TopicPattern]) {
         let selection = self.selection;
         let names = || all.iter().filter_map(|topic| topic.name.as_deref());
         for name in selection.topic.iter().filter(|name| names().all(|it| it != *name)) {
@@ -208,7 +209,7 @@ impl Export<'_> {
     /// An `--exclude` that matches nothing is harmless, unless it was meant to keep a topic out of the folder.
     fn refuse_mistyped_exclusion(&self, taken: &Partitions) -> Result<(), Failure> {
         let Some(text) = &self.selection.exclude else { return Ok(()) };
-        let loose = pattern(&format!("(?i).*(?:{text}).*")).ok();
+        let loose = TopicPattern::new(&format!("(?i).*(?:{}).*", text.replace(',', "|"))).ok();
         let is_meant = |name: &&String| {
             loose.as_ref().is_some_and(|it| it.is_match(name))
                 && !self.selection.topic.contains(name)

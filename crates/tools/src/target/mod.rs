@@ -1,6 +1,6 @@
 //! Decides which cluster a command reaches, and with which settings. `[P]`
 //!
-//! [`Target::new`] is the only place that weighs options, variables, files and defaults against each
+//! `Target::new` is the only place that weighs options, variables, files and defaults against each
 //! other. `process` reads its inputs, and `services` finds the addresses that the user has left open.
 
 mod process;

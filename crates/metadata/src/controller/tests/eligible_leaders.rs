@@ -74,7 +74,7 @@ fn stopped_cluster(brokers: i32) -> Rig {
     let mut rig = Rig::with(options, &[("metadata.version", 33), (features::ELR_VERSION, 1)]);
     rig.start(1, 7);
     rig.create(topic("a", 1)).unwrap();
-    (2..=brokers).for_each(|id| _ = rig.start(id, 7));
+    (2..=brokers).for_each(|id| rig.start(id, 7));
     rig.beat(1, rig.epoch(1), |beat| beat.want_fence = true);
     rig
 }
