@@ -218,7 +218,9 @@ fn keys_are_hashed_as_in_java_if_the_topic_cannot_be_read() {
     refuses(&run_on(&broker, "produce t -k a", "v"), "-X partitioner=");
     let denied = Effect::error("TOPIC_AUTHORIZATION_FAILED");
     broker.faults().add_rule(Rule::new("Fetch", denied)).unwrap();
-    run_on(&broker, "produce t -k a", "v").ok();
+    // Rules skip the reads of the command's own client id.
+    refuses(&run_on(&broker, "produce t -k a", "v"), "-X partitioner=");
+    run_on(&broker, "produce t -k a -X client.id=denied", "v").ok();
 }
 
 #[test]

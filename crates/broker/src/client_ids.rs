@@ -1,4 +1,6 @@
-//! Tells the requests of other nodes from those of clients, by their client id. `[P]`
+//! Tells Ottla's own requests from those of clients, by their client id. `[P]`
+
+use ottla_protocol::apis::Api;
 
 /// True for the client ids with which a node calls brokers: as a follower or coordinator, for its
 /// web UI, metrics and actions, and for its health check. Nodes can share the clients' listener.
@@ -18,6 +20,13 @@ pub fn is_client_id_of_nodes(id: &str) -> bool {
     // Apache Kafka numbers its fetchers.
     role.len() < rest.len()
         && (matches!(role, "" | "-fetcher" | "-recovery") || role.starts_with("-fetcher-"))
+}
+
+/// Returns true for the reads with which `ottla produce` learns how a topic's keys are hashed. The user
+/// has not asked for them, so they must neither use up a fault rule nor count as a consumer's.
+#[inline]
+pub fn is_key_sample(api: Api, client_id: &str) -> bool {
+    matches!(api, Api::Fetch | Api::ListOffsets) && client_id == "ottla-produce"
 }
 
 #[cfg(test)]

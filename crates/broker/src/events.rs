@@ -22,7 +22,7 @@ use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::BrokerParts;
-use crate::client_ids::is_client_id_of_nodes;
+use crate::client_ids::{is_client_id_of_nodes, is_key_sample};
 use crate::faults::recent::Summary;
 use crate::fetch_sessions::FetchContext;
 use crate::members::MemberRequest;
@@ -61,6 +61,7 @@ impl Origin<'_> {
     pub fn is_of_client(&self) -> bool {
         (self.is_forwarded || matches!(self.connection.listener.kind, ListenerKind::Broker))
             && !is_client_id_of_nodes(self.client_id)
+            && !is_key_sample(self.api, self.client_id)
     }
 }
 

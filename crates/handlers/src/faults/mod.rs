@@ -22,7 +22,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_broker::client_ids::is_client_id_of_nodes;
+use ottla_broker::client_ids::{is_client_id_of_nodes, is_key_sample};
 use ottla_broker::events::Event;
 use ottla_broker::faults::FaultState;
 use ottla_broker::faults::recent::Summary;
@@ -74,6 +74,7 @@ fn is_of_nodes(call: &Call) -> bool {
     let (api, client_id) = (call.header.api, call.context().client_id);
     call.connection.listener.kind == ListenerKind::Controller
         || is_client_id_of_nodes(client_id)
+        || is_key_sample(api, client_id)
         || (api == Api::ApiVersions && client_id == HANDSHAKE_CLIENT_ID)
         || (api == Api::AddPartitionsToTxn && call.header.api_version >= FROM_BROKERS)
 }
