@@ -118,11 +118,8 @@ fn commit_like_kafka_streams(tools: &Tools, group: &str) {
         partitions: vec![partition],
         ..Default::default()
     };
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request =
+        OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
     let _: OffsetCommitResponse = Client::connect(tools.0.address).call(8, &request);
 }
 

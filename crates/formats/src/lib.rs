@@ -9,6 +9,7 @@
 //! | choose records by key, header or JSON field | [`filter`] |
 //! | read a file of records: lines, JSON documents or an Avro container | [`reader`] |
 //! | write records as lines of JSON, as `ottla consume --json` does | [`json_lines`] |
+//! | check that copied records suit their new topic | [`placement`], [`timestamps`], [`origin`] |
 //! | read the seed folder that `ottla export` writes | [`folder`] |
 //! | read and write a CSV file of committed offsets | [`offsets_file`] |
 //! | show the records of internal topics, such as `__consumer_offsets`, as JSON | [`internal_records`] |
@@ -23,6 +24,9 @@ pub mod folder;
 pub mod internal_records;
 pub mod json_lines;
 pub mod offsets_file;
+pub mod origin;
+pub mod placement;
 pub mod reader;
 mod remote_log_metadata;
 pub mod schemas;
+pub mod timestamps;

@@ -213,6 +213,11 @@ impl JsonRecord {
         }
     }
 
+    /// Returns true if the record was read from a topic, and not written by hand.
+    pub fn is_copy(&self) -> bool {
+        self.topic.is_some() || self.offset.is_some()
+    }
+
     pub(super) fn has_replacement(&self) -> bool {
         let has = |part: &Option<Vec<u8>>| {
             let part = part.as_deref().unwrap_or_default();

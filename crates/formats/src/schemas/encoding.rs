@@ -9,6 +9,8 @@ use super::{Encoder, Part, RegistryClient, SchemaId};
 
 /// Binary data can look like a new id in each record.
 const MAX_QUESTIONS: usize = 10;
+/// In eight bytes, an id from this one on is taken for the start of a number.
+const MAX_LIKELY_ID: i32 = 10_000;
 
 pub struct Encoding<'t> {
     encoders: Vec<Encoder>,
@@ -79,6 +81,15 @@ impl<'t> Encoding<'t> {
     fn stays_too_large(&self, json: &[u8]) -> bool {
         let stored_len = || Some(Node::parse(str::from_utf8(json).ok()?).ok()?.to_string().len());
         json.len() > self.max_bytes && stored_len().is_none_or(|len| len > self.max_bytes)
+    }
+
+    /// Returns the schema id that this part has brought along, unless it is encoded here.
+    pub fn kept_id(&self, part: Part, record: &NewRecord<'_>) -> Option<SchemaId> {
+        let (id, _) = part.split(record).filter(|_| !self.encodes(part))?;
+        // Timestamps and other large 64-bit numbers begin like a high id.
+        let may_be_number = matches!(id, SchemaId::Number(MAX_LIKELY_ID..))
+            && part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
+        (!may_be_number).then_some(id)
     }
 
     /// Returns whether the schema id in this part is valid for the topic or for `origin`, from which the

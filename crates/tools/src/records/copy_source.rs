@@ -5,16 +5,10 @@
 //! of the input is looked up at the place that it was read from. A filter in the pipe can hide that,
 //! so the target topic is also asked whose schema ids it has.
 
-use std::ops::Range;
-
-use ottla_client::consumer::{FetchSettings, RangeReader};
-use ottla_client::offsets::log_offsets;
-use ottla_client::producer::NewRecord;
-use ottla_client::{Client, ClientError};
+use ottla_client::Client;
+use ottla_formats::origin::{find, has_record, logs_with_records, schema_ids};
 use ottla_formats::reader::JsonRecord;
-use ottla_formats::schemas::{Part, SchemaId};
-use ottla_records::record::Record;
-use ottla_types::TopicPartition;
+use ottla_formats::schemas::Part;
 
 use super::allowed::Allow;
 use super::topic_options::{ClusterName, look_up};
@@ -34,10 +28,6 @@ pub struct Destination<'d> {
     /// The command line names that registry.
     pub names_registry: bool,
     pub allowed: &'d [Allow],
-}
-
-pub fn schema_ids(record: &NewRecord<'_>) -> [Option<SchemaId>; 2] {
-    [Part::Key, Part::Value].map(|part| part.split(record).map(|(id, _)| id))
 }
 
 impl Destination<'_> {
@@ -128,69 +118,18 @@ pub fn origin_count(client: &Client, topic: &str, sample: &JsonRecord) -> Option
     look_up(client, origin, false).ok()?
 }
 
-/// Whether the topic has this record where the input says that it was; `None` if that is not known.
 fn is_stored(client: &mut Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
-    let mut logs = logs_with_records(client, topic, sample.partition)?;
-    logs.retain(|(_, offsets)| sample.offset.is_none_or(|it| it < offsets.end));
-    let [(name, offsets)] = &logs[..] else { return logs.is_empty().then_some(false) };
-    let offset = sample.offset.filter(|it| offsets.contains(it))?;
-    let copy = sample.record();
-    find(client, name, offset, &|stored, record| {
-        // A filter in the pipe may have changed the time or the contents, but not an id to another.
-        let is_alike = sample.timestamp == Some(stored.timestamp.0) || record.value == copy.value;
-        let mut ids = schema_ids(record).into_iter().zip(schema_ids(&copy));
-        let has_other_id = ids.any(|pair| matches!(pair, (Some(a), Some(b)) if a != b));
-        (stored.offset.0 == offset).then_some(is_alike && !has_other_id)
-    })
+    let count = look_up(client, topic, false).ok()?.unwrap_or(0);
+    has_record(client, topic, count, sample)
 }
 
 /// Judges by one of the topic's oldest records with a schema.
 fn has_source_ids(client: &mut Client, topic: &str, copier: &Copier) -> Option<bool> {
-    let logs = logs_with_records(client, topic, None)?;
+    let count = look_up(client, topic, false).ok()?.unwrap_or(0);
+    let logs = logs_with_records(client, topic, count, None)?;
     logs.iter().take(SEARCHED_PARTITIONS).find_map(|(name, offsets)| {
         find(client, name, offsets.start, &|_, record| {
             (schema_ids(record) != [None; 2]).then(|| copier.needs_source(record))
         })
     })
-}
-
-/// Of this partition, or of all.
-fn logs_with_records(
-    client: &mut Client,
-    topic: &str,
-    partition: Option<i32>,
-) -> Option<Vec<(TopicPartition, Range<i64>)>> {
-    let count = look_up(client, topic, false).ok()?.unwrap_or(0);
-    let partitions = (0..count).filter(|it| partition.is_none_or(|own| own == *it));
-    let names = Vec::from_iter(partitions.map(|partition| TopicPartition::new(topic, partition)));
-    if names.is_empty() {
-        return Some(Vec::new());
-    }
-    let mut logs = Vec::new();
-    for (name, log) in log_offsets(client, &names.into_iter().collect(), false).ok()? {
-        let log = log.ok()?;
-        if log.start < log.end {
-            logs.push((name, log.start..log.end));
-        }
-    }
-    Some(logs)
-}
-
-/// The first verdict on the records of one fetch.
-fn find(
-    client: &mut Client,
-    name: &TopicPartition,
-    offset: i64,
-    judge: &dyn Fn(&Record<'_>, &NewRecord<'_>) -> Option<bool>,
-) -> Option<bool> {
-    let topics = vec![name.topic.to_string()];
-    let mut reader = RangeReader::new(client, topics, FetchSettings::default()).ok()?;
-    let mut verdict = None;
-    let read = reader.fetch_once(name, offset, false).ok()?.read(|stored, _| {
-        let headers = stored.headers.iter().collect();
-        verdict = judge(stored, &NewRecord { key: stored.key, value: stored.value, headers });
-        Ok::<_, ClientError>(verdict.is_none())
-    });
-    reader.close(client);
-    read.ok().and(verdict)
 }

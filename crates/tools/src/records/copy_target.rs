@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use ottla_client::producer::Producer;
 use ottla_client::{Client, ClientError, check};
+use ottla_formats::placement::MAX_PARTITIONS;
 use ottla_formats::reader::check_partition;
+use ottla_formats::timestamps::Timestamps;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
@@ -19,26 +21,9 @@ use super::allowed::Allow;
 use crate::cluster::configs::{Resource, alter, describe};
 use crate::{Console, Failure};
 
-/// A higher partition is more likely a mistake than a reason to create so many.
-pub const MAX_PARTITIONS: i32 = 1000;
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
-/// A topic whose configs the user may not read is assumed to have this retention, which is Kafka's default.
-const USUAL_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// The producer of a new topic notices added partitions after this time.
 pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
-
-/// What a topic does with the timestamps of its records.
-#[derive(Clone, Copy, Default)]
-enum Timestamps {
-    #[default]
-    Kept,
-    /// They are replaced by the time of the append. This has the retention, if there is one.
-    Replaced(Option<i64>),
-    /// Records are deleted after this many milliseconds.
-    Expire(i64),
-    /// The topic's configs cannot be read.
-    Unknown,
-}
 
 #[derive(Default)]
 pub struct CopyTarget {
@@ -112,16 +97,7 @@ impl CopyTarget {
             let entry = all.iter().flatten().find(|entry| &*entry.name == name);
             entry.and_then(|entry| entry.value.as_deref())
         };
-        let retention = setting("retention.ms").and_then(|it| it.parse().ok());
-        let deletes = setting("cleanup.policy").is_none_or(|it| it.contains("delete"));
-        self.timestamps = match retention.filter(|millis| deletes && *millis >= 0) {
-            millis if setting("message.timestamp.type") == Some("LogAppendTime") => {
-                Timestamps::Replaced(millis)
-            }
-            Some(millis) => Timestamps::Expire(millis),
-            None if deletes && retention.is_none() => Timestamps::Unknown,
-            None => Timestamps::Kept,
-        };
+        self.timestamps = Timestamps::from_configs(&setting);
     }
 
     /// Fails if the topic would replace this timestamp of the input, or delete its record at once. A new
@@ -133,30 +109,13 @@ impl CopyTarget {
         allowed: &[Allow],
         console: &mut Console<'_>,
     ) -> Result<(), String> {
-        let is_older = |millis: i64| (0..now.0.saturating_sub(millis)).contains(&timestamp.0);
-        let (allow, key, value, problem) = match self.timestamps {
-            Timestamps::Replaced(_) => (
-                Allow::NewTimestamps,
-                "message.timestamp.type",
-                "CreateTime",
-                "the topic replaces timestamps, because it uses LogAppendTime".to_owned(),
-            ),
-            Timestamps::Expire(millis) if is_older(millis) => (
-                Allow::OldTimestamps,
-                "retention.ms",
-                "-1",
-                format!(
-                    "it is older than the topic's retention.ms={millis}, so the broker would delete it"
-                ),
-            ),
-            Timestamps::Unknown if is_older(USUAL_RETENTION_MS) => {
-                return Allow::OldTimestamps.require(allowed, &|| {
-                    "it is more than seven days old, and the topic's retention.ms cannot be read, so \
-                     the broker might delete it"
-                        .into()
-                });
+        let Some(problem) = self.timestamps.problem(timestamp, now) else { return Ok(()) };
+        let (allow, key, value) = match self.timestamps {
+            Timestamps::Replaced(_) => {
+                (Allow::NewTimestamps, "message.timestamp.type", "CreateTime")
             }
-            _ => return Ok(()),
+            Timestamps::Expire(_) => (Allow::OldTimestamps, "retention.ms", "-1"),
+            _ => return Allow::OldTimestamps.require(allowed, &|| problem.clone()),
         };
         let (topic, change) = (self.topic.clone(), [(key.to_owned(), value.to_owned())]);
         let resource = Resource::Topic(topic.as_str().into());

@@ -17,7 +17,6 @@ mod kafka3_formatters;
 mod line_doubts;
 mod line_writer;
 pub mod lines;
-mod placement;
 mod printer;
 pub mod produce;
 pub mod range;

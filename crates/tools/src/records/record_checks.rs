@@ -4,6 +4,7 @@
 
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{NewRecord, Partitioner, Producer};
+use ottla_formats::placement::Placement;
 use ottla_formats::reader::{DECODING_DOUBTS, JsonRecord, LIKELY_SECONDS, REVERSED};
 use ottla_formats::schemas::{Encoding, Part, SchemaId};
 use ottla_types::SortedSet;
@@ -11,7 +12,6 @@ use ottla_types::SortedSet;
 use super::allowed::Allow;
 use super::copy_source::origin_count;
 use super::copy_target::CopyTarget;
-use super::placement::Placement;
 use super::produce::RecordOptions;
 use crate::schemas::copier::Copier;
 
@@ -20,8 +20,6 @@ type Verdict = Result<(), String>;
 
 /// Binary data can look like a new schema id in each record.
 const MAX_KNOWN_IDS: usize = 10_000;
-/// In eight bytes, an id from this one on is taken for the start of a number.
-const MAX_LIKELY_ID: i32 = 10_000;
 
 pub struct RecordChecks<'c> {
     options: &'c RecordOptions,
@@ -43,11 +41,6 @@ pub struct RecordChecks<'c> {
     known_ids: SortedSet<(Part, SchemaId)>,
     has_new_key_ids: bool,
     has_keyless_copies: bool,
-}
-
-/// Returns true if the record was read from a topic.
-fn is_copy(json: &JsonRecord) -> bool {
-    json.topic.is_some() || json.offset.is_some()
 }
 
 impl<'c> RecordChecks<'c> {
@@ -99,7 +92,7 @@ impl<'c> RecordChecks<'c> {
                 "the timestamp is in 1970, because timestamps count milliseconds and not seconds".into()
             })?;
         }
-        if self.first_copy.is_none() && is_copy(json) {
+        if self.first_copy.is_none() && json.is_copy() {
             self.first_copy = JsonRecord::parse(text, 1).ok();
         }
         Ok(())
@@ -138,19 +131,12 @@ impl<'c> RecordChecks<'c> {
                 }
                 Allow::MixedSchemas.require(&self.options.allow, &|| advice.clone())?;
             }
-            let (Some(id), Some(json)) = (id, json) else { continue };
-            // Timestamps and other large 64-bit numbers begin like a high id.
-            let may_be_number = matches!(id, SchemaId::Number(MAX_LIKELY_ID..))
-                && part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
-            if encoding.encodes(part)
-                || matches!(self.origin_count, Some(Some(_)))
-                || self.known_ids.contains(&(part, id))
-                || may_be_number
-            {
+            let (Some(id), Some(json)) = (encoding.kept_id(part, record), json) else { continue };
+            if matches!(self.origin_count, Some(Some(_))) || self.known_ids.contains(&(part, id)) {
                 continue;
             }
             let is_valid =
-                encoding.is_valid_id(part, record, origin).unwrap_or_else(|| !is_copy(json));
+                encoding.is_valid_id(part, record, origin).unwrap_or_else(|| !json.is_copy());
             if !is_valid && self.origin_count(producer).is_none() {
                 return Err(format!(
                     "the {name} has the schema id {id}, which is not known to mean the same in this \

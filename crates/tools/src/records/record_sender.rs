@@ -6,6 +6,8 @@
 use ottla_client::ClientError;
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{NewRecord, Producer};
+use ottla_formats::origin::schema_ids;
+use ottla_formats::placement::Placement;
 use ottla_formats::reader::{
     Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Unit, container_schema,
 };
@@ -16,12 +18,11 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::allowed::Allow;
-use super::copy_source::{Destination, schema_ids};
+use super::copy_source::Destination;
 use super::copy_target::CopyTarget;
 use super::line_doubts::{Line, LineDoubts, doubt_about_document};
 use super::line_writer::{ItemSender, Preview, sentence};
 use super::lines::cut;
-use super::placement::Placement;
 use super::produce::RecordOptions;
 use super::record_checks::{RecordChecks, other_hash};
 use crate::schemas::copier::Copier;

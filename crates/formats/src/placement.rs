@@ -6,8 +6,8 @@
 use ottla_client::partitioner::KeyHash;
 use ottla_types::SortedSet;
 
-use super::copy_target::MAX_PARTITIONS;
-
+/// A higher partition is more likely a mistake than a reason to create so many.
+pub const MAX_PARTITIONS: i32 = 1000;
 /// A pair is certain if the odds that the keys fit it by chance are below one in this many.
 const ODDS: u64 = 1_000_000;
 /// This many different keys reach those odds even with two partitions.
@@ -15,6 +15,7 @@ const ENOUGH_KEYS: usize = 20;
 /// Some large number of partitions fits any few keys, so a higher one counts only if it is certain.
 const MAX_GUESSED_COUNT: i32 = 64;
 
+/// The evidence that keys and their partitions give about their topic.
 pub struct Placement {
     /// This is the hash that the user has named, or Java's.
     usual: KeyHash,
@@ -37,17 +38,30 @@ impl Placement {
 
     /// Takes note of a record. Clients differ in whether they hash an empty key, so it tells nothing.
     pub fn add(&mut self, key: Option<&[u8]>, partition: i32) {
+        // A long copy need not compute the hashes that are ruled out.
+        let hashes = |key| {
+            let hash = |(hash, counts): &(KeyHash, Vec<i32>)| {
+                if counts.is_empty() && self.keys.len() >= ENOUGH_KEYS { 0 } else { hash.of(key) }
+            };
+            self.counts.each_ref().map(hash)
+        };
+        self.add_hashes(key.filter(|key| !key.is_empty()).map(hashes), partition);
+    }
+
+    /// Does the same with the hashes of a key, in the order of [`KeyHash::ALL`].
+    pub fn add_hashes(&mut self, hashes: Option<[u32; 3]>, partition: i32) {
         self.highest = self.highest.max(Some(partition));
-        let Some(key @ [_, ..]) = key else { return };
+        let Some(hashes) = hashes else { return };
         if self.keys.len() < ENOUGH_KEYS {
-            self.keys.insert(KeyHash::Murmur2.of(key));
+            self.keys.insert(hashes[0]);
         }
-        for (hash, counts) in self.counts.iter_mut().filter(|(_, counts)| !counts.is_empty()) {
-            let hash = i64::from(hash.of(key));
+        for ((_, counts), hash) in self.counts.iter_mut().zip(hashes) {
+            let hash = i64::from(hash);
             counts.retain(|count| hash % i64::from(*count) == i64::from(partition));
         }
     }
 
+    /// Returns true if any record had a key.
     pub fn has_keys(&self) -> bool {
         !self.keys.is_empty()
     }
