@@ -43,6 +43,9 @@ fn run_on(broker: &TestBroker, line: &str, input: &str) -> Finished {
 #[test]
 fn other_formats_are_not_cut_into_lines() {
     let tools = Tools::start(&[]);
+    for line in [r#"{"id":1}:{"name":"a"}"#, r#"{"name":"a"}"#] {
+        refuses(&tools.run("produce t -K :", &format!("{line}\n")), "another separator");
+    }
     for (flags, input, way_out) in [
         ("", "{\n  \"a\": 1\n}\n", "--documents"),
         ("", "{\"a\": {\"b\": 1}\n}\n", "--documents"),
@@ -150,13 +153,28 @@ fn schema_ids_of_another_cluster_are_not_kept() {
     refuses(&target.run("produce t --json", &copy), "--schemas-from");
     assert_eq!(target.out("topics list"), "_schemas\n");
     target.run("produce t --json --raw value", &copy).ok();
-    // The ids are valid in their own cluster, and in one that shares the registry.
+    // The ids are valid in their own cluster.
     source.tools.run("produce u --json", &copy).ok();
-    finish(
-        target.tools.command("produce v --json").env("OTTLA_SCHEMA_REGISTRY", &source.url),
-        &copy,
-    )
-    .ok();
+    // Even the topic's own subject can have the id for another schema.
+    let third = Registry::start();
+    third.run("schemas register t-value - -t avro", &AVRO.replace(":\"name\"", ":\"city\"")).ok();
+    refuses(&third.run("produce t --json", &copy), "--schemas-from");
+}
+
+#[test]
+fn a_copy_does_not_mix_two_hashes() {
+    let tools = Tools::start(&[]);
+    for name in ["murmur2", "consistent"] {
+        tools.out(&format!("topics create {name} --partitions 6"));
+        tools.run(&format!("produce {name} -K : -X partitioner={name}"), &keyed(24)).ok();
+    }
+    for (from, to) in [("murmur2", "consistent"), ("consistent", "murmur2")] {
+        let copy = tools.out(&format!("consume {from} -e --json"));
+        refuses(&tools.run(&format!("produce {to} --json"), &copy), "--repartition");
+        tools.run(&format!("produce {from} --json --allow duplicates"), &copy).ok();
+        tools.run(&format!("produce {to} --json --repartition -X partitioner={to}"), &copy).ok();
+        assert_eq!(placement(&tools, to).len(), 24);
+    }
 }
 
 #[test]

@@ -106,6 +106,15 @@ impl Placement {
         self.likely_count().or_else(|| self.highest.map(|it| it.saturating_add(1))) == Some(count)
     }
 
+    /// Returns true if the keys of `topic`, which has `count` partitions, were certainly placed by a hash
+    /// that does not fit these keys.
+    pub fn contradicts(&self, topic: &Self, count: i32) -> bool {
+        let mut hashes = topic.pairs().filter(|(_, it)| *it == count).peekable();
+        topic.is_certain(count)
+            && hashes.peek().is_some()
+            && hashes.all(|pair| self.pairs().all(|it| it != pair))
+    }
+
     /// Returns the hash that has certainly placed the keys, if that is not the usual one. `count` is the
     /// number of partitions, if it is known.
     pub fn other_hash(&self, count: Option<i32>) -> Option<KeyHash> {

@@ -92,19 +92,15 @@ impl<'t> Encoding<'t> {
         (!may_be_number).then_some(id)
     }
 
-    /// Returns whether the schema id in this part is valid for the topic or for `origin`, from which the
-    /// record was read. It is `None` if the registry cannot tell, as when another subject has the id.
-    pub fn is_valid_id(&self, part: Part, record: &NewRecord<'_>, origin: &str) -> Option<bool> {
-        let (registry, (id, payload)) = self.adviser.as_ref().zip(part.split(record))?;
-        let own = [&*self.topic, origin].map(|topic| format!("{topic}-{}", part.name()));
-        if !registry.can_read(&own[0], id, &payload)? {
-            return Some(false);
-        }
-        let found = registry.by_id(id, Some(&own[0])).ok()?;
-        let subjects = registry.subjects_with(id, found.subject.as_deref()).ok()?;
-        let is_own =
-            |subject: &String| own.iter().any(|it| *it == subject[context_of(subject).len()..]);
-        subjects.iter().any(is_own).then_some(true)
+    /// Returns true if the schema id in this part may be kept, although the record is not known to come from
+    /// this cluster. In a copy it never may: two clusters often have the same subject with the same id, and
+    /// the other schema can even fit the bytes.
+    pub fn may_keep_id(&self, part: Part, record: &NewRecord<'_>, is_copy: bool) -> bool {
+        let can_read = || {
+            let (registry, (id, payload)) = self.adviser.as_ref().zip(part.split(record))?;
+            registry.can_read(&format!("{}-{}", self.topic, part.name()), id, &payload)
+        };
+        !is_copy && can_read() != Some(false)
     }
 
     /// Returns why the topic's consumers may not be able to read this part. Each reason is given only once.

@@ -4,6 +4,7 @@
 //! names `--lines` too.
 
 use ottla_formats::reader::JsonRecord;
+use serde::Deserialize as _;
 use serde::de::IgnoredAny;
 
 #[derive(Default)]
@@ -35,8 +36,11 @@ impl LineDoubts {
                 && (is_first || !value.ends_with(b"}"))
                 && serde_json::from_slice::<IgnoredAny>(value).is_err_and(|it| it.is_eof())
         };
+        let before_value = &line.text[..line.text.len() - line.value.len()];
         let doubt = if !is_whole_input && is_binary(line.text) {
             "it is not text in UTF-8, and would be cut at each line break. --file writes a file whole"
+        } else if is_first && ends_inside_json(before_value) {
+            "the key separator is inside a JSON document. Give -K another separator, such as a tab"
         } else if matches!(value, b"}" | b"]") || is_unfinished() {
             "it is only a part of a JSON document. --documents writes a record for each document, and \
              --array for each item of an array"
@@ -64,6 +68,12 @@ fn is_binary(line: &[u8]) -> bool {
     let has_control =
         line.iter().fold(false, |found, it| found | matches!(it, 0 | 2..=8 | 14..=26));
     has_control || str::from_utf8(line).is_err()
+}
+
+fn ends_inside_json(text: &[u8]) -> bool {
+    text.trim_ascii_start().starts_with(b"{")
+        && IgnoredAny::deserialize(&mut serde_json::Deserializer::from_slice(text))
+            .is_err_and(|it| it.is_eof())
 }
 
 fn opens_array_of_objects(line: &[u8]) -> bool {

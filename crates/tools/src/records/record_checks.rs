@@ -31,6 +31,8 @@ pub struct RecordChecks<'c> {
     has_sampled_keys: bool,
     /// This is how the input has placed its keys.
     placement: Placement,
+    /// This is how the topic's recent records have placed theirs, if the input keeps its partitions.
+    pub topic_placement: Option<Placement>,
     /// This is the first record that was read from a topic, and not written by hand.
     first_copy: Option<JsonRecord>,
     /// This is the result of [`origin_count`] for that record, once it was needed.
@@ -59,6 +61,7 @@ impl<'c> RecordChecks<'c> {
             is_hash_assumed: partitioner == Partitioner::Default,
             has_sampled_keys: false,
             placement: Placement::new(hash, producer.partition_count()),
+            topic_placement: None,
             first_copy: None,
             origin_count: None,
             origin: None,
@@ -135,13 +138,13 @@ impl<'c> RecordChecks<'c> {
             if matches!(self.origin_count, Some(Some(_))) || self.known_ids.contains(&(part, id)) {
                 continue;
             }
-            let is_valid =
-                encoding.is_valid_id(part, record, origin).unwrap_or_else(|| !json.is_copy());
-            if !is_valid && self.origin_count(producer).is_none() {
+            if !encoding.may_keep_id(part, record, json.is_copy())
+                && self.origin_count(producer).is_none()
+            {
                 return Err(format!(
                     "the {name} has the schema id {id}, which is not known to mean the same in this \
-                     cluster. --schemas-from URL copies the schemas from the source's registry. To \
-                     keep the ids, add --raw {name}"
+                     cluster. --schemas-from URL copies the schemas from the source's registry. If \
+                     the ids are those of this cluster's registry, add --raw {name}"
                 ));
             }
             if self.known_ids.len() < MAX_KNOWN_IDS {
@@ -169,7 +172,7 @@ impl<'c> RecordChecks<'c> {
         self.placement.highest
     }
 
-    /// Returns true once if a key is about to be hashed, and the topic's keys may contradict the hash.
+    /// Returns true once if a key is about to be hashed or copied, and the topic's keys may contradict the hash.
     pub fn needs_sample(&mut self, producer: &Producer<usize>, target: &CopyTarget) -> bool {
         self.is_hash_assumed
             && !target.is_new
@@ -220,6 +223,14 @@ impl<'c> RecordChecks<'c> {
                     "{topic} {has} {count} partitions, but the keys seem to be placed for {source}, so \
                      new records of a key would go to another partition than its copies. Use a topic \
                      with as many partitions as the source, or let the keys decide with --repartition"
+                )
+            })?;
+        }
+        if self.topic_placement.as_ref().is_some_and(|it| self.placement.contradicts(it, count)) {
+            Allow::SplitKeys.require(allowed, &|| {
+                format!(
+                    "the keys of {topic} are placed by another hash than those of the input, so a key \
+                     would be in two partitions. --repartition lets the keys decide"
                 )
             })?;
         }

@@ -408,21 +408,25 @@ impl RecordSender<'_> {
             self.checks.check_schemas(producer, (record, json), &mut self.encoding, copier);
         verdict.map_err(step.refuse())?;
         let partition = json.and_then(|it| it.partition);
+        let keeps_partition = partition.is_some() && options.keeps_partitions();
+        // A partition that the user has chosen is meant.
+        let is_chosen = options.partition.is_some()
+            || keeps_partition && !json.is_some_and(JsonRecord::is_copy);
+        if record.key.is_some() && !is_chosen && self.checks.needs_sample(producer, &self.target) {
+            let count = producer.partition_count();
+            let mut placement = Placement::new(KeyHash::Murmur2, count);
+            producer.recent_keys(&mut |key, partition| placement.add(Some(key), partition))?;
+            if keeps_partition {
+                self.checks.topic_placement = Some(placement);
+            } else if let Some(hash) = placement.other_hash(Some(count)) {
+                return Err(step.refuse()(other_hash(self.target.topic(), hash)));
+            }
+        }
         if let Some(partition) = partition {
             self.checks.add_partition(record.key, partition);
             // The preview judges the partitions of all its records together.
             if step.writes {
                 self.checks.check_partitions(producer, &mut self.target).map_err(step.refuse())?;
-            }
-        }
-        let is_placed =
-            options.partition.is_some() || partition.is_some() && options.keeps_partitions();
-        if record.key.is_some() && !is_placed && self.checks.needs_sample(producer, &self.target) {
-            let count = producer.partition_count();
-            let mut placement = Placement::new(KeyHash::Murmur2, count);
-            producer.recent_keys(&mut |key, partition| placement.add(Some(key), partition))?;
-            if let Some(hash) = placement.other_hash(Some(count)) {
-                return Err(step.refuse()(other_hash(self.target.topic(), hash)));
             }
         }
         Ok(())
