@@ -90,7 +90,7 @@ struct AddedListeners {
     // The settings check its form, since clap's error would quote the password.
     #[arg(long, value_name = "USER:PASSWORD", value_parser = NonEmptyStringValueParser::new())]
     sasl_ssl: Option<String>,
-    /// Add a listener for Docker Desktop or Podman at host.docker.internal:PORT.
+    /// Add a listener for containers at host.docker.internal:PORT.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     docker_port: Option<u16>,
 }

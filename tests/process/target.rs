@@ -180,7 +180,7 @@ fn input_that_would_be_ignored_is_a_usage_error() {
         ("topics delete t -X bootstrap.server=a:1", "Did you mean bootstrap.servers?"),
         ("produce t -X transactional.id=a", "would have no effect"),
         ("produce t -X request.required.acks=0", "would have no effect"),
-        ("consume t -e -g a -X group.id=b", "contradicts"),
+        ("consume t -e -g a -X group.id=b", "different groups"),
         ("faults --url localhost:1 reset --url localhost:2", "twice"),
         ("schemas -b localhost:1 delete a -b localhost:2", "twice"),
         ("topics delete t -X sasl.password=a", "Check security.protocol"),

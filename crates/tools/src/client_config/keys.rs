@@ -116,6 +116,20 @@ pub fn check_file(file: &Properties) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Fails if a file that gives no address has an unknown key, which may be meant as the address. The command
+/// would otherwise act on this computer's broker.
+pub fn check_without_address(file: &Properties) -> Result<(), Failure> {
+    let is_of_node = file.iter().any(|it| it.key == "process.roles");
+    let unknown = file.iter().find(|it| !is_of_node && !is_known(without_client_prefix(&it.key)));
+    let Some(Property { key, source, .. }) = unknown else { return Ok(()) };
+    Err(Failure::Usage(format!(
+        "{} has no {SERVERS_SETTING}, and no Kafka client knows its setting {}. Add {SERVERS_SETTING} \
+         to the file, or name the broker with --bootstrap-server",
+        source.file().unwrap_or("the config file"),
+        shown(key)
+    )))
+}
+
 /// Turns the spellings of variables, YAML and camel case into that of Kafka.
 fn normalized(key: &str) -> String {
     let mut text = String::new();

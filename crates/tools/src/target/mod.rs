@@ -202,6 +202,9 @@ impl Target {
         });
         let needs_brokers =
             !(needs_no_client || arguments.service == Service::Registry && registry.is_some());
+        if needs_brokers && brokers.source == Source::Default {
+            keys::check_without_address(&settings)?;
+        }
         // An empty value does not stand for the default: a script must not reach another cluster.
         if needs_brokers && brokers.source == Source::Variable && brokers.value.trim().is_empty() {
             return Err(Failure::Message(format!(
@@ -284,8 +287,11 @@ impl InheritedFile<'_> {
             Err(_) if self.run.is_some() && !for_brokers && !for_registry => Properties::new(),
             file => file?,
         };
-        if self.run.is_none() && !self.is_for_other_brokers(&file) {
-            if self.arguments.asks_named_broker() {
+        let is_for_other_brokers = self.is_for_other_brokers(&file);
+        let has_credentials = file.iter().any(|it| keys::is_credential(&it.key));
+        if self.run.is_none() && !(is_for_other_brokers && has_credentials) {
+            // The file's registry belongs to the file's brokers.
+            if is_for_other_brokers || self.arguments.asks_named_broker() {
                 let urls = file.iter_mut().filter(|it| it.key == REGISTRY_SETTING);
                 urls.for_each(|it| it.source = Source::Withheld);
             }
@@ -305,12 +311,12 @@ impl InheritedFile<'_> {
         Ok(file)
     }
 
-    /// Returns true if the file has credentials and names its servers, and the command names none of them.
+    /// Returns true if the file names its servers, and the command names none of them.
     fn is_for_other_brokers(&self, file: &Properties) -> bool {
         let Some(brokers) = self.brokers else { return false };
         let own = servers_in(file).into_iter().chain(last(file, CONTROLLERS_SETTING));
         let mut own = Vec::from_iter(own.map(|it| it.value));
-        if own.is_empty() || !file.iter().any(|it| keys::is_credential(&it.key)) {
+        if own.is_empty() {
             return false;
         }
         // The end of a tunnel is another name of the server.

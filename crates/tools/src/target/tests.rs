@@ -3,7 +3,8 @@
 use super::*;
 use crate::enclosing_run::TemporaryBroker;
 
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
+    ("shell", "export KAFKA_URL=team:1"),
     ("team", "bootstrap.servers=team:1,team:2\nsasl.password=p\nschema.registry.url=http://team"),
     ("open", "bootstrap.servers=open\nclient.id=c\nschema.registry.url=http://open"),
     ("login", "sasl.password=p"),
@@ -91,7 +92,9 @@ fn options_beat_variables_which_beat_their_file_and_the_default() {
         ("kafka $servers=a:1 --controller=c:1", "c:1"),
         ("$servers=a:1 -X=bootstrap.servers=b:1", "b:1"),
         ("$file=open", "open:9092 http://open client.id"),
-        ("$file=open $servers=a:1", "a:1 http://open client.id"),
+        ("$file=open $servers=a:1", "a:1 client.id"),
+        ("$file=open $servers=open", "open:9092 http://open client.id"),
+        ("--file=shell -b=b:1", "b:1 export"),
         ("--file=open $servers=a:1 $file=missing", "open:9092 http://open client.id"),
         ("--file=open -b=b:1", "b:1 http://open client.id"),
         ("--file=both", "team:1 spring.kafka.bootstrap-servers"),
@@ -166,6 +169,7 @@ fn input_that_would_be_ignored_is_refused() {
         ("-b=a:1 -X=metadata.broker.list=b:1", "contradicts"),
         ("--registry=http://r -X=schema.registry.url=http://s", "contradicts"),
         ("--file=typo", "Write bootstrap.servers instead"),
+        ("--file=shell", "has no bootstrap.servers"),
         ("$file=spring", "write bootstrap.servers"),
         ("kafka $file=typo", "Write bootstrap.servers instead"),
         ("--file=insecure -b=a:1", "Write security.protocol instead"),
