@@ -52,6 +52,17 @@ fn has_gap(tools: &Tools, flags: &str, gap: &str) {
 }
 
 #[test]
+fn since_leaves_out_older_records_that_follow_a_newer_one() {
+    let tools = Tools::start(&[]);
+    let input = "{\"value\":\"new\"}\n{\"value\":\"old\",\"timestamp\":1600000000000}\n";
+    tools.run("produce t --json --allow old-timestamps", input).ok();
+    let folder = Folder::new(&tools);
+    folder.export("--since 1h").ok();
+    let text = folder.text("records/t.jsonl");
+    assert!(text.contains("new") && !text.contains("old"), "{text}");
+}
+
+#[test]
 fn edits_are_undone_only_on_request() {
     const RECORDS: &str = "records/users.jsonl";
     let tools = Tools::start(&[]);

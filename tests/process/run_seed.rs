@@ -29,6 +29,8 @@ fn a_used_data_directory_must_have_the_seed() {
     refuses(&project, flags, "deleted or emptied: b.");
     project.run("--data-dir=data", "$o topics create b; $o faults reset --keep-topics");
     refuses(&project, flags, "deleted or emptied: a.");
+    project.run("--data-dir=data", "$o topics delete a; echo other | $o produce a");
+    refuses(&project, flags, "deleted or emptied: a.");
 
     project.run("--data-dir=other", "$o topics create own");
     refuses(&project, "--data-dir=other --seed=seed", "was not loaded");

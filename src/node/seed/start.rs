@@ -6,12 +6,12 @@ use std::sync::Arc;
 use ottla_broker::BrokerParts;
 use ottla_broker::seed::{SeedWriter, has_mark, is_internal, is_loading};
 use ottla_broker::steps::{StepError, StepResult};
-use ottla_config::seed::{LOADING, RESETTING, listed};
+use ottla_config::seed::{LOADING, RESETTING, SUSPENDED_RETENTION, listed};
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Config, keys};
 use ottla_formats::folder::{Fingerprint, Folder};
 use ottla_logging::ROUTINE;
-use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_node::topics_at_start::wait_for_brokers;
 use ottla_system::sys::clock::{sleep, within};
 use tracing::{error, info};
@@ -209,7 +209,10 @@ pub fn deleted_data(parts: &BrokerParts, path: &Path, folder: &Folder) -> Option
     for (name, seeded) in &folder.topics {
         let is_gone = image.topic(name).is_none_or(|topic| {
             let mut partitions = (0..).take(topic.partitions.len());
-            partitions.all(|it| is_empty(name, it)) && seeded.has_nonempty_file()
+            // Only the loader can give a topic this setting.
+            let settings = image.settings(&ConfigResource::topic(name.as_str()));
+            let is_new = !settings.is_some_and(|it| it.contains_key(SUSPENDED_RETENTION));
+            (is_new || partitions.all(|it| is_empty(name, it))) && seeded.has_nonempty_file()
         });
         if is_gone {
             names.push(name.as_str());

@@ -4,7 +4,6 @@ use ottla_client::producer::NewRecord;
 use ottla_schemas::json::Node;
 use ottla_schemas::{Format, Schema};
 
-use super::client::context_of;
 use super::{Encoder, Part, RegistryClient, SchemaId};
 
 /// Binary data can look like a new id in each record.

@@ -114,6 +114,10 @@ impl TopicCopy {
             if !copy.plan.includes(record.offset.0) {
                 return Ok(true);
             }
+            if copy.plan.since.is_some_and(|since| record.timestamp.0 < since) {
+                copy.plan.last_too_old = copy.plan.last_too_old.max(Some(record.offset.0));
+                return Ok(true);
+            }
             if let Some(key) = record.key
                 && record.offset.0 < copy.plan.range.end
             {

@@ -27,8 +27,12 @@ pub struct PartitionPlan {
     pub name: TopicPartition,
     /// The partition's offsets at the time of the snapshot.
     pub log: LogOffsets,
-    /// Every record in this range is exported.
+    /// Every record in this range is exported, unless it is older than `since`.
     pub range: Range<i64>,
+    /// The time of `--since`. Timestamps can be out of order, so older records can follow the first one.
+    pub since: Option<i64>,
+    /// The highest offset in the range whose record was older than that.
+    pub last_too_old: Option<i64>,
     /// The number of records that `--last` asks for, or 0. If the range has fewer, the missing ones are
     /// read from before it.
     pub count: u32,
@@ -54,7 +58,8 @@ impl PartitionPlan {
                 offset => (offset, 0),
             },
         };
-        Ok(Self { name, log, range: start..log.end, count, late: None })
+        let since = if let Extent::Since(time) = extent { Some(time) } else { None };
+        Ok(Self { name, log, range: start..log.end, since, last_too_old: None, count, late: None })
     }
 
     /// Adds the late records to the plan. With [`Extent::Last`] they count among the last records, so the
@@ -99,6 +104,7 @@ impl PartitionPlan {
     pub fn skips_records_from(&self, offset: i64, taken: usize) -> bool {
         // If fewer records were found than `--last` asked for, the partition has no earlier ones.
         taken >= self.count as usize && self.log.start.max(offset) < self.range.start
+            || self.last_too_old.is_some_and(|it| offset <= it)
     }
 }
 

@@ -93,7 +93,10 @@ impl Export<'_> {
         let listing = Listing { registry, is_stopping: &|| self.client.is_stopping() };
         let Err(error) = listing.get("/subjects?deleted=true") else { return Ok(true) };
         self.check_signal()?;
-        if !is_named && self.has_only_reserved_ids() {
+        if !is_named
+            && matches!(error, RegistryError::Unavailable(_))
+            && self.has_only_reserved_ids()
+        {
             return Ok(false);
         }
         if self.options.partial {
