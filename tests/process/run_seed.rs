@@ -38,6 +38,17 @@ fn a_used_data_directory_must_have_the_seed() {
 }
 
 #[test]
+fn a_seed_loads_although_a_doc_string_is_not_utf_8() {
+    let project = Project::new();
+    project.write("seed/topics.txt", "a:1\n");
+    project.write(
+        "seed/schemas/a-value.avsc",
+        b"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\"\xe4\"}",
+    );
+    assert_eq!(project.run("--seed=seed", "$o schemas list").0, "a-value\n");
+}
+
+#[test]
 fn data_that_the_broker_does_not_read_stops_the_command() {
     for (file, named) in
         [("record/a.jsonl", "record"), ("a.jsonl", "a.jsonl"), ("schemas/a-value/1.avsc", "1.avsc")]

@@ -172,8 +172,8 @@ fn only_comments_may_have_another_encoding_and_other_languages_are_named() {
     project
         .write("doc.avsc", b"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\"\x80\xe4\"}");
     assert_eq!(project.encoded("doc.avsc", r#""a""#), "a");
-    project.run("schemas register s doc.avsc", "").ok();
-    assert!(project.registry.out("schemas show s").contains('\u{fffd}'));
+    // A registry would store the damaged text.
+    project.run("schemas register s doc.avsc", "").fails(1, "doc.avsc: line 1 is not UTF-8");
     project.run("schemas register p a.proto", "").ok();
     project.write("comment.avsc", b"// M\xfcller\n{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}");
     project.run("schemas register s comment.avsc", "").ok();

@@ -252,10 +252,11 @@ impl Subjects {
         let imports = Some(folder.join(SCHEMAS)).filter(|it| it.is_dir());
         let paths = Vec::from_iter([file.to_owned()].into_iter().chain(imports));
         let loader = Loader::on_disk(&paths, &[], Some(line.format(file)?))?;
-        let registration =
-            Registration::load(&line.subject, loader, None)?.apart_from_namesakes(&self.client());
+        let registration = Registration::load_with_damage(&line.subject, loader, None)?
+            .apart_from_namesakes(&self.client());
         registration.register(&self.client()).map_err(|error| in_file(file, error))?;
-        Ok(registration.warnings.iter().map(|it| in_file(file, it)).collect())
+        let warnings = registration.warnings.iter().map(|it| in_file(file, it));
+        Ok(warnings.chain(registration.damage.clone()).collect())
     }
 
     pub(super) fn client(&self) -> RegistryClient<'_> {

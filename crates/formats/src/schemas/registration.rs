@@ -29,6 +29,8 @@ pub struct Registration {
     pub ambiguity: Option<String>,
     /// True if one of the warnings is about a reference that is left out.
     pub lacks_references: bool,
+    /// Names a file and a line whose `doc` string has invalid bytes.
+    pub damage: Option<String>,
 }
 
 impl Registration {
@@ -51,22 +53,39 @@ impl Registration {
             warnings: Vec::new(),
             ambiguity: None,
             lacks_references: false,
+            damage: None,
         }
     }
 
+    /// Reads a schema and the files that it uses. It fails if a `doc` string has invalid bytes.
     pub fn load(subject: &str, loader: Loader, type_name: Option<&str>) -> Result<Self, String> {
+        let mut loaded = Self::load_with_damage(subject, loader, type_name)?;
+        loaded.damage.take().map_or(Ok(loaded), Err)
+    }
+
+    /// Does the same, but leaves such a fault in [`Self::damage`]. Seed folders that loaded once must
+    /// still load.
+    pub fn load_with_damage(
+        subject: &str,
+        loader: Loader,
+        type_name: Option<&str>,
+    ) -> Result<Self, String> {
         let single =
-            loader.single_file().filter(|(_, text)| type_name.is_none() && !text.trim().is_empty());
-        let Some((format, text)) = single else {
+            loader.single_file().filter(|file| type_name.is_none() && !file.text.trim().is_empty());
+        let Some((format, text, damage)) =
+            single.map(|it| (it.format, it.text.clone(), it.damage()))
+        else {
             return Self::of_project(subject, &loader.load(type_name)?);
         };
         // The registry is the judge of a file that needs no other. It may know more than our parsers.
         if !needs_other_files(format, &text) {
-            return Ok(Self::of_text(subject, format, text, Vec::new()));
+            return Ok(Self { damage, ..Self::of_text(subject, format, text, Vec::new()) });
         }
         let stands_alone = Schema::parse(format, &text, &[]).is_ok_and(|it| it.validate().is_ok());
         match loader.load(None).and_then(|project| Self::of_project(subject, &project)) {
-            Err(reason) if stands_alone => Ok(Self::alone(subject, format, text, &reason)),
+            Err(reason) if stands_alone => {
+                Ok(Self { damage, ..Self::alone(subject, format, text, &reason) })
+            }
             loaded => Ok(Self { stands_alone, ..loaded? }),
         }
     }
@@ -114,6 +133,7 @@ impl Registration {
     fn of_project(subject: &str, project: &Project) -> Result<Self, String> {
         let mut this = Self::of_text(subject, project.format(), String::new(), Vec::new());
         this.units = project.units()?;
+        this.damage = project.damage();
         this.json_files = project.json_files_on_disk();
         this.written = this.units.iter().map(|unit| unit.text.clone()).collect();
         this.warnings = [&project.warnings[..], &project.gaps].concat();

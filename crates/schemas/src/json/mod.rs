@@ -16,8 +16,8 @@ use ottla_types::Sort as _;
 
 pub use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
-pub use self::parse::{is_number, parse};
-pub(crate) use self::parse::{parse_first, parse_with_comments};
+pub(crate) use self::parse::parse_first;
+pub use self::parse::{is_number, parse, parse_with_comments};
 pub use self::strings::{plain_end, string_end, unescape_quotes};
 use crate::{Result, SchemaError};
 

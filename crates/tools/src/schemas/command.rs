@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 use ottla_formats::escape::{append_json, visible};
 use ottla_formats::schemas::client::{SchemaReference, malformed, segment};
 use ottla_formats::schemas::listing::{Listing, Versions};
-use ottla_formats::schemas::loader::{declares_json_schema, text_of};
+use ottla_formats::schemas::loader::{declares_json_schema, text_of, text_to_register};
 use ottla_formats::schemas::{Loader, Registration, RegistryClient, SchemaId, SchemaVersion};
 use ottla_schemas::Format;
 use serde::Deserialize as _;
@@ -253,7 +253,7 @@ impl NewSchema {
         let is_json =
             || text_of(Format::Json, &bytes).is_ok_and(|text| declares_json_schema(&text));
         let format = format.or_else(|| is_json().then_some(Format::Json)).ok_or_else(needs_type)?;
-        let text = text_of(format, &bytes).map_err(|reason| told(&reason))?;
+        let text = text_to_register(format, &bytes).map_err(|reason| told(&reason))?;
         // A registry takes an empty text for the subject's latest schema.
         if text.trim().is_empty() {
             return Err(told("the schema is empty"));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ottla_formats::folder::in_file;
 use ottla_formats::schemas::client::{invalid, segment};
-use ottla_formats::schemas::loader::text_of;
+use ottla_formats::schemas::loader::text_to_register;
 use ottla_formats::schemas::{Loader, Part, Registration, RegistryError, SchemaVersion};
 use ottla_schemas::{Format, Schema};
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ impl PartProperties<'_> {
         };
         // Named references replace the search for files, and a pipe has no neighbours.
         if self.get("refs").is_some() || !(path.is_file() || path.is_dir()) {
-            let text = text_of(format, &read(path)?);
+            let text = text_to_register(format, &read(path)?);
             request["schema"] = text.map_err(|it| Failure::Message(in_file(path, it)))?.into();
             return Ok((request, None));
         }

@@ -24,7 +24,7 @@ use self::project::Member;
 pub use self::project::Project;
 pub(super) use self::project::subject_of_path;
 use self::source::{Source, ending, format_of, is_descriptor_set, short_name};
-pub use self::source::{declares_json_schema, text_of};
+pub use self::source::{declares_json_schema, text_of, text_to_register};
 use self::store::Store;
 
 /// Names in one message.
@@ -196,11 +196,12 @@ impl Loader {
         self.candidates.iter().any(|file| declares_json_schema(&file.text))
     }
 
-    /// The format and text of the schema, unless it is to be chosen from several files.
-    pub fn single_file(&self) -> Option<(Format, String)> {
-        let file =
-            self.candidates.first().filter(|it| self.is_single_file && !it.text.is_empty())?;
-        Some((file.format, file.text.clone()))
+    /// The file of the schema, unless it is to be chosen from several files.
+    pub fn single_file(&self) -> Option<&Source> {
+        self.candidates
+            .first()
+            .map(Rc::as_ref)
+            .filter(|it| self.is_single_file && !it.text.is_empty())
     }
 
     /// `type_name` is the full or short name of a type, or the path of one of the files.

@@ -77,6 +77,11 @@ impl Project {
         Schema::parse(self.format(), text, &references).map_err(|error| self.error(&error))
     }
 
+    /// Names the first file whose `doc` strings have invalid bytes.
+    pub fn damage(&self) -> Option<String> {
+        self.members.iter().find_map(|it| it.file.damage())
+    }
+
     /// The references, each after those that it uses, and then the schema itself.
     pub fn units(&self) -> Result<Vec<Unit>, String> {
         if self.format() == Format::Avro {

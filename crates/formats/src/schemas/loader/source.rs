@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use ottla_schemas::Format;
 use ottla_schemas::project::{Definition, Outline, outline, without_docs};
+use ottla_schemas::{Format, json};
 use ottla_types::text_file::decode_with_comments;
 
 pub struct Source {
@@ -14,16 +14,24 @@ pub struct Source {
     pub format: Format,
     /// Empty if it cannot be read.
     pub text: String,
+    /// Why the text can describe records, but must not be registered.
+    damage: Option<String>,
     outline: OnceCell<Result<Outline, String>>,
 }
 
 impl Source {
     pub fn new(path: &Path, name: String, format: Format, bytes: Result<Vec<u8>, String>) -> Self {
+        let damage = bytes.as_ref().ok().and_then(|bytes| text_to_register(format, bytes).err());
         let (text, outline) = match bytes.and_then(|bytes| text_of(format, &bytes)) {
             Ok(text) => (text, OnceCell::new()),
             Err(reason) => (String::new(), Err(reason).into()),
         };
-        Self { path: path.into(), name, format, text, outline }
+        Self { path: path.into(), name, format, text, damage, outline }
+    }
+
+    /// Names the file and the line if a `doc` string has invalid bytes.
+    pub fn damage(&self) -> Option<String> {
+        self.damage.as_ref().map(|reason| self.error(reason))
     }
 
     pub fn outline(&self) -> Result<&Outline, String> {
@@ -60,6 +68,17 @@ pub fn short_name(name: &str) -> &str {
 /// Decodes a schema file. Its comments and its documentation may have invalid bytes.
 pub fn text_of(format: Format, bytes: &[u8]) -> Result<String, String> {
     decode_with_comments(bytes, &|text| without_docs(format, text, None))
+}
+
+/// Decodes a schema file for a registry. That stores the documentation, so only comments may have
+/// invalid bytes.
+pub fn text_to_register(format: Format, bytes: &[u8]) -> Result<String, String> {
+    match format {
+        Format::Protobuf => text_of(format, bytes),
+        _ => decode_with_comments(bytes, &|text| {
+            json::parse_with_comments(text).map_or_else(|_| text.into(), |it| it.to_string())
+        }),
+    }
 }
 
 pub fn ending(path: &Path) -> String {
