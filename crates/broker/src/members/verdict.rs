@@ -34,7 +34,7 @@
 //! | # | the request | removes |
 //! |---|---|---|
 //! | 12 | is a join of librdkafka under a new id | the dynamic member with the same connection and client id |
-//! | 13 | changes or deletes the offsets of a group from outside, or deletes the group | all members, if none is connected: [`is_disconnected`] |
+//! | 13 | changes or deletes the offsets of a group from outside, or deletes the group | all members, if all have closed their connections: [`is_disconnected`] |
 //! | 14 | describes a group | all members, if all are dynamic, are dead by row 5 or 6, and have no open fetch connections: [`has_ended`] |
 //!
 //! Row 13 carries out a user's order, so it needs less evidence than row 14, which any monitor can cause.
@@ -117,9 +117,10 @@ fn expected_back(status: &MemberStatus) -> Option<i64> {
     Some(closed.max(next_heartbeat(&status.membership)))
 }
 
-/// Returns true if a member has closed its connection, or has not reached this coordinator, by row 13.
+/// Returns true if a member has closed its connection, by row 13. One that has not reached this
+/// coordinator yet may be running, and waiting to reconnect after the broker's restart.
 pub fn is_disconnected(status: Option<MemberStatus>) -> bool {
-    status.is_none_or(|status| status.disconnected().is_some())
+    status.is_some_and(|status| status.disconnected().is_some())
 }
 
 /// Returns true if the process of a member has ended, by row 14. Java closes only the member's own
@@ -303,7 +304,8 @@ mod tests {
         assert_eq!(ended_at(closed(classic(), false)), Some(4_000));
         let stepped = MemberStatus { has_open_fetches: true, ..closed(classic(), false) };
         assert_eq!(ended_at(stepped), None);
-        assert!([Some(killed), Some(stepped), None].into_iter().all(is_disconnected));
+        assert!([Some(killed), Some(stepped)].into_iter().all(is_disconnected));
+        assert!(!is_disconnected(None));
         let (connected, cut_off) =
             (MemberStatus { closed: None, ..killed }, MemberStatus { was_cut_off: true, ..killed });
         for status in [connected, cut_off] {
