@@ -230,6 +230,9 @@ impl Loader {
             following: None,
             tiered: Default::default(),
         };
+        if kind == LogKind::Partition && log_start == log_end {
+            log.roll_before_next_append();
+        }
         log.publish_marks();
         log.require_syncs_for(&log.config);
         // Otherwise a log that grows by less than a step between kills would take ever longer to check.

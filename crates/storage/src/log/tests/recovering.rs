@@ -465,6 +465,21 @@ fn a_clean_stop_keeps_producers_whose_records_were_deleted() {
     assert!(append(&mut log, produced(1, 0, 0, &["a"])).unwrap().duplicate);
 }
 
+#[test]
+fn new_records_do_not_join_those_that_were_deleted_before_a_restart() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    append(&mut log, produced(1, 0, 0, &["a"])).unwrap();
+    log.high_watermark_advanced(Offset(1));
+    log.delete_records_before(Offset(1)).unwrap();
+    log.close_clean().unwrap();
+    bench.checkpoint.write();
+    drop(log);
+    let (mut log, _) = bench.open_clean();
+    append(&mut log, produced(1, 0, 1, &["b"])).unwrap();
+    assert_eq!(log.active.base(), Offset(1));
+}
+
 /// Without a recovery point, a gap may come from compaction.
 #[test]
 fn a_gap_that_was_accepted_once_stays_accepted() {
