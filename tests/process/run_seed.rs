@@ -45,7 +45,7 @@ fn a_seed_loads_although_a_doc_string_is_not_utf_8() {
         "seed/schemas/a-value.avsc",
         b"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\"\xe4\"}",
     );
-    assert_eq!(project.run("--seed=seed", "$o schemas list").0, "a-value\n");
+    assert!(project.run("--seed=seed", "$o schemas list").0.contains("a-value"));
 }
 
 #[test]

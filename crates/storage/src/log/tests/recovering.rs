@@ -473,9 +473,9 @@ fn new_records_do_not_join_those_that_were_deleted_before_a_restart() {
     log.high_watermark_advanced(Offset(1));
     log.delete_records_before(Offset(1)).unwrap();
     log.close_clean().unwrap();
-    bench.checkpoint.write();
     drop(log);
-    let (mut log, _) = bench.open_clean();
+    let options = LogOptions { clean: true, log_start: Offset(1), ..bench.options() };
+    let (mut log, _) = bench.open_with(options).unwrap();
     append(&mut log, produced(1, 0, 1, &["b"])).unwrap();
     assert_eq!(log.active.base(), Offset(1));
 }
