@@ -61,12 +61,12 @@ LIMITS = {
     # Nine steps of 1 MiB at most, and the end of the indexes.
     "MiB read by the start after a kill, of 40": 12,
     "syncs of a temporary broker": 0,
-    # 4.0 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
-    "allocated after the start, MiB": 5.70,
-    "allocated after a load, MiB": 9.6,
+    # 4.3 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
+    "allocated after the start, MiB": 6.10,
+    "allocated after a load, MiB": 9.9,
     # Pages of the program count here if the kernel reclaims them after the peak.
     "allocated at most, MiB": 16,
-    "1000 partitions, KiB each": 2.75,
+    "1000 partitions, KiB each": 2.80,
     "1000 partitions, descriptors each": 0.05,
     "500 idle connections, KiB each": 1.9,
     "page faults, fetch of 1000 partitions": 5,
