@@ -193,9 +193,11 @@ class RecordTasks:
         self.tasks.write("loop", [{"value": str(n)} for n in range(2500)])
         page.go("topics/loop?from=offset&at=100")
         self.click("Resend all")
+        page.fill(name="loop")
         page.confirm("2,400 records will be written")
         page.see("Wrote 2,400 records to loop.")
         self.click("Resend all")
+        page.fill(name="loop")
         page.see("4,800 records will be written")
         # In one script, so that the stop comes while the first request is in flight.
         page.browser.run("[...document.querySelectorAll('dialog .bar button')].reverse().forEach(one => one.click())")

@@ -141,7 +141,7 @@ class Tasks:
         self.ottla("produce imported --json", text=(page.browser.downloads / "exported.jsonl").read_text())
         same(self.read("imported"), self.read("exported"))
         with open(page.browser.downloads / "exported.csv", encoding="utf-8-sig", newline="") as file:
-            rows = list(csv.DictReader(file))
+            rows = list(csv.DictReader(file))[::-1]
         same([rows[0]["key"], rows[1]["key"], rows[1]["value"], rows[3]["customer.city"], rows[3]["total"]],
              ["\ufeffa\r\n\"b", "'@sum(1)", f"base64:{BINARY['base64']}", "'=1+1", "-3"])
 

@@ -59,7 +59,7 @@ class Desk:
             fields["state"] = step["state"]
 
     def restores(self, source, topic, data, doubt=None, flags=""):
-        """Both ways must give the records of the source, the upload with other times. The command refuses at first if there is a doubt."""
+        """Both ways must give the records of the source. The command refuses at first if there is a doubt."""
         if doubt:
             expect(doubt, self.ottla(f"produce {topic} --json", data, code=1).stderr)
         self.ottla(f"produce {topic} --json {flags}" + " --allow inexact" * bool(doubt), data)

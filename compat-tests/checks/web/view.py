@@ -57,7 +57,11 @@ class Visit(Page):
         self.go("topics/refunds?from=oldest", "3 records")
         self.expect(".records .value", ["refund 0", "abortedrefund 1", "openrefund 2"])
         self.use("Resend all")
+        self.fill(name="refunds")
         self.see("1 record will be written", "Left out: 2 records")
+        self.go("topics/refunds")
+        self.use("Export")
+        self.see("1 record will be exported", "Left out: 2 records")
         for target, lag in (("earliest", "5"), ("latest", "0")):
             self.go("groups/audit")
             self.act("Reset offsets", to=target)

@@ -86,6 +86,7 @@ def a_replay_sends_only_what_a_filter_surely_means(visit: Visit) -> None:
             same([text, post(visit.address, "resend", **fields)[0]], [text, 200 if offsets else 400])
             same(count(visit.broker, "copies") - before, len(offsets))
     open_replay(visit, "sales", field="city!='Oslo' and coupon")
+    visit.fill(name="sales")
     visit.see("1 record will be written to sales", 'read as city != "Oslo" and coupon')
     visit.inspect("filtered-replay")
 

@@ -192,13 +192,14 @@ impl std::fmt::Debug for HttpState {
 const FORM: usize = 256 << 10;
 /// The same for forms with records or schema files. A byte of a record takes up to four.
 const LARGE_FORM: usize = 5 << 20;
-const LARGE_FORM_PATHS: [&str; 10] = [
+const LARGE_FORM_PATHS: [&str; 11] = [
     "/api/produce",
     "/api/upload",
     "/api/resend",
     "/api/records",
     "/api/record",
     "/api/count",
+    "/api/export",
     "/api/sample",
     "/api/schema-types",
     "/api/check-schema",

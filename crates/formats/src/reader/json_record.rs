@@ -204,15 +204,6 @@ impl JsonRecord {
         self.forms[part as usize] = Form::Bytes;
     }
 
-    /// Leaves out those that are there already.
-    pub fn add_doubts_to(&self, warnings: &mut Vec<String>) {
-        for &doubt in &self.doubts {
-            if warnings.iter().all(|known| known != doubt) {
-                warnings.push(doubt.into());
-            }
-        }
-    }
-
     /// Returns true if the record was read from a topic, and not written by hand.
     pub fn is_copy(&self) -> bool {
         self.topic.is_some() || self.offset.is_some()

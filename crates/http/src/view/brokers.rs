@@ -41,9 +41,9 @@ struct Directory {
 
 #[derive(Serialize)]
 pub struct Setting {
-    name: String,
+    pub name: String,
     /// `None` if there is none, or if it is a secret.
-    value: Option<String>,
+    pub value: Option<String>,
     secret: bool,
     /// Where the value was set.
     origin: &'static str,

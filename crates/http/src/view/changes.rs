@@ -73,7 +73,7 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "check-schema" => return schemas::check(source, &parsed(form)?),
         // POST /api/register-schema name [schema] [files]: Adds a version to a subject. Pass either `schema`, the JSON that the registry accepts, or `files`, schema files whose references are registered too.
         "register-schema" => return schemas::register(source, &parsed(form)?),
-        // POST /api/resend name topic partition start end [repartition] [original]: Copies records to the topic `name`, and lists the offsets that `failed`. It selects records with the parameters of `/api/count`. With `original=true`, that topic's dead letters return to their original partitions.
+        // POST /api/resend name topic partition start end [repartition] [original] [check]: Copies records to the topic `name`, and lists the offsets that `failed`. It selects records with the parameters of `/api/count`. With `original=true`, that topic's dead letters return to their original partitions. With `check=true`, it writes nothing and returns `doubts`.
         "resend" => return super::resend::send(source, form),
         // POST /api/delete-schema name [version]: Deletes a subject or one version. Existing records can still be decoded.
         "delete-schema" => schemas::delete(source, &parsed(form)?),
@@ -131,9 +131,9 @@ fn apply_to_resource(
         "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: Sets or removes a topic setting.
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`.
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [anyway]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`. Records that the topic's consumers may fail to read need `anyway=true`.
         "produce" => return produce(source, fields),
-        // POST /api/upload name data [format] [file] [more] [state] [repartition] [check]: Writes the records in a base64-encoded file, and accepts the schema parameters of `/api/produce`. `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`. Without `format`, the response only suggests one. To upload in pieces, set `more=true`, and send the response's `state` with the next piece.
+        // POST /api/upload name data [format] [file] [more] [state] [repartition] [restamp] [check]: Writes the records in a base64-encoded file, and accepts the schema parameters of `/api/produce`. `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`. Without `format`, the response only suggests one. To upload in pieces, set `more=true`, and send the response's `state` with the next piece. `restamp=true` replaces the timestamps. With `check=true`, it writes nothing and returns `doubts`.
         "upload" => return super::upload::upload(source, fields),
         _ => return Err(Refusal::not_found("There is no such change.")),
     }

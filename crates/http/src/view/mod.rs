@@ -12,10 +12,12 @@
 mod acls;
 mod brokers;
 mod changes;
+mod export;
 mod faults;
 mod groups;
 mod history;
 mod list;
+mod merge;
 mod origins;
 mod overview;
 mod produce;
@@ -25,6 +27,7 @@ mod resend;
 mod resets;
 mod row;
 mod schemas;
+mod target;
 mod tiers;
 mod topics;
 mod transactions;
@@ -68,6 +71,7 @@ const FILES: &[(&str, &str)] = &files!(
     "api.js",
     "brokers.js",
     "charts.js",
+    "consent.js",
     "dialogs.js",
     "elements.js",
     "export.js",
@@ -84,6 +88,7 @@ const FILES: &[(&str, &str)] = &files!(
     "schema-files.js",
     "schemas.js",
     "security.js",
+    "selection.js",
     "settings.js",
     "tables.js",
     "topics.js",
@@ -93,7 +98,8 @@ const FILES: &[(&str, &str)] = &files!(
 );
 
 /// These change nothing, but also take a POST: a schema file does not fit into an address.
-const READS_WITH_FORM: [&str; 5] = ["records", "record", "count", "sample", "schema-types"];
+const READS_WITH_FORM: [&str; 6] =
+    ["records", "record", "count", "export", "sample", "schema-types"];
 
 /// Maximum number of responses in progress; further requests wait.
 const TURNS: usize = 4;
@@ -275,8 +281,10 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "records" => json(&records::search(source, query)?),
         // GET /api/record topic partition offset [columns] [key-as] [value-as] [schema] [key-schema]: Returns one record.
         "record" => json(&records::whole(source, query)?),
-        // GET /api/count topic partition start end [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: Counts the committed records that match. The response's `next` is the offset at which counting stopped.
+        // GET /api/count topic partition start end [topic-id] [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: Counts the committed records that match. The response's `next` is the offset at which counting stopped.
         "count" => json(&resend::count(source, query)?),
+        // GET /api/export topic partition start end format [first] [columns] [key-format] [value-format]: Returns the next part of an export as `text`. `format` is `jsonl` or `csv`. It selects records with the parameters of `/api/count`.
+        "export" => json(&export::part(source, query)?),
         // GET /api/sample [subject] [version] [message] [schema]: Returns an example value for a subject or schema file.
         "sample" => json(&produce::sample(source, &parsed(query)?)?),
         // GET /api/schema-types schema: Lists the types in schema files. A file can have `base64` instead of `text`. With `"folder": true`, the type may be in any of the files.

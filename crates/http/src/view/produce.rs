@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::records::BATCH;
 use super::schemas::parse_files;
+use super::target::{Evidence, Target};
 use super::{Refusal, Source, TIMEOUT, parsed};
 
 const MAX_RECORDS: usize = 1000;
@@ -40,9 +41,12 @@ struct Form {
     headers: String,
     /// In place of key, value and headers, which it can have as any bytes.
     record: Option<String>,
+    /// The user wants the records written in spite of doubts.
+    #[serde(default)]
+    anyway: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Schemas {
     /// For [`parse_files`].
@@ -173,16 +177,22 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     check_partition(source, &topic.name, form.partition)?;
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
-    let mut warnings = Vec::new();
-    json.iter().for_each(|record| record.add_doubts_to(&mut warnings));
+    let mut target = Target::new(source, &topic);
+    let mut evidence = Evidence::default();
+    if let Some(json) = &json {
+        target.check_fields(source, json, encoding.encodes(Part::Value), &mut evidence);
+    }
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {
-        warnings.extend(
+        target.doubt(
             encoding
                 .apply(record, buffers)
                 .map_err(|reason| form.invalid_line(*number, &reason))?,
         );
+        if let Some(json) = &json {
+            target.check_ids(&encoding, (record, json), &evidence);
+        }
         bytes += size(record);
         if bytes > MAX_BYTES {
             return Err(too_large());
@@ -191,13 +201,17 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
             return Err(invalid(format!("encoding the records takes more than {TIMEOUT:?}")));
         }
     }
-    let done = if warnings.is_empty() { json!({}) } else { json!({ "warnings": warnings }) };
+    if !form.anyway && !target.doubts.is_empty() {
+        let refusal = invalid(target.doubts.join("; "));
+        return Err(Refusal { status: StatusCode::CONFLICT, ..refusal });
+    }
     let mut producer = producer(source, &topic.name)?;
     for (number, record) in &records {
-        producer.send_to(form.partition, record, clock.wall(), *number as i64)?;
+        let partition = target.partition(form.partition, record)?;
+        producer.send_to(partition, record, clock.wall(), *number as i64)?;
     }
     let delivery = flush(producer)?;
-    let Some(error) = delivery.error else { return Ok(done) };
+    let Some(error) = delivery.error else { return Ok(json!({})) };
     let mut refusal = Refusal::from(error);
     if delivery.count > 0 {
         refusal.reason =

@@ -22,9 +22,10 @@ use ottla_records::old_batches::in_format_2;
 use ottla_records::record::{Record, Records};
 use ottla_schemas::Notation;
 use ottla_security::acl::Operation;
-use ottla_types::{SortedMap, TopicPartition};
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::merge::{Found, UNKNOWN_RANK, horizon, merge, rank};
 use super::row::{Row, RowMaker, RowQuery};
 use super::topics::{Ends, offsets, partitions};
 use super::transactions::{Status, statuses};
@@ -79,7 +80,7 @@ struct Query {
 #[derive(Serialize)]
 pub struct Page {
     records: Vec<Row>,
-    /// Where the next page begins, as `PARTITION:OFFSET,…`.
+    /// Where the next page begins, as `PARTITION:OFFSET,…@RANK,…`.
     next: String,
     /// Whether there are further records.
     more: bool,
@@ -114,42 +115,40 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let offline = names.iter().filter(|name| ends.end(name).is_none());
     let offline = offline.map(|name| name.partition).collect();
     let is_backward = query.from == Start::Newest;
-    let mut positions = query.next.as_ref().map_or(Ok(Vec::new()), |it| positions(it, &names))?;
-    // Also those that were added, or were offline, since the first page.
-    let is_new = |name: &TopicPartition| positions.iter().all(|(known, _)| known != name);
-    let new = names.into_iter().filter(is_new).collect();
-    positions.extend(begin(source, query, new)?);
+    let places = places(source, query, names)?;
     let mut reader = Reader::new(source, &topic.name, &filter, &rows, PREVIEW)?;
     let deadline = reader.now() + PATIENCE;
     let mut found = Vec::new();
-    for (name, at) in positions {
+    for (name, at, known) in places {
+        let (partition, rows) = (name.partition, VecDeque::new());
+        let mut one = Found { partition, rows, first: at, next: at, last: at, rank: known };
         let (Some(start), Some(end)) = (ends.start(&name), ends.end(&name)) else {
             // It keeps its place, unless only its leader could have told that.
             if query.from != Start::Time || at != i64::MAX {
-                let rows = VecDeque::new();
-                found.push(Found {
-                    partition: name.partition,
-                    rows,
-                    first: at,
-                    next: at,
-                    last: at,
-                });
+                found.push(one);
             }
             continue;
         };
         let at = at.min(end).max(start);
-        let is_at_end = if is_backward { at <= start } else { at >= end };
-        let (rows, next) = match is_backward {
-            _ if is_at_end || reader.now() >= deadline => (Vec::new(), at),
-            true => reader.before(&name, start, at)?,
-            false => reader.read(&name, at, end, RECORDS)?,
-        };
-        let last = if is_backward { start } else { end };
-        found.push(Found { partition: name.partition, rows: rows.into(), first: at, next, last });
+        (one.first, one.next, one.last) = (at, at, if is_backward { start } else { end });
+        // Beyond the horizon, its rows would only have to wait.
+        if at != one.last && known <= horizon(&found) && reader.now() < deadline {
+            let (rows, next) = match is_backward {
+                true => reader.before(&name, start, at)?,
+                false => reader.read(&name, at, end, RECORDS)?,
+            };
+            let searched = reader.times.take().map(|times| times[usize::from(!is_backward)]);
+            let last_row = rows.last().filter(|_| rows.len() >= RECORDS).map(|row| row.time);
+            one.rank = last_row.or(searched).map_or(known, |time| rank(time, is_backward));
+            (one.rows, one.next) = (rows.into(), next);
+        }
+        found.push(one);
     }
-    let records = merge(&mut found, is_backward);
-    let next = found.iter().map(|one| format!("{}:{}", one.partition, one.next));
-    let next = next.collect::<Vec<_>>().join(",");
+    found.order_by_key(|one| one.partition);
+    let records = merge(&mut found, is_backward, RECORDS);
+    let list = |text: fn(&Found) -> String| found.iter().map(text).collect::<Vec<_>>().join(",");
+    let next = list(|one| format!("{}:{}", one.partition, one.next));
+    let next = format!("{next}@{}", list(|one| one.rank.to_string()));
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
     let RowMaker { filter, undecoded, .. } = reader.rows;
@@ -190,6 +189,27 @@ struct RecordQuery {
     offset: i64,
 }
 
+/// Returns the offset and the rank at which each partition continues. The lowest rank comes first, so that
+/// the partition which holds up the others is read even if time runs out.
+fn places(
+    source: &mut Source<'_>,
+    query: &Query,
+    names: Vec<TopicPartition>,
+) -> Result<Vec<(TopicPartition, i64, i64)>, Refusal> {
+    let next = query.next.as_deref().unwrap_or_default();
+    let (next, ranks) = next.split_once('@').unwrap_or((next, ""));
+    let mut positions = if next.is_empty() { Vec::new() } else { positions(next, &names)? };
+    // Also those that were added, or were offline, since the first page.
+    let is_new = |name: &TopicPartition| positions.iter().all(|(known, _)| known != name);
+    let new = names.into_iter().filter(is_new).collect();
+    positions.extend(begin(source, query, new)?);
+    let mut ranks = ranks.split(',').map_while(|it| it.parse().ok());
+    let place = |(name, at)| (name, at, ranks.next().unwrap_or(UNKNOWN_RANK));
+    let mut places = Vec::from_iter(positions.into_iter().map(place));
+    places.order_by_key(|(_, _, rank)| *rank);
+    Ok(places)
+}
+
 /// The offsets at which the first page begins.
 fn begin(
     source: &mut Source<'_>,
@@ -226,40 +246,12 @@ pub fn positions(
     positions.ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "Invalid position."))
 }
 
-/// What was read of a partition.
-struct Found {
-    partition: i32,
-    /// In the order of the page.
-    rows: VecDeque<Row>,
-    /// Where this page begins, where the next one does, and where the last one ends.
-    first: i64,
-    next: i64,
-    last: i64,
-}
-
-/// Takes the first records by time. The next page begins with those that are left.
-fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
-    let mut merged = Vec::new();
-    while merged.len() < RECORDS {
-        let time = |one: &&mut Found| {
-            one.rows.front().map(|row| if is_backward { !row.time } else { row.time })
-        };
-        let first = found.iter_mut().filter(|one| !one.rows.is_empty()).min_by_key(time);
-        let Some(row) = first.and_then(|one| one.rows.pop_front()) else { break };
-        merged.push(row);
-    }
-    for one in found {
-        if let Some(row) = one.rows.front() {
-            one.next = row.offset + i64::from(is_backward);
-        }
-    }
-    merged
-}
-
 pub struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
     ranges: RangeReader,
     pub rows: RowMaker<'r, 's>,
+    /// These are the times of the first and the last record that was searched.
+    times: Option<[i64; 2]>,
 }
 
 impl<'r, 's> Reader<'r, 's> {
@@ -299,7 +291,7 @@ impl<'r, 's> Reader<'r, 's> {
             room,
             undecoded: None,
         };
-        Ok(Self { source, ranges, rows })
+        Ok(Self { source, ranges, rows, times: None })
     }
 
     pub fn now(&self) -> Duration {
@@ -408,6 +400,7 @@ impl<'r, 's> Reader<'r, 's> {
     ) -> Result<(), String> {
         each_record(batch, &mut |record| {
             if wanted.contains(&record.offset.0) && rows.len() < most {
+                self.times.get_or_insert([record.timestamp.0; 2])[1] = record.timestamp.0;
                 rows.extend(self.rows.row(partition, record));
             }
             Ok(())

@@ -5,17 +5,20 @@
 
 use ottla_client::ClientError;
 use ottla_client::producer::NewRecord;
+use ottla_formats::schemas::Part;
 use ottla_records::batch::batches;
 use ottla_records::record::Record;
 use ottla_security::acl::Operation;
-use ottla_types::TopicPartition;
+use ottla_types::{TopicPartition, uuid_text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
 use super::origins::{OriginCounts, origins};
-use super::produce::{check_partition, flush, producer};
+use super::produce::{Schemas, check_partition, flush, producer};
 use super::records::{PATIENCE, Reader, each_record};
+use super::row::RowMaker;
+use super::target::{Evidence, Target};
 use super::topics::{Ends, offsets};
 use super::transactions::Status;
 use super::{Refusal, Source, StatusCode, parsed};
@@ -25,8 +28,11 @@ const STEP_RECORDS: usize = 1000;
 const STEP_BYTES: usize = 1 << 20;
 
 #[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
 struct Range {
     topic: String,
+    /// The offsets belong to the topic with this id.
+    topic_id: Option<String>,
     partition: i32,
     start: i64,
     end: i64,
@@ -35,7 +41,7 @@ struct Range {
 }
 
 #[derive(Deserialize)]
-struct Target {
+struct Form {
     name: String,
     /// The key decides the partition.
     #[serde(default)]
@@ -43,6 +49,9 @@ struct Target {
     /// Dead letters of this topic return to their partitions, whatever `repartition` says.
     #[serde(default)]
     original: bool,
+    /// Nothing is written.
+    #[serde(default)]
+    check: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -61,35 +70,71 @@ pub struct Step {
 
 pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
     let mut origins = OriginCounts::default();
-    let step = scan(source, fields, &mut |record| {
+    let step = scan(source, fields, &mut |record, _| {
         origins.add(record);
         Ok(true)
     })?;
     Ok(Step { origins, ..step })
 }
 
+impl Form {
+    /// Returns the partition to which a dead letter returns, in a topic with `count` partitions.
+    fn original_partition(&self, record: &Record<'_>, count: usize) -> Option<i32> {
+        let origin = origins(record).into_iter().find(|it| it.topic == self.name)?;
+        origin.partition.filter(|index| self.original && (0..count as i32).contains(index))
+    }
+}
+
+/// Returns the parts of a stored record that a copy keeps.
+pub fn copy_of<'r>(record: &Record<'r>) -> NewRecord<'r> {
+    NewRecord { key: record.key, value: record.value, headers: record.headers.iter().collect() }
+}
+
+/// Returns the doubts about the records of a step. They get the current time, so none expires.
+fn check(
+    source: &mut Source<'_>,
+    fields: &str,
+    form: &Form,
+    range: &Range,
+) -> Result<Value, Refusal> {
+    let topic = source.topic(Operation::Write, &form.name)?;
+    let mut target = Target::new(source, &topic);
+    let mut evidence = Evidence::of_topic(&*source.topic(Operation::Read, &range.topic)?);
+    let mut encoding = Schemas::default().encoding(source, &form.name)?;
+    let step = scan(source, fields, &mut |record, _| {
+        let copy = copy_of(record);
+        target.doubt(Part::BOTH.into_iter().filter_map(|part| encoding.advice(part, &copy)));
+        if form.original_partition(record, topic.partitions.len()).is_none() {
+            evidence.add_partition(record.key, range.partition);
+        }
+        Ok(true)
+    })?;
+    target.check_partitions(&evidence, !form.repartition)?;
+    Ok(json!({ "next": step.next, "doubts": target.doubts }))
+}
+
 pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
-    let target: Target = parsed(fields)?;
+    let form: Form = parsed(fields)?;
     let range: Range = parsed(fields)?;
-    if is_internal(source, &target.name) {
+    if is_internal(source, &form.name) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "Internal topics cannot be changed."));
     }
-    let partitions = source.topic(Operation::Write, &target.name)?.partitions.len() as i32;
-    let partition = (!target.repartition).then_some(range.partition);
-    check_partition(source, &target.name, partition)?;
-    let mut producer = producer(source, &target.name)?;
+    let topic = source.topic(Operation::Write, &form.name)?;
+    let partition = (!form.repartition).then_some(range.partition);
+    check_partition(source, &form.name, partition)?;
+    if form.check {
+        return check(source, fields, &form, &range);
+    }
+    let mut target = Target::new(source, &topic);
+    let mut producer = producer(source, &form.name)?;
     let now = source.broker.parts.clock.wall();
     let mut count = 0;
     let mut bytes = 0;
     let mut after_sent = None;
-    let step = scan(source, fields, &mut |record| {
-        let headers = record.headers.iter().collect();
-        let copy = NewRecord { key: record.key, value: record.value, headers };
-        let origin = origins(record).into_iter().find(|it| it.topic == target.name);
-        let original = origin
-            .and_then(|it| it.partition)
-            .filter(|index| target.original && (0..partitions).contains(index));
-        producer.send_to(original.or(partition), &copy, now, record.offset.0)?;
+    let step = scan(source, fields, &mut |record, _| {
+        let copy = copy_of(record);
+        let given = form.original_partition(record, topic.partitions.len()).or(partition);
+        producer.send_to(target.partition(given, &copy)?, &copy, now, record.offset.0)?;
         after_sent = Some(record.offset.0 + 1);
         count += 1;
         bytes += record.body_len;
@@ -121,15 +166,19 @@ fn bounds(
 }
 
 /// Passes the matching records of one fetch to `take`, which returns whether it has room for more.
-fn scan(
+pub fn scan(
     source: &mut Source<'_>,
     fields: &str,
-    take: &mut dyn FnMut(&Record<'_>) -> Result<bool, ClientError>,
+    take: &mut dyn FnMut(&Record<'_>, &mut RowMaker<'_, '_>) -> Result<bool, ClientError>,
 ) -> Result<Step, Refusal> {
     let range: Range = parsed(fields)?;
     let filter = parsed(fields)?;
     let query = parsed(fields)?;
-    source.topic(Operation::Read, &range.topic)?;
+    let id = source.topic(Operation::Read, &range.topic)?.id;
+    if range.topic_id.as_ref().is_some_and(|it| *it != uuid_text(id)) {
+        let reason = format!("{} was deleted and created again meanwhile.", range.topic);
+        return Err(Refusal::new(StatusCode::CONFLICT, reason));
+    }
     let name = TopicPartition::new(range.topic.as_str(), range.partition);
     let (start, end) = bounds(source, &name, &range)?;
     let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
@@ -148,7 +197,8 @@ fn scan(
             if goes_on && (start..end).contains(&record.offset.0) {
                 match reader.rows.matches(record) {
                     true if is_committed => {
-                        goes_on = take(record).map_err(|error| error.to_string())?;
+                        goes_on =
+                            take(record, &mut reader.rows).map_err(|error| error.to_string())?;
                         step.count += 1;
                     }
                     true => step.uncommitted += 1,

@@ -52,6 +52,11 @@ impl RowQuery {
     }
 }
 
+/// Returns the paths in a list of columns.
+pub fn paths(columns: &str) -> impl Iterator<Item = &str> {
+    columns.split_terminator(',').take(COLUMNS)
+}
+
 /// How a key or value is read.
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
@@ -266,7 +271,8 @@ impl RowMaker<'_, '_> {
         let mut row = Row::new(partition, record, self.room);
         if !self.query.columns.is_empty() {
             let json = value.shown().or(record.value).unwrap_or_default();
-            row.columns = self.columns(json, value.is_protobuf());
+            let field = |text: String| Field::new(text.as_bytes(), self.room);
+            row.columns = self.columns(json, value.is_protobuf()).map(|it| it.map(field)).collect();
         }
         for (field, content) in [(&mut row.key, key), (&mut row.value, value)] {
             let Some(field) = field else { continue };
@@ -279,16 +285,26 @@ impl RowMaker<'_, '_> {
         Some(row)
     }
 
-    fn columns(&self, json: &[u8], is_protobuf: bool) -> Vec<Option<Field>> {
-        let columns = self.query.columns.split(',').take(COLUMNS).map(|path| {
-            let text = match fields(json, path.trim(), is_protobuf)[..] {
-                [] | ["null"] => return None,
-                [one] => serde_json::from_str(one).unwrap_or_else(|_| one.to_owned()),
-                ref several => format!("[{}]", several.join(",")),
-            };
-            Some(Field::new(text.as_bytes(), self.room))
-        });
-        columns.collect()
+    /// Returns the decoded key and value, if they are not shown as stored, and the columns.
+    pub fn texts(&mut self, record: &Record<'_>) -> ([Option<String>; 2], Vec<Option<String>>) {
+        let [key, value] = self.internal(record);
+        let key = self.content(record, Part::Key, key);
+        let value = self.content(record, Part::Value, value);
+        let json = value.shown().or(record.value).unwrap_or_default();
+        let columns = self.columns(json, value.is_protobuf()).collect();
+        if self.undecoded.is_none() {
+            self.undecoded = [key.schema, value.schema].into_iter().find_map(|it| it?.error);
+        }
+        ([key.text, value.text], columns)
+    }
+
+    fn columns(&self, json: &[u8], is_protobuf: bool) -> impl Iterator<Item = Option<String>> {
+        paths(&self.query.columns).map(move |path| match fields(json, path.trim(), is_protobuf)[..]
+        {
+            [] | ["null"] => None,
+            [one] => Some(serde_json::from_str(one).unwrap_or_else(|_| one.to_owned())),
+            ref several => Some(format!("[{}]", several.join(","))),
+        })
     }
 }
 

@@ -11,12 +11,14 @@ use ottla_client::producer::{NewRecord, Producer};
 use ottla_formats::reader::{
     Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
-use ottla_formats::schemas::Encoding;
+use ottla_formats::schemas::{Encoding, Part};
 use ottla_security::acl::Operation;
+use ottla_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::produce::{Delivery, MAX_BYTES, Schemas, flush, producer, size};
+use super::target::{Evidence, Target};
 use super::upload_format::{Format, suggest};
 use super::{Refusal, Source, parsed};
 
@@ -42,6 +44,9 @@ struct Form {
     state: Option<String>,
     #[serde(default)]
     repartition: bool,
+    /// Records get the current time in place of their own.
+    #[serde(default)]
+    restamp: bool,
     /// Nothing is written.
     #[serde(default)]
     check: bool,
@@ -55,6 +60,7 @@ struct State {
     records: u32,
     /// In base64.
     unread: String,
+    evidence: Evidence,
 }
 
 #[derive(Default, Serialize)]
@@ -63,7 +69,8 @@ struct Response {
     read: usize,
     /// The start of the first one.
     first: Option<String>,
-    warnings: Vec<String>,
+    /// A check finds these reasons not to write the file.
+    doubts: Vec<String>,
     state: Option<String>,
     /// Why nothing more can be read, although records may have been written.
     stopped: Option<String>,
@@ -103,12 +110,17 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         encoding: parsed::<Schemas>(fields)?.encoding(source, &topic.name)?,
         producer: (!form.check).then(|| producer(source, &topic.name)).transpose()?,
         order: OrderCheck::default(),
+        target: Target::new(source, &topic),
+        evidence: state.evidence,
         deadline: source.broker.parts.clock.monotonic() + TIME_LIMIT,
         response: Response { read: state.records as usize, ..Response::default() },
     };
     let counts = Counts { lines: state.lines as usize, items: state.items as usize };
     let result = upload.read(counts, data);
-    let mut response = upload.response;
+    if form.check && matches!(result, Ok(None)) {
+        upload.target.check_partitions(&upload.evidence, !form.repartition)?;
+    }
+    let mut response = Response { doubts: upload.target.doubts, ..upload.response };
     if let Some(producer) = upload.producer {
         response.delivery = flush(producer)?;
     }
@@ -130,6 +142,8 @@ struct Upload<'u, 's> {
     /// `None` for a check.
     producer: Option<Producer<i64>>,
     order: OrderCheck,
+    target: Target,
+    evidence: Evidence,
     deadline: Duration,
     response: Response,
 }
@@ -159,13 +173,14 @@ impl Upload<'_, '_> {
         self.state(counts, &unread).map(Some)
     }
 
-    fn state(&self, counts: Counts, unread: &[u8]) -> Result<State, String> {
+    fn state(&mut self, counts: Counts, unread: &[u8]) -> Result<State, String> {
         if unread.len() > MAX_ITEM_BYTES {
             return Err(TOO_LARGE.into());
         }
         let [lines, items, records] =
             [counts.lines, counts.items, self.response.read].map(|it| it as u32);
-        Ok(State { lines, items, records, unread: URL_SAFE.encode(unread) })
+        let evidence = std::mem::take(&mut self.evidence);
+        Ok(State { lines, items, records, unread: URL_SAFE.encode(unread), evidence })
     }
 
     fn take(&mut self, Item { place, text, schema }: Item<'_>) -> Result<(), ReadError> {
@@ -186,6 +201,18 @@ impl Upload<'_, '_> {
             _ => self.write(text, place),
         };
         written.map_err(|reason| place.error(reason))
+    }
+
+    fn check(&mut self, record: &NewRecord<'_>, json: &JsonRecord) {
+        let Self { source, target, encoding, evidence, .. } = self;
+        target.check_fields(source, json, encoding.encodes(Part::Value), evidence);
+        target.check_ids(encoding, (record, json), evidence);
+        if !self.form.restamp {
+            target.check_timestamp(json, source.broker.parts.clock.wall());
+        }
+        if let Some(partition) = json.partition {
+            evidence.add_partition(record.key, partition);
+        }
     }
 
     fn write(&mut self, text: &[u8], place: Place) -> Result<(), String> {
@@ -210,11 +237,13 @@ impl Upload<'_, '_> {
         {
             return Err(format!("the topic has no partition {index}"));
         }
-        let response = &mut self.response;
-        response.warnings.extend(self.encoding.apply(&mut record, &mut buffers)?);
-        if let Some(json) = &json {
-            json.add_doubts_to(&mut response.warnings);
+        if self.form.check {
+            self.target.doubt(self.encoding.apply(&mut record, &mut buffers)?);
+            json.iter().for_each(|json| self.check(&record, json));
+        } else {
+            self.encoding.encode(&mut record, &mut buffers)?;
         }
+        let response = &mut self.response;
         if size(&record) > MAX_BYTES {
             return Err(TOO_LARGE.into());
         }
@@ -225,7 +254,11 @@ impl Upload<'_, '_> {
                 Some(start.into_owned() + if text.len() > SHOWN_BYTES { "…" } else { "" });
         }
         if let Some(producer) = &mut self.producer {
-            let sent = producer.send_to(partition, &record, clock.wall(), response.read as i64 + 1);
+            let own = json.as_ref().and_then(|it| it.timestamp).filter(|_| !self.form.restamp);
+            let timestamp = own.map_or_else(|| clock.wall(), Timestamp);
+            let sent = self.target.partition(partition, &record).and_then(|partition| {
+                producer.send_to(partition, &record, timestamp, response.read as i64 + 1)
+            });
             sent.map_err(|error| error.to_string())?;
         }
         response.read += 1;

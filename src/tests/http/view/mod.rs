@@ -135,7 +135,7 @@ fn a_search_from_the_newest_takes_a_large_batch_in_one_page() {
         produce(&mut client, "numbers", batch(Codec::None, first..first + 100, 9000));
     }
     let page = data(&node, "records?topic=numbers&from=newest&text=absent");
-    assert_eq!(page["next"], "0:200");
+    assert!(page["next"].as_str().unwrap().starts_with("0:200@"));
 }
 
 #[test]

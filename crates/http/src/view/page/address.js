@@ -22,6 +22,22 @@ function decoded(part) {
 /** @type {(...path: (string | number)[]) => string} */
 export const link = (...path) => `#/${path.map(encodeURIComponent).join('/')}`;
 
+// The last address of each tab of the page that is open, by its path.
+/** @type {Map<string, string>} */
+const visited = new Map();
+
+addEventListener('hashchange', ({ oldURL }) => {
+  const { hash } = new URL(oldURL);
+  const [path] = hash.split('?');
+  if (path.split('/').length <= 4) visited.set(path, hash);
+  const page = `${link(...place().path.slice(0, 2))}/`;
+  for (const one of visited.keys()) if (!`${one}/`.startsWith(page) || place().path.length < 2) visited.delete(one);
+});
+
+// A tab keeps its filters while the user looks at another one.
+/** @type {(...path: string[]) => string} */
+export const tabLink = (...path) => link(...path) === link(...place().path) ? location.hash : visited.get(link(...path)) ?? link(...path);
+
 export const redraw = () => dispatchEvent(new Event('redraw'));
 
 // Empty values are removed.

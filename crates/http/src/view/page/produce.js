@@ -1,8 +1,8 @@
 // The dialogs that write records: new ones, and one again.
-import { explain, getOnce, ifMissing, post, session, topicNames } from './api.js';
+import { explain, getOnce, ifMissing, session, topicNames } from './api.js';
+import { recordWriter } from './consent.js';
 import { dialog } from './dialogs.js';
 import { area, button, element, input, problem, select, small, suggestions, valuesOf, visible } from './elements.js';
-import { jsonHeaders } from './export.js';
 import { exactText, indented, isCut } from './fields.js';
 import { reloadRecords } from './records.js';
 import { originsOf } from './resend.js';
@@ -15,8 +15,12 @@ const HEADERS = 'name=value, one per line';
 // In place of a message. With several to choose from, the broker then asks, and does not take the first.
 const OUTERMOST = '*';
 
-/** @type {(warnings?: string[]) => string} */
-const warningText = (warnings = []) => warnings.map(one => ` Warning: ${one}.`).join('');
+// A key or value as `ottla produce --json` reads it.
+/** @type {(field: Field) => string | { base64: string }} */
+const jsonField = field => field && (exactText(field) ?? { base64: field.base64 });
+
+/** @type {(headers: [Field, Field][]) => object[]} */
+const jsonHeaders = headers => headers.map(([key, value]) => ({ key: jsonField(key), value: jsonField(value) }));
 
 // What was last written to each topic, as the start of the next record.
 const drafts = new Map();
@@ -107,23 +111,24 @@ export async function produce(name, partitions) {
   const hasValue = ({ mode }) => mode !== 'tombstone';
   /** @type {(values: Values, part: string) => unknown} */
   const isUsed = (values, part) => part === 'key' ? values.key : hasValue(values);
+  const writer = recordWriter();
   dialog(`Produce to ${name}`, {
     fields: [
       input('key', 'Key', { placeholder: 'null', value: draft.key, wide: true }),
       area('value', 'Value', { rows: 7, required: true, autofocus: true, value: draft.value, when: hasValue }),
       area('headers', 'Headers', { rows: 2, placeholder: HEADERS, value: draft.headers }),
-      select('mode', 'Mode', [['one', 'One record'], ['lines', 'One record per line'], ['tombstone', 'Tombstone']]),
+      select('mode', 'Mode', [['one', 'One record'], ['lines', 'One record per line'], ['tombstone', 'Tombstone']], { value: draft.mode }),
       select('partition', 'Partition', [['', 'By key'], ...partitions.map(one => one.index)], { value: draft.partition }),
       schemaFields(name, draft, isUsed), sampleButton(name),
-      failure && problem(failure),
+      failure && problem(failure), writer.field,
     ],
     confirm: 'Produce',
     send: async ({ mode, ...values }) => {
-      const { warnings } = await post('produce', { name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
-      // A subject whose field was hidden still counts for the next record.
-      drafts.set(name, { ...draft, ...values });
+      await writer.write({ name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
+      // A subject whose field was hidden still counts for the next record. So does the mode of the value that a tombstone has hidden.
+      drafts.set(name, { ...draft, ...values, ...(mode !== 'tombstone' && { mode }) });
       reloadRecords();
-      return `Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.${warningText(warnings)}`;
+      return `Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.`;
     },
   });
 }
@@ -173,6 +178,7 @@ export async function sendAgain(topic, record) {
     if (origin) return origin.partition;
     return target.partitions.length === source.partitions.length ? record.partition : undefined;
   }
+  const writer = recordWriter();
   dialog('Resend this record', {
     fields: [
       input('name', 'Target topic', { value: originsOf(record)[0]?.topic ?? topic, required: true, list: 'topics' }), suggestions('topics', topics),
@@ -180,11 +186,12 @@ export async function sendAgain(topic, record) {
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
       schemaFields(topic, { 'key-subject': record.key?.schema?.version?.[0], 'key-message': record.key?.schema?.message, subject, version, message: record.value?.schema?.message }, isEdited),
+      writer.field,
     ],
     preview: async values => {
       if (values.partition) return null;
       const partition = await automaticPartition(values);
-      if (partition === undefined) return small('The key decides the partition, as in Java’s producer.');
+      if (partition === undefined) return small('The key decides the partition.');
       return small(`It ${partition === record.partition ? 'stays in' : 'returns to'} partition ${partition}.`);
     },
     confirm: 'Send',
@@ -202,9 +209,9 @@ export async function sendAgain(topic, record) {
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
       rest.partition ||= String(await automaticPartition(values) ?? '');
-      const { warnings } = await post('produce', { ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
+      await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
       if (rest.name === topic) reloadRecords();
-      return `Wrote 1 record to ${rest.name}.${warningText(warnings)}`;
+      return `Wrote 1 record to ${rest.name}.`;
     },
   });
 }

@@ -9,14 +9,13 @@ import { sendAgain } from './produce.js';
 import { sendAllAgain } from './resend.js';
 import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { formatName, versionLink } from './schemas.js';
+import { FILTERS, LISTED_PARTITIONS } from './selection.js';
 import { headings, sorted } from './tables.js';
 import { ZONE, count, millisOf, number, shortTime, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
 const MOST = 1000; // records that stay on the page while new ones arrive
-export const MAX_PARTITIONS = 100; // that the broker reads at a time
 const MAX_COLUMNS = 12;
-const FILTERS = ['text', 'key', 'header', 'field'];
 const READINGS = [['', 'Automatic'], ['text', 'Text'], ['hex', 'Hex'], ['integer', 'Integer'], ['float', 'Float']];
 // Records that a consumer with read_committed does not get, or not yet.
 /** @type {Values} */
@@ -39,23 +38,46 @@ addEventListener('hashchange', () => {
   section.replaceChildren();
 });
 
-/** @type {(topic: string, query: Values, asked: Query) => RecordList} */
-function listOf(topic, query, asked) {
+/** @type {(topic: string, query: Values) => Values} */
+function decodingOf(topic, query) {
   /** @type {(as: string) => string} */
   const numeric = as => ['integer', 'float'].includes(as) ? as : null;
-  const form = { topic, columns: query.columns, 'key-as': numeric(query['key-as']), 'value-as': numeric(query.as), ...schemaFiles(topic) };
-  if (JSON.stringify([form, asked]) !== JSON.stringify([current?.form, current?.asked])) {
+  return { topic, columns: query.columns, 'key-as': numeric(query['key-as']), 'value-as': numeric(query.as), ...schemaFiles(topic) };
+}
+
+/** @type {(query: Values) => Query} */
+const selectionOf = query => ({
+  from: query.from || 'newest', at: query.from === 'time' ? millisOf(query.at) : query.at, partition: query.partition,
+  ...Object.fromEntries(Object.keys(FILTERS).map(name => [name, query[name]])),
+});
+
+// The list follows its fields only after a request, so a dialog asks the fields themselves.
+/** @type {(topic: string) => Query} */
+function selectedNow(topic) {
+  setQuery(Object.fromEntries([...section.querySelectorAll('input')].filter(one => one.name in FILTERS).map(one => [one.name, one.value])));
+  const { query } = place();
+  return { ...decodingOf(topic, query), ...selectionOf(query), 'key-format': query['key-as'], 'value-format': query.as };
+}
+
+/** @type {(topic: string, state: TopicState, query: Values, asked: Query) => RecordList} */
+function listOf(topic, state, query, asked) {
+  const form = decodingOf(topic, query);
+  const isSame = JSON.stringify([form, asked]) === JSON.stringify([current?.form, current?.asked]);
+  if (!isSame || current.state.id !== state.id) {
     current?.stop();
     current = new RecordList(form, asked);
+    // All records of a topic that was created again are new to its live tail. An empty position means each partition's start.
+    if (isSame && current.isLive) current.next = '@';
     current.read();
   }
+  current.follow(state);
   current.show(query);
   return current;
 }
 
-/** @type {(topic: string, partition: string, offset: string, query: Values) => HTMLElement} */
-export function oneRecord(topic, partition, offset, query) {
-  update(section, [bar(readings(query), schemaButton(topic)), listOf(topic, query, { partition, offset }).node]);
+/** @type {(topic: string, state: TopicState, partition: string, offset: string, query: Values) => HTMLElement} */
+export function oneRecord(topic, state, partition, offset, query) {
+  update(section, [bar(readings(query), schemaButton(topic)), listOf(topic, state, query, { partition, offset }).node]);
   return section;
 }
 
@@ -73,30 +95,30 @@ const roomy = text => element('span', { class: 'roomy' }, text);
 /** @type {(topic: string) => HTMLElement} */
 const schemaButton = topic => button('Schema file', () => chooseSchemaFile(topic));
 
-/** @type {(topic: string, partitions: Partition[], query: Values) => HTMLElement} */
-export function records(topic, partitions, query) {
+/** @type {(topic: string, state: TopicState, query: Values) => HTMLElement} */
+export function records(topic, state, query) {
+  const { partitions } = state;
   const { from = '', at, partition } = query;
-  const filters = Object.fromEntries(FILTERS.map(name => [name, query[name]]));
-  const list = listOf(topic, query, { from: from || 'newest', at: from === 'time' ? millisOf(at) : at, partition, ...filters });
-  /** @type {(name: string, label: string, placeholder: string) => HTMLElement} */
-  const filter = (name, label, placeholder) => input(name, label, { type: 'search', placeholder, value: query[name], onchange: changed,
+  const list = listOf(topic, state, query, selectionOf(query));
+  /** @type {(name: string, placeholder: string) => HTMLElement} */
+  const filter = (name, placeholder) => input(name, FILTERS[name], { type: 'search', placeholder, value: query[name], onchange: changed,
     // The button that clears a search causes no change.
     oninput: event => event.target.value || changed(event) });
   update(section, [
     element('div', { class: 'bar filters' },
-      filter('text', 'Search', 'in keys, values and headers'), filter('key', 'Key', 'exact key'), filter('header', 'Header', 'name or name=value'),
-      filter('field', 'JSON field', 'city=Oslo or total>100')),
+      filter('text', 'in keys, values and headers'), filter('key', 'exact key'), filter('header', 'name or name=value'),
+      filter('field', 'city=Oslo or total>100')),
     bar(select('from', 'Show', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'Live tail'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
       from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
       from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
-      select('partition', 'Partition', [['', partitions.length > MAX_PARTITIONS ? `The first ${MAX_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
+      select('partition', 'Partition', [['', partitions.length > LISTED_PARTITIONS ? `The first ${LISTED_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
       readings(query), schemaButton(topic),
       element('div', { class: 'bar last' }, button(list.isLive ? 'Stop live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' })),
         button('Refresh', reloadRecords), opener('Columns', () => chooseColumns(list)),
-        opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)),
-        action('Resend all', () => sendAllAgain(topic, { ...list.form, ...list.asked }),
+        opener('Export', () => exportRecords(topic, selectedNow(topic), list.rows.map(row => row.record))),
+        action('Resend all', () => sendAllAgain(topic, selectedNow(topic)),
           { obstacle: list.isLive && 'Stop the live tail first.' }))),
-    partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),
+    partitions.length > LISTED_PARTITIONS && !partition && problem(`Only the first ${LISTED_PARTITIONS} partitions are read. Choose another one above to see its records.`),
     list.node,
   ]);
   return section;
@@ -135,6 +157,9 @@ class RecordList {
   unseen;
   /** @type {Values} */
   query = {};
+  // Where the next page begins.
+  /** @type {string} */
+  next;
   head = element('thead');
   table = element('table', { class: 'records' }, this.head);
   status = element('div', { class: 'bar', role: 'status' });
@@ -155,16 +180,37 @@ class RecordList {
     this.reading?.abort();
   }
 
+  // Gets the topic as the broker has just described it, so the broker is responding.
+  /** @type {(state: TopicState) => void} */
+  follow(state) {
+    this.state = state;
+    /** @type {(row: RecordRow) => boolean} */
+    const isDeleted = ({ record }) => !record.error && record.offset < state.partitions[record.partition]?.start;
+    const deleted = this.rows.filter(isDeleted);
+    deleted.forEach(row => row.node.remove());
+    this.rows = this.rows.filter(row => !isDeleted(row));
+    const isEmptied = deleted.length > 0 && !this.rows.length && !this.isLive;
+    if (isEmptied) {
+      // Records may have been written since.
+      this.stop();
+      Object.assign(this, { next: undefined, page: undefined, searched: 0 });
+    }
+    if (isEmptied || this.isInterrupted) this.read();
+    if (deleted.length > 0) this.report();
+  }
+
   // Requests pages until there is enough to look at, or all the time if new records are awaited.
   async read() {
     const { signal } = this.reading = new AbortController();
     const enough = Math.max(ENOUGH, 2 * this.rows.length);
     this.failure = undefined;
+    this.isInterrupted = false;
     try {
       if (this.asked.offset) this.add([await get('record', { ...this.form, ...this.asked }, signal)], true);
       else do {
         this.report();
-        this.page = await get('records', { ...this.form, ...this.asked, next: this.page?.next }, signal);
+        this.page = await get('records', { ...this.form, ...this.asked, next: this.next }, signal);
+        this.next = this.page.next;
         this.searched += this.page.searched;
         this.undecoded ||= this.page.undecoded;
         const { unseen = [] } = this.page;
@@ -174,7 +220,10 @@ class RecordList {
         if (this.isLive && !this.page.more) await new Promise(resolve => setTimeout(resolve, 1000));
       } while (this.isLive || this.page.more && this.rows.length < enough);
     } catch (error) {
-      if (!signal.aborted) this.failure = explain(error);
+      if (!signal.aborted) {
+        this.failure = explain(error);
+        this.isInterrupted = !error.status || error.status === 503 || this.isLive && ![400, 403].includes(error.status);
+      }
     }
     if (this.reading.signal !== signal) return;
     this.stop();
@@ -184,7 +233,7 @@ class RecordList {
   report() {
     const { more, left = 0, offline = [], condition, mismatch } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
-    const isFiltered = FILTERS.some(name => this.asked[name]);
+    const isFiltered = Object.keys(FILTERS).some(name => this.asked[name]);
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
     const onclick = () => {

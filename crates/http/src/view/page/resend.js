@@ -1,14 +1,12 @@
 // Sends all records that the filters match again, as when a dead-letter topic is replayed.
-import { explain, get, getOnce, post, topicNames } from './api.js';
+import { explain, getOnce, post, topicNames } from './api.js';
+import { consentTo } from './consent.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, select, suggestions } from './elements.js';
-import { MAX_PARTITIONS as LISTED_PARTITIONS, reloadRecords } from './records.js';
+import { reloadRecords } from './records.js';
+import { countMatches, describeSelection, matchNotes, rangesOf, walk } from './selection.js';
 import { count, number, sum } from './values.js';
 
-/** @typedef {{ partition: number, start: number, end: number, since?: number }} OffsetRange */
-/** @typedef {{ ranges: OffsetRange[], total: number, uncommitted: number, origins: Origin[], undecoded?: string, condition?: string }} Matches */
-
-const MAX_PARTITIONS = 5000; // that the broker describes
 const NAMED_ORIGINS = 5;
 
 /** @type {(record: TopicRecord) => Origin[]} */
@@ -26,51 +24,6 @@ function spans(numbers) {
 /** @type {(step: Partial<Step>, unit: string) => void} */
 export function checkDelivery({ failed, reason }, unit) {
   if (failed.length > 0) throw new Error(`Failed: ${unit} ${spans(failed)} (${reason}).`);
-}
-
-// They end where the partitions end now, so nothing that is written later is sent.
-/** @type {(partitions: Partition[], query: Query) => OffsetRange[]} */
-function rangesOf(partitions, { partition, from, at }) {
-  if (!partition && partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions. Choose one.');
-  return partitions.filter(one => !partition || one.index === Number(partition)).map(({ index, start, end }) => {
-    if (end == null) throw new Error(`Partition ${index} is offline.`);
-    return { partition: index, start: from === 'offset' ? Math.max(start, Number(at ?? 0)) : start, end, since: from === 'time' ? Number(at) : undefined };
-  }).filter(range => range.start < range.end);
-}
-
-/** @type {(ranges: OffsetRange[], signal: AbortSignal, step: (range: OffsetRange) => Promise<number>) => Promise<void>} */
-async function walk(ranges, signal, step) {
-  for (const range of ranges) {
-    let { start } = range;
-    while (start < range.end && !signal.aborted) {
-      const next = await step({ ...range, start });
-      if (next <= start) throw new Error(`Offset ${start} of partition ${range.partition} cannot be read.`);
-      start = next;
-    }
-  }
-}
-
-/** @type {(ranges: OffsetRange[], query: Query, task: Task) => Promise<Matches>} */
-async function countMatches(ranges, query, { signal, progress }) {
-  /** @type {Matches} */
-  const matches = { ranges: [], total: 0, uncommitted: 0, origins: [] };
-  const offsets = sum(ranges, range => range.end - range.start);
-  let searched = 0;
-  await walk(ranges, signal, async range => {
-    progress(`Counting: ${count(matches.total, 'record')} so far.`, searched, offsets);
-    const step = await get('count', { ...query, ...range }, signal);
-    // Only these parts are read again.
-    if (step.count > 0) matches.ranges.push({ ...range, end: step.next });
-    matches.total += step.count;
-    matches.uncommitted += step.uncommitted;
-    matches.undecoded ||= step.undecoded;
-    matches.origins.push(...step.origins);
-    matches.condition ||= step.condition;
-    searched += step.next - range.start;
-    return step.next;
-  });
-  signal.throwIfAborted();
-  return matches;
 }
 
 // Runs `write`, which tells of each part that it has written and of the place after it, and returns the text for the result.
@@ -114,10 +67,12 @@ function describeHomes(homes) {
   return `These dead letters come from several topics: ${named}${homes.length > NAMED_ORIGINS ? ' and more' : ''}. “Header” can choose those of one.`;
 }
 
-/** @type {(topic: string, query: Query) => Promise<void>} */
-export async function sendAllAgain(topic, query) {
+/** @type {(topic: string, selected: Query) => Promise<void>} */
+export async function sendAllAgain(topic, selected) {
   const topics = await topicNames();
-  const { partitions } = await getOnce('topic', { name: topic });
+  const { id, partitions } = await getOnce('topic', { name: topic });
+  /** @type {Query} */
+  const query = { ...selected, 'topic-id': id };
   const ranges = rangesOf(partitions, query);
   const label = input('name', 'Target topic', { required: true, list: 'topics', wide: true });
   const field = label.querySelector('input');
@@ -125,37 +80,43 @@ export async function sendAllAgain(topic, query) {
   let matches;
   dialog('Resend all matching records', {
     fields: [
-      label,
+      describeSelection(query), label,
       suggestions('topics', topics),
       select('placing', 'Partition', [['', 'Automatic'], ['same', 'Same partition'], ['key', 'By key']]),
     ],
     preview: async ({ placing }, shown, task) => {
       const isFirst = !matches;
       matches ??= await countMatches(ranges, query, task);
-      if (!matches.total) throw new Error('No committed record matches.');
       const homes = homesOf(matches, topic);
       // Only the count has seen all records, so no topic is proposed before it.
-      if (isFirst && !field.value && homes.length === 1) {
+      if (isFirst && !field.value && homes.length === 1 && homes[0][0] !== topic) {
         field.value = homes[0][0];
         if (document.activeElement === field) field.select();
       }
       const name = field.value;
-      if (!name) throw new Error(`Enter a topic. ${homes.length > 1 ? describeHomes(homes) : ''}`);
+      if (!name) throw new Error(`${count(matches.total, 'record matches', 'records match')}. Enter a topic. ${homes.length > 1 ? describeHomes(homes) : ''}`);
       const target = await getOnce('topic', { name });
       const keeps = placing ? placing === 'same' : target.partitions.length === partitions.length;
       const lacking = keeps && matches.ranges.find(range => range.partition >= target.partitions.length);
       if (lacking) throw new Error(`${name} has no partition ${lacking.partition}.`);
       shown.repartition = String(!keeps);
+      /** @type {Set<string>} */
+      const doubts = new Set();
+      await walk(matches.ranges, task.signal, async range => {
+        task.progress(`Checking the records for ${name}.`, matches.ranges.findIndex(one => one.partition === range.partition && one.end === range.end), matches.ranges.length);
+        const step = await post('resend', { ...query, ...range, name, repartition: !keeps, original: !placing, check: true });
+        step.doubts.forEach(one => doubts.add(one));
+        return step.next;
+      });
+      task.signal.throwIfAborted();
       const returns = !placing && matches.origins.some(one => one.topic === name && target.partitions[one.partition]);
-      const rule = keeps ? 'Each keeps its partition.' : 'The key decides the partition, as in Java’s producer.';
+      const rule = keeps ? 'Each keeps its partition.' : 'The key decides the partition.';
       return [
         element('p', {}, element('b', {}, count(matches.total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
           returns ? `Its dead letters return to their original partitions; other records ${keeps ? 'keep theirs' : 'go by key'}.` : rule, ' The originals stay.'),
-        !query.partition && partitions.length > LISTED_PARTITIONS && problem(`This covers all ${partitions.length} partitions, also those that the list leaves out.`),
-        matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
+        matchNotes(matches, query, partitions),
         homes.some(([home]) => home !== name && home !== topic) && problem(describeHomes(homes)),
-        matches.condition && element('p', {}, 'The filter was read as ', element('code', {}, matches.condition), '.'),
-        matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
+        consentTo(doubts),
       ];
     },
     confirm: 'Send',

@@ -1,5 +1,5 @@
 // The list of topics, and the page of one.
-import { link, setQuery } from './address.js';
+import { link, setQuery, tabLink } from './address.js';
 import { get, getHistory, getOnce, post, session } from './api.js';
 import { charts, hints, partialSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
@@ -65,8 +65,8 @@ export async function topic([name, tab, partition, offset], query) {
   ]);
   /** @type {Record<string, () => Content[]>} */
   const pages = {
-    undefined: () => [records(name, partitions, query)],
-    record: () => [oneRecord(name, partition, offset, query)],
+    undefined: () => [records(name, { id, partitions }, query)],
+    record: () => [oneRecord(name, { id, partitions }, partition, offset, query)],
     partitions: () => [partitionTable(name, partitions), ...tiers(partitions.filter(one => one.tiers)), small(`Topic id ${id}`)],
     consumers: () => [
       table('groups', groupColumns, readers.groups, empty('No group reads this topic.', 'A group appears here when it has joined or committed an offset.')),
@@ -96,7 +96,7 @@ export async function topic([name, tab, partition, offset], query) {
     charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
     hints(history),
     tabs('Topic', [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']]
-      .map(([title, ...path]) => [link('topics', name, ...path), title, tab === path[0]])),
+      .map(([title, ...path]) => [tabLink('topics', name, ...path), title, tab === path[0]])),
     ...pages[tab](),
   ];
 }

@@ -51,8 +51,11 @@ type TopicRecord = {
   error: string; transaction: string; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; next: number; undecoded: string; failed?: number[]; reason?: string };
-type Uploaded = { format: string; state: string; read: number; first: string; warnings: string[]; stopped: string };
+type OffsetRange = { partition: number; start: number; end: number; since?: number };
+type Matches = { ranges: OffsetRange[]; total: number; uncommitted: number; origins: Origin[]; undecoded?: string; condition?: string };
+type Uploaded = { format: string; state: string; read: number; first: string; doubts: string[]; stopped: string };
 type SchemaFiles = { files: { name: string; base64: string }[]; message?: string };
+type TopicState = { id: string; partitions: Partition[] };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; format: string; id: number };
@@ -68,6 +71,7 @@ type Responses = {
   record: TopicRecord;
   records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: string[] };
   count: Step & { origins: Origin[]; condition?: string };
+  export: Step & { text: string };
   sample: { sample: string };
   'schema-types': { types: string[] };
   subject: { versions: number[]; compatibility: string; shown: Version };

@@ -1,5 +1,6 @@
 // Writes the records of a file. The broker reads it, and checks all of it before it gets the first piece to write.
-import { post } from './api.js';
+import { getOnce, post } from './api.js';
+import { consentTo } from './consent.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, select } from './elements.js';
 import { ownSubjects, schemaFields, usedFiles } from './produce.js';
@@ -12,7 +13,6 @@ const PIECE_BYTES = 100000;
 const LARGE_PIECE_BYTES = 600000;
 // The start of a file from which the broker suggests a format. It has the first record, if that can be written at all.
 const START_BYTES = 3e6;
-const MAX_WARNINGS = 3;
 const FORMATS = [['records', 'Exported records'], ['decoded', 'Records to encode'], ['lines', 'One value per line'], ['documents', 'JSON values'],
   ['array', 'JSON array'], ['avro', 'Avro container file'], ['whole', 'Whole file as one value']];
 const RECORD_FORMATS = ['records', 'decoded'];
@@ -68,6 +68,7 @@ export async function upload(name) {
   dialog(`Upload records to ${name}`, {
     fields: [
       picker, format, select('repartition', 'Partition', [['false', 'As in the file'], ['true', 'By key']], { when: values => RECORD_FORMATS.includes(values.format) }),
+      select('restamp', 'Timestamp', [['false', 'As in the file'], ['true', 'Current time']], { when: values => RECORD_FORMATS.includes(values.format) }),
       schemaFields(name, subjects, isEncoded),
       select('avro-json', 'Avro decimals', [['false', 'Numbers'], ['true', 'Bytes (--avro-json)']], { when: values => hasSchema(values) && values.format !== 'avro' }),
       failure && problem(failure),
@@ -78,12 +79,14 @@ export async function upload(name) {
       if (file.size > MAX_FILE_BYTES) throw new Error('The file has more than 50 MB. Use ottla produce.');
       const error = await suggestion;
       if (error) throw error;
-      const warnings = new Set(values.format === 'avro' && !hasSchema(values) ? ['without a schema, the records are written as JSON'] : []);
+      shown.id = (await getOnce('topic', { name })).id;
+      /** @type {Set<string>} */
+      const doubts = new Set();
       let total = 0;
       let first = '';
       await sendPieces(file, { ...fieldsOf(values), check: true }, signal, (step, bytes) => {
         progress('Checking the records.', bytes, file.size);
-        step.warnings.forEach(one => warnings.add(one));
+        step.doubts.forEach(one => doubts.add(one));
         first ||= step.first;
         total = step.read;
       });
@@ -91,14 +94,16 @@ export async function upload(name) {
       if (!total) throw new Error('The file has no records.');
       shown.total = String(total);
       return [
-        [...warnings].slice(0, MAX_WARNINGS).map(one => problem(`Warning: ${one}.`)),
-        warnings.size > 0 && subjects.subject && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”.'),
-        element('p', {}, element('b', {}, count(total, 'record')), ' will be written, with the current time. The first:'),
+        consentTo(doubts),
+        values.format === 'avro' && !hasSchema(values) && element('p', {}, 'Without a schema, the records are written as JSON.'),
+        doubts.size > 0 && subjects.subject && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”.'),
+        element('p', {}, element('b', {}, count(total, 'record')),
+          ` will be written, with ${values.restamp === 'false' ? 'their own timestamps if they have any' : 'the current time'}. The first:`),
         element('pre', { class: 'card code' }, first),
       ];
     },
     confirm: 'Upload',
-    send: (values, { total }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), fieldsOf(values), task.signal, step => {
+    send: (values, { total, id }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), { ...fieldsOf(values), id }, task.signal, step => {
       wrote(step.count, `record ${step.read + 1}`);
       checkDelivery(step, 'record');
       if (step.stopped) throw new Error(`Failed: ${step.stopped}.`);
