@@ -100,8 +100,8 @@ def an_export_has_all_matches(visit: Visit) -> None:
 
 
 def an_export_can_be_stopped(visit: Visit) -> None:
-    visit.broker.run("produce large", ("x" * 400_000 + "\n") * 8)
-    visit.go("topics/large", "8 records")
+    visit.broker.run("produce large", ("x" * 700_000 + "\n") * 3)
+    visit.go("topics/large", "3 records")
     visit.use("Export")
     wait("the preview", lambda: visit.texts("dialog .primary:enabled"))
     network(visit, latency=300)

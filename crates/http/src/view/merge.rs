@@ -54,3 +54,53 @@ pub fn merge(found: &mut [Found], is_backward: bool, most: usize) -> Vec<Row> {
     }
     merged
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_system::testing::fuzz::fuzz;
+    use ottla_types::Sort as _;
+
+    use super::*;
+
+    /// Returns the times on all pages of a backward search that reads three offsets at a time. The
+    /// records with even times match.
+    fn search(logs: &[Vec<i64>]) -> Vec<i64> {
+        let start = |log: &Vec<i64>| {
+            let (rows, end) = (VecDeque::new(), log.len() as i64);
+            Found { partition: 0, rows, first: end, next: end, last: 0, rank: UNKNOWN_RANK }
+        };
+        let mut found = Vec::from_iter(logs.iter().map(start));
+        let mut times = Vec::new();
+        while found.iter().any(|one| one.next > 0) {
+            for (one, log) in found.iter_mut().zip(logs) {
+                one.rows.clear();
+                for offset in (0..one.next).rev().take(3) {
+                    let mut row = Row::default();
+                    (row.offset, row.time) = (offset, log[offset as usize]);
+                    (one.next, one.rank) = (offset, rank(row.time, true));
+                    if row.time % 2 == 0 {
+                        one.rows.push_back(row);
+                    }
+                }
+            }
+            times.extend(merge(&mut found, true, 4).iter().map(|row| row.time));
+        }
+        times
+    }
+
+    #[test]
+    fn all_matches_come_in_the_order_of_their_times() {
+        fuzz(500, &[b"bdfh,xyyyyyyy,aceg0246,zz".to_vec()], |bytes| {
+            let log = |part: &[u8]| {
+                let mut times = Vec::from_iter(part.iter().copied().map(i64::from));
+                times.order_by_key(|time| *time);
+                times
+            };
+            let logs = Vec::from_iter(bytes.split(|byte| *byte == b',').map(log));
+            let mut expected = logs.concat();
+            expected.retain(|time| time % 2 == 0);
+            expected.order_by_key(|time| -time);
+            assert_eq!(search(&logs), expected);
+        });
+    }
+}

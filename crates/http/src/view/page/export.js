@@ -49,7 +49,7 @@ export async function exportRecords(topic, selected, listed) {
         return part.next;
       }).catch(error => signal.aborted || Promise.reject(error));
       if (signal.aborted) return 'The export was stopped, and no file was saved.';
-      if (saved < matches.total) throw new Error(`No file was saved, because ${number(matches.total - saved)} of the records are gone since they were counted. Export again.`);
+      if (saved < matches.total) throw new Error(`No file was saved, because ${number(matches.total - saved)} of the records are gone since they were counted. Close this dialog, and export again.`);
       const href = URL.createObjectURL(new Blob(parts));
       element('a', { href, download: `${topic}.${format}` }).click();
       setTimeout(() => URL.revokeObjectURL(href), 60000);
