@@ -15,7 +15,8 @@ from rig.values import same
 
 ORDERS = [{"id": 9007199254740993 + number, "total": total, "customer": {"city": city}}
           for number, (total, city) in enumerate([(120, "Oslo"), (9.5, "Lima"), (-3, "=1+1"), (80, "Oslo")])]
-BINARY = {"base64": base64.b64encode(bytes(range(256)) * 8).decode()}
+# A zero at the start would be taken for a schema id.
+BINARY = {"base64": base64.b64encode(bytes(range(256))[::-1] * 8).decode()}
 OFFSETS = ".records td:first-child"
 
 
