@@ -41,9 +41,9 @@ struct Directory {
 
 #[derive(Serialize)]
 pub struct Setting {
-    pub name: String,
+    name: String,
     /// `None` if there is none, or if it is a secret.
-    pub value: Option<String>,
+    value: Option<String>,
     secret: bool,
     /// Where the value was set.
     origin: &'static str,

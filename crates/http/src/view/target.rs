@@ -11,11 +11,14 @@ use ottla_formats::reader::{DECODING_DOUBTS, JsonRecord, LIKELY_SECONDS};
 use ottla_formats::schemas::{Encoding, Part, SchemaId};
 use ottla_formats::timestamps::Timestamps;
 use ottla_metadata::cluster::Topic;
+use ottla_protocol::messages::describe_configs_request::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::brokers::settings;
 use super::{Source, TIMEOUT};
 
 const MAX_DOUBTS: usize = 10;
@@ -156,13 +159,8 @@ impl Target {
         if json.offset.is_none() && LIKELY_SECONDS.contains(&timestamp) {
             self.doubt(["a timestamp is in 1970, because timestamps count milliseconds"]);
         }
-        let timestamps = self.timestamps.get_or_insert_with(|| {
-            let kind = ottla_metadata::cluster::ResourceType::Topic;
-            let all = settings(&mut self.client, kind, &self.name).unwrap_or_default();
-            Timestamps::from_configs(&|name| {
-                all.iter().find(|it| it.name == name)?.value.as_deref()
-            })
-        });
+        let timestamps =
+            self.timestamps.get_or_insert_with(|| timestamps(&mut self.client, &self.name));
         let problem = timestamps.problem(Timestamp(timestamp), now);
         self.doubt(problem.map(|it| format!("a record cannot keep its timestamp: {it}")));
     }
@@ -231,4 +229,20 @@ impl Target {
         }
         Ok(())
     }
+}
+
+/// Asks for the topic's configs as the user, who may lack the right to read them.
+fn timestamps(client: &mut Client, topic: &str) -> Timestamps {
+    let resource = DescribeConfigsResource {
+        resource_type: ottla_metadata::cluster::ResourceType::Topic.code(),
+        resource_name: topic.into(),
+        configuration_keys: None,
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let response: DescribeConfigsResponse = client.call(&request).unwrap_or_default();
+    Timestamps::from_configs(&|name| {
+        let mut configs = response.results.iter().flat_map(|it| &it.configs);
+        configs.find(|it| &*it.name == name)?.value.as_deref()
+    })
 }
