@@ -53,8 +53,8 @@ impl Host {
     }
 }
 
-/// Java leaves out no group of an IPv6 address.
-fn java_text(address: IpAddr) -> String {
+/// Returns the only spelling of an address that matches in an ACL. Java leaves out no group of an IPv6 address.
+pub fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
