@@ -13,11 +13,14 @@ mod sampler;
 mod uncommitted;
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::BrokerParts;
 use ottla_broker::faults::recent::cut;
-use ottla_security::acl::ResourceType;
+use ottla_security::Principal;
+use ottla_security::acl::{Operation, ResourceType};
 use ottla_system::sys::hash::HashMap;
 use ottla_types::{Sort as _, SortedMap, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -42,6 +45,17 @@ pub struct Query {
     pub group: Option<String>,
     #[serde(default)]
     pub flows: bool,
+    /// Only the topics that this user may describe count.
+    pub viewer: Option<Viewer>,
+}
+
+/// A `Viewer` is the user for whom a report is made.
+#[derive(Deserialize, Serialize)]
+pub struct Viewer {
+    /// The name of the user's principal.
+    pub user: String,
+    /// The address of the user's browser.
+    pub address: IpAddr,
 }
 
 /// A client that writes a topic, or the rate or the lag with which a group reads it.
@@ -74,11 +88,14 @@ pub struct Report {
 
 impl Query {
     /// The series and flows in these samples, which have the newest first.
-    fn apply(&self, samples: &VecDeque<Sample>) -> Report {
+    fn apply(&self, samples: &VecDeque<Sample>, is_visible: impl Fn(&str) -> bool) -> Report {
         let group = self.group.as_deref();
-        let is_wanted = |((measure, topic, name), _): &&(Key, f64)| {
+        let mut visible = HashMap::default();
+        let mut is_wanted = |((measure, topic, name), _): &&(Key, f64)| {
             self.topic.as_ref().is_none_or(|it| it == &**topic)
                 && group.is_none_or(|it| it == &**name && *measure >= Measure::Reads)
+                && (topic.is_empty()
+                    || *visible.entry(Arc::clone(topic)).or_insert_with(|| is_visible(topic)))
         };
         let mut report = Report { has_history: true, ..Report::default() };
         let now = samples.front().map_or(Duration::ZERO, |it| it.end);
@@ -88,7 +105,7 @@ impl Query {
         let (mut flows, mut points) = (SortedMap::<&Key, f64>::new(), 0);
         for sample in samples.iter() {
             let mut sums = MEASURES.map(|it| (it != Measure::Lag).then_some(0.0));
-            for (key, value) in sample.values.iter().filter(is_wanted) {
+            for (key, value) in sample.values.iter().filter(&mut is_wanted) {
                 *sums[key.0 as usize].get_or_insert(0.0) += value;
                 report.is_lag_bound |= sample.bounds.contains(key);
                 let share = match key.0 {
@@ -139,7 +156,7 @@ fn known(value: f64) -> Option<f64> {
 }
 
 impl Report {
-    /// That of this node. The caller checks the rights.
+    /// That of this node. The caller checks the rights, except for the topics in the series.
     pub fn of(parts: &BrokerParts, query: &Query) -> Self {
         let names = [(ResourceType::Topic, &query.topic), (ResourceType::Group, &query.group)];
         let is_wanted = |hint: &&Finding| {
@@ -162,7 +179,14 @@ impl Report {
             recorder.look_at_all_groups();
         }
         let notices = query.group.as_ref().map(|it| recorder.look_at_group(it)).unwrap_or_default();
-        Self { hints, notices, ..recorder.with_samples(|samples| query.apply(samples)) }
+        let viewer =
+            query.viewer.as_ref().map(|it| (Principal::user(it.user.as_str()), it.address));
+        let is_visible = |topic: &str| {
+            viewer.as_ref().is_none_or(|(user, address)| {
+                parts.allows(user, *address, Operation::Describe, ResourceType::Topic, topic)
+            })
+        };
+        Self { hints, notices, ..recorder.with_samples(|samples| query.apply(samples, is_visible)) }
     }
 
     /// Adds that of another node.
@@ -205,10 +229,13 @@ mod tests {
         add(&mut history, [0, 5], &[(RecordsIn, "a", "", 1.0), (Lag, "a", "g", 0.0)]);
         let late = [(RecordsIn, "a", "", 2.0), (RecordsIn, "b", "", 4.0), (Lag, "a", "g", 9.0)];
         add(&mut history, [5, 16], &late);
-        let mut all = Query::default().apply(&history);
-        all.add(Query { topic: Some("a".into()), ..Query::default() }.apply(&history));
+        let mut all = Query::default().apply(&history, |_| true);
+        all.add(Query { topic: Some("a".into()), ..Query::default() }.apply(&history, |_| true));
         assert_eq!(all.series[&RecordsIn], [8.0, 8.0, 2.0].map(Some));
         assert_eq!(all.series[&Lag], [Some(9.0), None, Some(0.0)]);
+        let only_b = Query::default().apply(&history, |topic| topic == "b");
+        assert_eq!(only_b.series[&RecordsIn], [4.0, 4.0, 0.0].map(Some));
+        assert_eq!(only_b.series[&Lag], [None; 3]);
     }
 
     #[test]
@@ -217,7 +244,7 @@ mod tests {
         add(&mut history, [0, 5], &[(Writes, "a", "idle", 9.0), (Lag, "a", "deleted", 5.0)]);
         add(&mut history, [5, 35], &[(Writes, "a", "busy", 7.0), (Lag, "a", "g", 3.0)]);
         add(&mut history, [35, 40], &[(Lag, "a", "g", 0.0)]);
-        let flows = Query { flows: true, ..Query::default() }.apply(&history).flows;
+        let flows = Query { flows: true, ..Query::default() }.apply(&history, |_| true).flows;
         let flows = Vec::from_iter(flows.iter().map(|it| (&*it.name, it.value.unwrap())));
         assert_eq!(flows, [("busy", 6.0), ("idle", 0.0), ("g", 0.0)]);
     }

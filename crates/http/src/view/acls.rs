@@ -13,8 +13,8 @@ use ottla_protocol::messages::describe_acls_response::DescribeAclsResponse;
 use ottla_security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde::{Deserialize, Serialize};
 
-use super::Refusal;
 use super::list::{List, ListQuery};
+use super::{Refusal, Source, names};
 
 /// In a filter, all values.
 const ANY: i8 = 1;
@@ -72,22 +72,25 @@ pub fn list(client: &mut Client, query: &ListQuery) -> Result<List, Refusal> {
     })
 }
 
-pub fn create(client: &mut Client, acl: Acl) -> Result<(), Refusal> {
+pub fn create(source: &mut Source<'_>, acl: &Acl) -> Result<(), Refusal> {
+    let invalid = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
+    let pattern = term(PatternType::ALL, &acl.pattern)?;
     let resource = term(ResourceType::ALL, &acl.resource)?;
     // The broker would also store operations that mean nothing for this resource.
     let operations = [&[Operation::All], resource.operations()].concat();
+    let name = names::resource(resource, pattern, &acl.name, source.has_registry());
     let creations = vec![AclCreation {
         resource_type: resource.code(),
-        resource_name: acl.name.into(),
-        resource_pattern_type: term(PatternType::ALL, &acl.pattern)?.code(),
-        principal: acl.principal.into(),
-        host: acl.host.into(),
+        resource_name: name.map_err(invalid)?.into(),
+        resource_pattern_type: pattern.code(),
+        principal: names::principal(&acl.principal).map_err(invalid)?.into(),
+        host: names::host(&acl.host).map_err(invalid)?.into(),
         operation: term(&operations, &acl.operation)?.code(),
         permission_type: term(Permission::ALL, &acl.permission)?.code(),
         ..Default::default()
     }];
     let response: CreateAclsResponse =
-        client.call(&CreateAclsRequest { creations, ..Default::default() })?;
+        source.client.call(&CreateAclsRequest { creations, ..Default::default() })?;
     Ok(response
         .results
         .iter()

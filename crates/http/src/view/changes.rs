@@ -18,10 +18,6 @@ use ottla_protocol::messages::create_topics_request::{
 use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
 use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_security::acl::ResourceType::{Cluster, Group};
 use ottla_security::acl::{CLUSTER_NAME, Operation};
 use ottla_types::{SortedMap, uuid_text};
@@ -31,14 +27,11 @@ use serde_json::{Value, json};
 use super::produce::produce;
 use super::records::positions;
 use super::topics::partitions;
-use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, resets, schemas, users};
+use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, resets, schemas, settings, users};
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
 const DEFAULT: i16 = -1;
-/// Operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// The fields of the forms for topics, groups and brokers.
 #[derive(Deserialize)]
@@ -51,8 +44,6 @@ struct Form {
     replicas: Option<i16>,
     /// Of a new topic: lines of `KEY=VALUE`.
     settings: Option<String>,
-    key: Option<String>,
-    value: Option<String>,
     /// `PARTITION:OFFSET,…`, before which records are deleted.
     before: Option<String>,
 }
@@ -75,16 +66,16 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "register-schema" => return schemas::register(source, &parsed(form)?),
         // POST /api/resend name topic partition start end [repartition] [original] [check]: Copies records to the topic `name`, and lists the offsets that `failed`. It selects records with the parameters of `/api/count`. With `original=true`, that topic's dead letters return to their original partitions. With `check=true`, it writes nothing and returns `doubts`.
         "resend" => return super::resend::send(source, form),
-        // POST /api/delete-schema name [version]: Deletes a subject or one version. Existing records can still be decoded.
+        // POST /api/delete-schema name [version] [versions]: Deletes a subject or one version. If you pass `versions`, such as `1,2`, the subject must have exactly these. Existing records can still be decoded.
         "delete-schema" => schemas::delete(source, &parsed(form)?),
-        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: Resets a group's offsets. `to` is `earliest`, `latest`, `offset`, `time`, `shift` or `offsets`. Write `offsets` as `TOPIC:PARTITION:OFFSET,…`.
+        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: Resets a group's offsets. `to` is `earliest`, `latest`, `offset`, `time`, `shift` or `offsets`. Write `offsets` as `TOPIC:PARTITION:OLD:NEW,…`. If an old offset has changed, the status is 412.
         "reset-offsets" => resets::apply(source, &parsed(form)?),
         // POST /api/create-acl principal host permission operation resource pattern name: Adds an ACL. The values are Kafka's terms, such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`.
-        "create-acl" => acls::create(&mut source.client, parsed(form)?),
+        "create-acl" => acls::create(source, &parsed(form)?),
         // POST /api/delete-acl principal host permission operation resource pattern name: Removes the ACL that matches exactly.
         "delete-acl" => acls::delete(&mut source.client, parsed(form)?),
-        // POST /api/set-user name mechanism password: Adds a SCRAM user, or replaces the user's password.
-        "set-user" => users::set(&mut source.client, &parsed(form)?),
+        // POST /api/set-user name [mechanism] password: Adds a SCRAM user, or replaces the user's password for all mechanisms.
+        "set-user" => users::set(source, &parsed(form)?),
         // POST /api/delete-user name mechanism: Removes a user's password for this mechanism.
         "delete-user" => users::delete(&mut source.client, &parsed(form)?),
         // POST /api/set-quota [user] [client] [ip] key [value]: Sets or removes a quota. An empty name selects the default quota.
@@ -115,7 +106,7 @@ fn apply_to_resource(
         // POST /api/set-broker-setting name key [value]: Sets or removes a broker setting. `name` is the broker's id.
         "set-broker-setting" => {
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
-            set(&mut source.client, ResourceType::Broker, form)?;
+            settings::set(source, ResourceType::Broker, parsed(fields)?)?;
         }
         _ if is_internal(source, &form.name) => {
             forbidden("Internal topics cannot be changed.")?;
@@ -130,7 +121,7 @@ fn apply_to_resource(
         // POST /api/delete-topic name [id]: Deletes a topic. If you pass `id`, the topic is deleted only if its id matches.
         "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: Sets or removes a topic setting.
-        "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
+        "set-topic-setting" => settings::set(source, ResourceType::Topic, parsed(fields)?)?,
         // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [anyway]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`. Records that the topic's consumers may fail to read need `anyway=true`.
         "produce" => return produce(source, fields),
         // POST /api/upload name data [format] [file] [more] [state] [repartition] [restamp] [check]: Writes the records in a base64-encoded file, and accepts the schema parameters of `/api/produce`. `format` is `records`, `decoded`, `lines`, `documents`, `array`, `avro` or `whole`. Without `format`, the response only suggests one. To upload in pieces, set `more=true`, and send the response's `state` with the next piece. `restamp=true` replaces the timestamps. With `check=true`, it writes nothing and returns `doubts`.
@@ -228,28 +219,4 @@ fn delete_topic(source: &mut Source<'_>, form: Form) -> Result<(), ClientError> 
     let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
     let answer: DeleteTopicsResponse = client.call(&request)?;
     answer.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-}
-
-/// Sets a setting, or without a value returns it to its default.
-fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusal> {
-    let broker = form.name.parse().ok().filter(|_| kind == ResourceType::Broker);
-    let config = AlterableConfig {
-        name: form.key.ok_or_else(|| Refusal::missing("key"))?.into(),
-        config_operation: if form.value.is_some() { SET } else { DELETE },
-        value: form.value.map(Into::into),
-        ..Default::default()
-    };
-    let resources = vec![AlterConfigsResource {
-        resource_type: kind.code(),
-        resource_name: form.name.into(),
-        configs: vec![config],
-        ..Default::default()
-    }];
-    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    let response: IncrementalAlterConfigsResponse = match broker {
-        Some(broker) => client.call_broker(broker, &request)?,
-        None => client.call(&request)?,
-    };
-    let mut results = response.responses.iter();
-    Ok(results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))?)
 }

@@ -1,6 +1,6 @@
 //! The last minutes of the whole cluster: the reports of all brokers, added up.
 
-use ottla_diagnostics::charts::{Measure, Query, Report, STEP, TAG};
+use ottla_diagnostics::charts::{Measure, Query, Report, STEP, TAG, Viewer};
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterResponse;
@@ -19,13 +19,15 @@ pub struct History {
     missing: Vec<i32>,
 }
 
-pub fn describe(source: &Source<'_>, query: &Query) -> Result<History, Refusal> {
+pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusal> {
     // As for the metrics. Notices and hints are any text, which can name more than their subject.
     source.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     for (kind, name) in [(ResourceType::Topic, &query.topic), (ResourceType::Group, &query.group)] {
         name.iter().try_for_each(|name| source.require(Operation::Describe, kind, name))?;
     }
-    let parts = &source.broker.parts;
+    let user = source.user.principal().name.to_string();
+    query.viewer = Some(Viewer { user, address: source.user.address.ip() });
+    let (parts, query) = (&source.broker.parts, &query);
     let unknown_tagged_fields = vec![RawTaggedField { tag: TAG, data: super::json(query)?.into() }];
     let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
     let others = source.image.unfenced_brokers().filter(|it| it.id != parts.node_id);

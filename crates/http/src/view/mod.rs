@@ -18,6 +18,7 @@ mod groups;
 mod history;
 mod list;
 mod merge;
+mod names;
 mod origins;
 mod overview;
 mod produce;
@@ -27,6 +28,7 @@ mod resend;
 mod resets;
 mod row;
 mod schemas;
+mod settings;
 mod target;
 mod tiers;
 mod topics;
@@ -101,6 +103,10 @@ const FILES: &[(&str, &str)] = &files!(
 const READS_WITH_FORM: [&str; 6] =
     ["records", "record", "count", "export", "sample", "schema-types"];
 
+/// These routes only call the schema registry.
+const REGISTRY_ROUTES: [&str; 5] =
+    ["subjects", "subject", "check-schema", "register-schema", "delete-schema"];
+
 /// Maximum number of responses in progress; further requests wait.
 const TURNS: usize = 4;
 /// Timeout of a request to a broker, and of a call with its retries.
@@ -109,14 +115,16 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The state that requests share.
 pub struct View {
     turns: Arc<Semaphore>,
+    /// The [`REGISTRY_ROUTES`] take these, so that a registry that hangs does not hold up other pages.
+    registry_turns: Arc<Semaphore>,
     local: Arc<LocalConnections>,
     pub(super) others: Arc<Broadcast>,
 }
 
 impl Default for View {
     fn default() -> Self {
-        let turns = Arc::new(Semaphore::new(TURNS));
-        Self { turns, local: Arc::default(), others: Arc::default() }
+        let [turns, registry_turns] = [TURNS; 2].map(|it| Arc::new(Semaphore::new(it)));
+        Self { turns, registry_turns, local: Arc::default(), others: Arc::default() }
     }
 }
 
@@ -167,6 +175,16 @@ impl Source<'_> {
     }
 }
 
+impl Refusal {
+    /// Refuses a change whose preview is out of date. The dialog then shows a new preview.
+    fn stale(what: &str) -> Self {
+        let reason = format!(
+            "{what} have changed since the preview, so nothing was done. Check the new preview."
+        );
+        Self::new(StatusCode::PRECONDITION_FAILED, reason)
+    }
+}
+
 impl From<ClientError> for Refusal {
     fn from(error: ClientError) -> Self {
         match error.code() {
@@ -208,6 +226,10 @@ impl View {
         }
         let name = path.strip_prefix("/api/")?;
         let data = match node.started.get() {
+            // GET /api/faults [filter]: Lists the fault injection rules and recent requests. In `ottla cluster`, it covers all nodes.
+            Some(broker) if name == "faults" && form.is_none() => {
+                faults::describe(node, broker, peer, request).await
+            }
             Some(broker) => self.data(broker, &node.logins, peer, name, request, form).await,
             None => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.")),
         };
@@ -236,7 +258,11 @@ impl View {
     ) -> Result<Vec<u8>, Refusal> {
         let user = access::check(broker, logins, peer, &request.headers).await?;
         let stopping = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is stopping.");
-        let turns = Arc::clone(&self.turns);
+        let turns = Arc::clone(if REGISTRY_ROUTES.contains(&name) {
+            &self.registry_turns
+        } else {
+            &self.turns
+        });
         let turn = turns.acquire_owned().await.map_err(|_| stopping())?;
         let (broker, name) = (Arc::clone(broker), name.to_owned());
         let query = request.uri.query().unwrap_or_default().to_owned();
@@ -262,7 +288,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         // GET /api/overview: Returns the cluster, its brokers, and this broker's load.
         "overview" => json(&overview::overview(source)),
         // GET /api/history [topic] [group] [flows]: Returns recent rates, lag, rebalances and hints from all brokers. `flows=true` adds the producers and consumers of each topic.
-        "history" => json(&history::describe(source, &parsed(query)?)?),
+        "history" => json(&history::describe(source, parsed(query)?)?),
         // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: Lists one page of topics. `hide-schemas=true` leaves out the schema registry's topic. In this and the other lists, `sort` names the field to sort by.
         "topics" => json(&topics::list(source, &parsed(query)?)?),
         // GET /api/topic name: Returns a topic's partitions and settings.
@@ -299,8 +325,6 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "users" => json(&users::list(&mut source.client, &parsed(query)?)?),
         // GET /api/quotas [filter] [skip]: Lists one page of quotas.
         "quotas" => json(&quotas::list(&mut source.client, &parsed(query)?)?),
-        // GET /api/faults [filter]: Lists the fault injection rules and recent requests.
-        "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
     }
 }

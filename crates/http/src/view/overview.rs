@@ -2,10 +2,12 @@
 
 use ottla_config::keys;
 use ottla_metadata::cluster::{BrokerRegistration, PartitionRegistration};
+use ottla_security::sasl::ScramHash;
 use ottla_types::{HostPort, SortedMap};
 use serde::Serialize;
 
 use super::Source;
+use super::users::enabled_mechanisms;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -39,6 +41,8 @@ pub struct Overview {
     schemas_topic: String,
     /// ACLs are enforced.
     authorizer: bool,
+    /// The SCRAM mechanisms with which users can log in to this broker.
+    scram_mechanisms: Vec<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -97,6 +101,7 @@ pub fn overview(source: &Source<'_>) -> Overview {
         schemas: source.has_registry(),
         schemas_topic: parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC),
         authorizer: source.has_authorizer(),
+        scram_mechanisms: enabled_mechanisms(source).into_iter().map(ScramHash::name).collect(),
     }
 }
 

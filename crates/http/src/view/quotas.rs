@@ -1,5 +1,6 @@
 //! Lists, sets and removes quotas. The requests go to this broker, which checks the user's rights.
 
+use hyper::StatusCode;
 use ottla_client::{Client, check};
 use ottla_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Refusal;
 use super::list::{List, ListQuery};
+use super::names::trimmed;
 
 const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
@@ -46,7 +48,15 @@ pub fn list(client: &mut Client, query: &ListQuery) -> Result<List, Refusal> {
 
 /// Without a value, it removes the quota.
 pub fn set(client: &mut Client, quota: Quota) -> Result<(), Refusal> {
-    let names = ENTITY_TYPES.into_iter().zip([quota.user, quota.client, quota.ip]);
+    let mut names = [quota.user, quota.client, quota.ip];
+    // A removal names an existing quota exactly.
+    for name in names.iter_mut().flatten().filter(|it| quota.value.is_some() && !it.is_empty()) {
+        *name = trimmed(name).to_owned();
+        if name.is_empty() {
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, "A name cannot be blank."));
+        }
+    }
+    let names = ENTITY_TYPES.into_iter().zip(names);
     let entity = names.filter(|(_, name)| name.is_some()).map(|(kind, name)| EntityData {
         entity_type: kind.into(),
         entity_name: name.filter(|name| !name.is_empty()).map(Into::into),

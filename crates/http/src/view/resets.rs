@@ -24,7 +24,7 @@ pub struct Form {
     to: Target,
     /// The offset, time or distance of the target.
     at: Option<i64>,
-    /// For [`Target::Offsets`]: `TOPIC:PARTITION:OFFSET,…`.
+    /// For [`Target::Offsets`]: `TOPIC:PARTITION:OLD:NEW,…`. `OLD` is empty if the group had no offset.
     #[serde(default)]
     offsets: String,
 }
@@ -41,10 +41,21 @@ enum Target {
     Offsets,
 }
 
-fn listed(offsets: &str) -> Option<SortedMap<TopicPartition, i64>> {
+/// What a preview has shown for one partition.
+#[derive(Clone, Copy)]
+struct Move {
+    old: Option<i64>,
+    new: i64,
+}
+
+fn listed(offsets: &str) -> Option<SortedMap<TopicPartition, Move>> {
     let one = |text: &str| {
-        let [topic, index, offset] = Vec::from_iter(text.split(':'))[..] else { return None };
-        Some((TopicPartition::new(topic, index.parse().ok()?), offset.parse().ok()?))
+        let [topic, index, old, new] = Vec::from_iter(text.split(':'))[..] else { return None };
+        let old = if old.is_empty() { None } else { Some(old.parse().ok()?) };
+        Some((
+            TopicPartition::new(topic, index.parse().ok()?),
+            Move { old, new: new.parse().ok()? },
+        ))
     };
     offsets.split_terminator(',').map(one).collect()
 }
@@ -114,7 +125,14 @@ fn new_offsets(
         let offset = match (target, from_time.get(&name).cloned().transpose()?) {
             (Target::Earliest, _) => start,
             (Target::Offset, _) => at()?.min(end).max(start),
-            (Target::Offsets, _) => listed[&name].min(end).max(start),
+            (Target::Offsets, _) => {
+                let Move { old: seen, new } = listed[&name];
+                let is_current = seen == old.get(&name).and_then(|it| it.offset());
+                if !is_current || !(start..=end).contains(&new) {
+                    return Err(Refusal::stale(&format!("The offsets of {name}")));
+                }
+                new
+            }
             (Target::Shift, _) => match old.get(&name).and_then(|it| it.offset()) {
                 Some(old) => old.saturating_add(at()?).min(end).max(start),
                 None => continue,

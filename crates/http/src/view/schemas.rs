@@ -275,12 +275,35 @@ impl Form {
     }
 }
 
+/// `version` and `added` are null if the registry does not tell them.
 pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
     let registration = form.registration(source)?;
     for name in registration.subjects() {
         require(source, |it| Right::Register(it), &name)?;
     }
-    Ok(json!({ "id": registration.register(&source.registry()?)? }))
+    let registry = source.registry()?;
+    // A registry responds in the same way to a schema that the subject already has.
+    let before = match registry.versions(&form.name) {
+        Err(error) if error.is_outage() => return Err(error.into()),
+        Err(error) => error.is_missing().then(Vec::new),
+        Ok(versions) => Some(versions),
+    };
+    let id = registration.register(&registry).map_err(failed_change)?;
+    let request = registration.request(&registry, false);
+    let found = request.and_then(|it| registry.look_up(&form.name, &it, false));
+    let version = found.ok().flatten().and_then(|it| it.version);
+    let added = before.zip(version).map(|(before, version)| !before.contains(&version));
+    Ok(json!({ "id": id, "version": version, "added": added }))
+}
+
+/// A registry that has not responded may still have made the change.
+fn failed_change(error: RegistryError) -> Refusal {
+    if !matches!(error, RegistryError::Unavailable(_)) {
+        return error.into();
+    }
+    let reason =
+        format!("The schema registry has not confirmed the change, but may have made it: {error}.");
+    Refusal::new(StatusCode::BAD_GATEWAY, reason)
 }
 
 /// `problems` is null if the subjects would take the schema and its references.
@@ -295,7 +318,21 @@ pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
     Ok(response)
 }
 
-pub fn delete(source: &Source<'_>, query: &Query) -> Result<(), Refusal> {
-    require(source, |it| Right::Delete(it), &query.name)?;
-    Ok(source.registry()?.delete(&query.name, query.version)?)
+#[derive(Deserialize)]
+pub struct Deletion {
+    name: String,
+    version: Option<i32>,
+    /// The versions that the preview has shown, separated by commas.
+    versions: Option<String>,
+}
+
+pub fn delete(source: &Source<'_>, form: &Deletion) -> Result<(), Refusal> {
+    require(source, |it| Right::Delete(it), &form.name)?;
+    let registry = source.registry()?;
+    if let Some(seen) = &form.versions
+        && !registry.versions(&form.name)?.iter().map(i32::to_string).eq(seen.split(','))
+    {
+        return Err(Refusal::stale(&format!("The versions of {}", form.name)));
+    }
+    registry.delete(&form.name, form.version).map_err(failed_change)
 }

@@ -11,10 +11,11 @@ use ottla_types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::brokers::{Setting, settings, sizes};
+use super::brokers::sizes;
 use super::changes::is_internal;
 use super::list::{ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::overview::is_under_replicated;
+use super::settings::{self, Setting};
 use super::tiers::{self, Tiers};
 use super::{Refusal, Source};
 
@@ -185,7 +186,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let topic = source.topic(Operation::Describe, &query.name)?;
     let kind = ottla_security::acl::ResourceType::Topic;
     let settings = match source.allows(Operation::DescribeConfigs, kind, &topic.name) {
-        true => settings(&mut source.client, ResourceType::Topic, &topic.name)?,
+        true => settings::list(source, ResourceType::Topic, &topic.name)?,
         false => Vec::new(),
     };
     let sizes = sizes(source, &[&topic]);

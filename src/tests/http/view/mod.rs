@@ -320,7 +320,7 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         ("time&at=1", 3),
         ("shift&at=2&topic=orders&partition=0", 1),
         ("shift&at=-9", 3),
-        ("offsets&offsets=orders:0:1", 2),
+        ("offsets&offsets=orders:0:0:1", 2),
         ("time&at=2", 0),
     ] {
         assert_eq!(post(&node, OWN, "reset-offsets", &format!("name=billing&to={target}")), "200");
@@ -329,6 +329,10 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
     let preview = &data(&node, "reset-offsets?name=billing&to=earliest")["partitions"][0];
     assert_eq!((preview["old"].as_i64(), preview["new"].as_i64(), lag()), (Some(3), Some(0), 0));
     assert_eq!(post(&node, OWN, "reset-offsets", "name=billing&to=offset"), "400");
+    for stale in ["2:1", ":1", "3:4"] {
+        let form = format!("name=billing&to=offsets&offsets=orders:0:{stale}");
+        assert_eq!(post(&node, OWN, "reset-offsets", &form), "412", "{stale}");
+    }
     for (fields, status) in [("partition=0", "400"), ("topic=orders&partition=1", "404")] {
         let form = format!("name=billing&to=latest&{fields}");
         assert_eq!(post(&node, OWN, "reset-offsets", &form), status);

@@ -264,7 +264,8 @@ fn a_password_is_not_enough_where_the_listener_also_requires_a_certificate() {
 
 #[test]
 fn acls_users_and_quotas_need_rights_on_the_cluster() {
-    let cluster = SecuredCluster::start(&[]);
+    let mechanisms = ("listener.name.client.sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512");
+    let cluster = SecuredCluster::start(&[mechanisms]);
     let page = cluster.node(2).http_address().unwrap();
     let admin = |request: &str| plain(page, "admin:admin-secret", &format!("/api/{request}"));
     let alice = |request: &str| plain(page, "alice:alice-secret", &format!("/api/{request}")).0;

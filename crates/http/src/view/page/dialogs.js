@@ -4,6 +4,7 @@ import { explain, session } from './api.js';
 import { bar, button, element, problem, quiet, valuesOf, visible } from './elements.js';
 
 const READ_ONLY = 'The web UI is read-only. Set ottla.http.view.write.enable=true.';
+const STALE_PREVIEW = 412; // the status of a change that is refused because its preview is out of date
 const TYPING = 200; // milliseconds without input before a preview is asked for
 
 /** @type {number} */
@@ -31,9 +32,9 @@ export const opener = (label, open, more) => button(label, () => Promise.resolve
 // `send` gets the values of the fields, and returns the text that tells of its success. `preview` returns what will change.
 // It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
 // in `shown` what it has promised, which `send` then gets. Both get a task, with which long work shows its progress and
-// learns that it is to stop.
+// learns that it is to stop. A `summary` is a preview that needs no request, so it follows each key at once.
 /** @type {(title: string, options: Dialog) => void} */
-export function dialog(title, { fields = [], preview, confirm, isDestructive, send }) {
+export function dialog(title, { fields = [], preview, summary, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
   const effect = element('div', { class: 'effect', 'aria-live': 'polite' });
   const failure = element('div', { role: 'alert' });
@@ -88,6 +89,7 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       if (label.when) label.control.toggleAttribute('disabled', label.hidden = !label.when(values()));
     }
     failure.replaceChildren();
+    if (summary) summarize();
     if (!preview || form.ariaBusy) return;
     submit.disabled = true;
     clearTimeout(waiting);
@@ -100,6 +102,16 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       effect.replaceChildren(...element('div', {}, nodes).childNodes);
       submit.disabled = !isPossible;
     }, delay);
+  }
+
+  function summarize() {
+    try {
+      effect.replaceChildren(...element('div', {}, summary(values())).childNodes);
+      submit.disabled = false;
+    } catch (error) {
+      effect.replaceChildren(problem(explain(error)));
+      submit.disabled = true;
+    }
   }
 
   /** @type {(event: Event) => Promise<void>} */
@@ -116,6 +128,11 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
       setTimeout(redraw, 500);
     } catch (error) {
       if (inputs.inert) effect.replaceChildren();
+      if (error.status === STALE_PREVIEW && box.open) {
+        form.ariaBusy = null;
+        changed(0);
+        redraw();
+      }
       if (box.open) failure.replaceChildren(problem(explain(error)));
       else announce(explain(error));
       submit.scrollIntoView({ block: 'nearest' });

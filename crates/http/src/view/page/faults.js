@@ -1,6 +1,7 @@
 // The rules of failures on demand, and recent requests.
+import { encoded, link } from './address.js';
 import { get } from './api.js';
-import { badge, bar, element, empty, heading, quiet, small } from './elements.js';
+import { anchor, badge, bar, element, empty, heading, quiet, small } from './elements.js';
 import { search, table } from './tables.js';
 import { ZONE, number, time } from './values.js';
 
@@ -9,31 +10,33 @@ const EFFECTS = { disconnect: 'disconnect', lose_response: 'lose the response' }
 
 /** @type {Page} */
 export async function faults(_, { filter }) {
-  const { rules, requests } = await get('faults', { filter });
+  const { rules, requests, cluster } = await get('faults', { filter });
   /** @type {(rule: Values, names: string[]) => HTMLElement} */
   const given = (rule, names) => small(names.filter(name => name in rule).map(name => `${name} ${rule[name]}`).join(', '));
   return [
     heading('Faults'),
     element('h2', {}, 'Rules'),
     table('rules', [
-      ['Rule', 'id'],
+      ['Rule', 'id', '', one => one.id ?? quiet('only on this node')],
       ['API', 'api', '', one => [one.api, given(one, ['topic', 'partition', 'group', 'transactional_id', 'client_id', 'node'])]],
       ['Effect', 'effect', '', one => [
         one.effect === 'error_after' ? `carry out, then ${one.error}` : one.error ?? EFFECTS[one.effect] ?? `delay by ${number(one.delay_ms)} ms`, given(one, ['skip', 'probability']),
       ]],
-      ['Hits', 'hits', 'number', one => one.times ? `${number(one.hits)} of ${number(one.times)}` : number(one.hits)],
+      ['Hits', 'hits', 'number', one => one.times && cluster && !('node' in one) ? [number(one.hits), small(`at most ${number(one.times)} on each node`)]
+        : [number(one.hits), one.times && ` of ${number(one.times)}`]],
+      ['', null, '', one => one.id && one.hits > 0 && anchor(`${link('faults')}?${encoded({ filter: `rule ${one.id}` })}`, 'Requests')],
     ], rules, empty('No rules.', [element('code', {}, 'ottla faults --help'), ' explains how to add one.'])),
     element('h2', {}, 'Recent requests'),
-    bar(search('Search by API, client, topic, group or error', filter)),
+    bar(search('Search by API, client, topic, group, error or “rule 1”', filter)),
     table('requests', [
       [`Time in ${ZONE}`, 'time_ms', 'wide', one => time(one.time_ms).slice(11)],
-      ['Client', 'client_id', 'short', one => [one.client_id, small(one.address)]],
+      ['Client', 'client_id', 'short', one => [one.client_id, small(one.address, cluster && ` to node ${one.node}`)]],
       ['API', 'api', '', one => `${one.api} v${one.version}`],
       ['Topics', 'topics', 'short wide', one => [one.topics.join(', '), one.group !== null && small(`group ${one.group}`)]],
       ['Result', 'error', '', one => [
         one.error ? badge(one.error, 'alert') : quiet(one.responded && 'ok'), small([one.rule && `rule ${one.rule}`, !one.responded && 'no response'].filter(Boolean).join(', ')),
       ]],
       ['Duration', 'duration_ms', 'number', one => `${one.duration_ms.toFixed(1)} ms`],
-    ], requests, empty('No requests.')),
+    ], requests, empty(filter ? `None of the latest 10,000 requests matches “${filter}”.` : 'No requests.')),
   ];
 }

@@ -21,6 +21,8 @@ const AROUND_DIAGRAM = 170; // pixels of the page above and below the boxes
 const MIN_BOXES = 5;
 const FIRST_ROWS = 20;
 const MAX_ROWS = 500;
+// What client libraries send if client.id is not set.
+const DEFAULT_CLIENT_ID = /^(|rdkafka|sarama|kafkajs|kgo|producer-\d+)$/;
 
 const ruler = document.createElement('canvas').getContext('2d');
 
@@ -41,9 +43,16 @@ export async function flow(_, query) {
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
     edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No traffic yet.',
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
+    sharedBoxes(edges),
     hints(history, Infinity),
     ...flowTable(edges, query),
   ];
+}
+
+/** @type {(edges: Edge[]) => Content} */
+function sharedBoxes(edges) {
+  const name = [...byBox(edges, 'client').keys()].find(one => DEFAULT_CLIENT_ID.test(one));
+  return name !== undefined && small(`All clients ${name ? `named ${name}` : 'without a name'} share one box. Set client.id in each application to tell them apart.`);
 }
 
 // The address has it as node=KIND:NAME, since a client's name can be empty.

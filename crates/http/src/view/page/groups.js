@@ -73,7 +73,7 @@ export async function group([name, tab]) {
       actions: [
         obstacle && small(`To reset or delete it, stop its ${members.length > 1 ? 'members' : 'member'}.`),
         action('Reset offsets', () => reset(name, partitions), { obstacle }),
-        action('Delete', () => deleteGroup(name, partitions), { kind: 'danger', obstacle }),
+        action('Delete', () => deleteGroup(name), { kind: 'danger', obstacle }),
       ],
     }),
     facts(['Lag', [lagText(lag), ' ', lagBadges(lag)]], ['Type', type], ['Members', members.length], ['Epoch', epochs?.[0]], ['Assignment epoch', epochs?.[1]], ['Assignor', assignor], ['Coordinator', coordinator]),
@@ -119,9 +119,12 @@ const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'li
   history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
   history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'));
 
-/** @type {(name: string, partitions: Position[]) => void} */
-const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
-  preview: () => `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be permanently deleted.`,
+/** @type {(name: string) => void} */
+const deleteGroup = name => dialog(`Delete ${name}`, {
+  preview: async () => {
+    const { partitions } = await getOnce('group', { name });
+    return `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be permanently deleted.`;
+  },
   confirm: 'Delete group',
   isDestructive: true,
   send: async () => {
@@ -163,7 +166,7 @@ async function reset(name, partitions, chosen) {
     preview: async (values, shown) => {
       const { partitions: moves } = await getOnce('reset-offsets', asked(values));
       if (!moves.length) throw new Error('The group has no offset there.');
-      shown.offsets = moves.map(one => `${one.topic}:${one.index}:${one.new}`).join();
+      shown.offsets = moves.map(one => `${one.topic}:${one.index}:${one.old ?? ''}:${one.new}`).join();
       const first = sum(moves, one => one.old === null);
       /** @type {(sign: number) => number} */
       const moved = sign => sum(moves, one => Math.max(0, sign * (one.new - (one.old ?? one.new))));

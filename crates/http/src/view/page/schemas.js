@@ -1,6 +1,6 @@
 // Subjects, their versions, and the differences between two.
 import { link, setQuery } from './address.js';
-import { get, getOnce, ifMissing, post, session } from './api.js';
+import { get, getOnce, post, session } from './api.js';
 import { action, dialog, opener } from './dialogs.js';
 import { anchor, area, bar, element, empty, facts, heading, input, problem, quiet, select, tabs } from './elements.js';
 import { coloured, indented } from './fields.js';
@@ -63,7 +63,7 @@ function edit(verb, subjectName, from) {
   const picker = schemaPicker();
   const isTyped = () => !picker.isUsed();
   /** @type {(values: Values) => Values} */
-  const typedForm = ({ name = subjectName, format, schema, references }) => ({ name, schema: JSON.stringify({
+  const typedForm = ({ name, format, schema, references }) => ({ name: subjectName ?? name.trim(), schema: JSON.stringify({
     schemaType: format, schema, references: references.split('\n').filter(line => line.trim()).map(line => {
       const [, reference, other, version] = line.trim().match(/^(.+?)=(.+):(\d+)$/) ?? [];
       if (!version) throw new Error('Write each reference as name=subject:version.');
@@ -71,7 +71,7 @@ function edit(verb, subjectName, from) {
     }),
   }) });
   /** @type {(values: Values) => Promise<Values>} */
-  const form = async values => isTyped() ? typedForm(values) : { name: values.name ?? subjectName, files: await picker.read(values) };
+  const form = async values => isTyped() ? typedForm(values) : { name: values.name?.trim() ?? subjectName, files: await picker.read(values) };
   /** @type {(values: Values) => Promise<Content>} */
   const check = async values => {
     if (verb === 'Register' && isTyped()) return null;
@@ -95,9 +95,11 @@ function edit(verb, subjectName, from) {
     send: async values => {
       if (verb === 'Check') return undefined;
       const fields = await form(values);
-      const { id } = await post('register-schema', fields);
-      location.assign(link('schemas', fields.name));
-      return `Registered with the id ${id}.`;
+      /** @type {{ id?: number, version?: number, added?: boolean }} */
+      const { id, version, added } = await post('register-schema', fields);
+      location.assign(link('schemas', fields.name) + (added === false ? `?version=${version}` : ''));
+      if (added === null) return `The subject has this schema, with the id ${id}.`;
+      return added ? `Registered version ${version} with the id ${id}.` : `No version was added, because this schema is already version ${version}.`;
     },
   });
 }
@@ -105,13 +107,18 @@ function edit(verb, subjectName, from) {
 /** @type {(name: string, versions: number[], shown: number) => void} */
 const remove = (name, versions, shown) => dialog(`Delete from ${name}`, {
   fields: [select('version', 'Delete', [...versions.toReversed().map(one => [one, `Version ${one}`]), ['', 'The subject, with all versions']], { value: shown })],
-  preview: async ({ version }) => `${version ? `Version ${version}` : count((await getOnce('subject', { name })).versions.length, 'version')} will be deleted. `
-    + `Records that were written with ${version ? 'it' : 'them'} can still be read.`,
+  preview: async ({ version }, promised) => {
+    if (version) return `Version ${version} will be deleted. Records that were written with it can still be read.`;
+    const all = (await getOnce('subject', { name })).versions;
+    promised.versions = all.join();
+    return `${count(all.length, 'version')} will be deleted. Records that were written with them can still be read.`;
+  },
   confirm: 'Delete',
   isDestructive: true,
-  send: async ({ version }) => {
-    await post('delete-schema', { name, version });
-    location.assign(await getOnce('subject', { name }).catch(ifMissing) ? link('schemas', name) : link('schemas'));
+  send: async ({ version }, promised) => {
+    await post('delete-schema', { name, version, ...promised });
+    // The deletion has happened, whatever becomes of this request.
+    location.assign(await getOnce('subject', { name }).catch(() => false) ? link('schemas', name) : link('schemas'));
     return `Deleted ${version ? `version ${version} of ` : ''}${name}.`;
   },
 });

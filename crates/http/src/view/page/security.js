@@ -16,6 +16,7 @@ const QUOTA_UNITS = {
 };
 const ENTITY_TYPES = [['user', 'User'], ['client', 'Client id'], ['ip', 'IP address']];
 const DEFAULT_ENTITY = '<default>';
+const NO_SCRAM = 'SCRAM users cannot log in to this broker, because no SASL listener has SCRAM in sasl.enabled.mechanisms.';
 
 /** @type {(term: string) => string} */
 const termName = term => term[0] + term.slice(1).toLowerCase().replaceAll('_', ' ');
@@ -39,7 +40,8 @@ export async function security([tab = 'acls']) {
     if (error.status !== 403) throw error;
     return [empty(`This requires the ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} permission on the cluster.`)];
   });
-  const obstacle = tab === 'acls' && !session.overview.authorizer && 'This broker has no authorizer.';
+  const { authorizer, scramMechanisms } = session.overview;
+  const obstacle = tab === 'acls' ? !authorizer && 'This broker has no authorizer.' : tab === 'users' && !scramMechanisms.length && NO_SCRAM;
   return [
     heading('Security', { actions: action(label, add, { kind: 'primary', obstacle }) }),
     tabs('Security', pages.map(([path, title]) => [link('security', path), title, path === tab])),
@@ -72,18 +74,22 @@ const addAcl = () => dialog('Add an ACL', {
 
 const users = async () => [...await list('users', [
   ['User', 'name', '', one => anchor(`${link('security', 'acls')}?${encoded({ filter: `User:${one.name}` })}`, one.name)],
-  ['Mechanism', 'mechanism'],
+  ['Mechanism', 'mechanism', '', one => [one.mechanism, !session.overview.scramMechanisms.includes(one.mechanism) && small('not enabled')]],
   ['Iterations', 'iterations', 'number wide'],
   removal('delete-user', one => `the ${one.mechanism} password of ${one.name}`),
-], empty('No users.')), small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
+], empty('No users.', !session.overview.scramMechanisms.length && NO_SCRAM)), small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
+
+/** @type {(enabled: string[]) => (string | string[])[]} */
+const mechanismOptions = enabled => enabled.length > 1 ? [['', enabled.join(' and ')], ...enabled] : enabled;
 
 const addUser = () => dialog('Add a user', {
   fields: [
     input('name', 'User', { required: true }), input('password', 'Password', { type: 'password', required: true, autocomplete: 'new-password' }),
-    select('mechanism', 'Mechanism', ['SCRAM-SHA-256', 'SCRAM-SHA-512']), small('If this user exists, the password is replaced.'),
+    select('mechanism', 'Mechanism', mechanismOptions(session.overview.scramMechanisms)),
+    small('If this user exists, the password is replaced for all mechanisms.'),
   ],
   confirm: 'Save',
-  send: values => post('set-user', values).then(() => `Saved ${values.name}.`),
+  send: values => post('set-user', values).then(() => `Saved ${values.name.trim()}.`),
 });
 
 /** @type {(quota: Values) => Content} */
@@ -116,7 +122,7 @@ const setQuota = () => dialog('Set a quota', {
     const limit = plainValue(values.key, values.value.replace(/\/s\s*$/, '')).trim();
     // An empty limit would remove the quota.
     if (!limit || !(Number(limit) >= 0)) throw new Error('Enter the limit as a number. A byte rate can also be a size such as 10 MB.');
-    await post('set-quota', Object.fromEntries(Object.entries({ ...values, value: limit }).map(([name, value]) => [name, value === DEFAULT_ENTITY ? '' : value || null])), true);
+    await post('set-quota', Object.fromEntries(Object.entries({ ...values, value: limit }).map(([name, value]) => [name, value.trim() === DEFAULT_ENTITY ? '' : value || null])), true);
     return 'Set the quota.';
   },
 });

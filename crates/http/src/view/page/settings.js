@@ -1,7 +1,7 @@
 // The settings of a topic or a broker.
 import { post } from './api.js';
 import { action, dialog } from './dialogs.js';
-import { badge, bar, element, empty, input, quiet, small } from './elements.js';
+import { badge, bar, element, empty, input, quiet, select, small } from './elements.js';
 import { search, table } from './tables.js';
 import { editableValue, plainValue, readable, unitExample } from './units.js';
 
@@ -16,35 +16,60 @@ function valueCell({ name, value, secret }) {
   return text ? [text, !text.startsWith(`${value} `) && element('small', { class: 'wide' }, value)] : value;
 }
 
-/** @type {(kind: string, name: string, settings: Setting[], query: Values) => Content[]} */
-export function settingsTable(kind, name, settings, { filter = '' }) {
-  /** @type {(setting: Setting) => void} */
-  const edit = ({ name: key, value: old, secret, description }) => dialog(`Edit ${key}`, {
+// An empty field removes a value. But the field of a secret always begins empty, so its removal is a choice of its own.
+/** @type {(kind: string, name: string, setting: Setting) => void} */
+function edit(kind, name, { name: key, value: old, secret, own, largest, description }) {
+  const fallback = kind === 'topic' ? 'the default' : 'the static or default value';
+  const isRemovedIfEmpty = own && !secret;
+  /** @type {(values: Values) => string} */
+  const newValue = ({ value = '' }) => secret ? value : plainValue(key, value.trim(), largest);
+  dialog(`Edit ${key}`, {
     fields: [
-      input('value', 'Value (leave empty for the default)', { value: editableValue(key, old), wide: true, type: secret && 'password' }),
+      secret && own && select('change', 'Change', [['replace', 'Replace the value'], ['remove', 'Remove the value']]),
+      input('value', isRemovedIfEmpty ? `Value (leave empty for ${fallback})` : 'Value', {
+        value: editableValue(key, old), wide: true, type: secret && 'password', required: !isRemovedIfEmpty, autofocus: true, when: ({ change }) => change !== 'remove',
+      }),
       unitExample(key) && small(`Enter a plain number, or a value such as ${unitExample(key)}.`),
     ],
-    preview: ({ value }) => [
-      element('p', {}, secret ? 'The value is replaced.' : `${bothForms(key, old) || 'empty'} → ${bothForms(key, plainValue(key, value)) || 'the default'}`),
-      small(description),
-    ],
+    summary: values => {
+      const value = newValue(values);
+      const isRemoved = !value && (isRemovedIfEmpty || values.change === 'remove');
+      const after = isRemoved ? fallback : secret ? 'the new value' : bothForms(key, value);
+      return [
+        element('p', {}, value || isRemoved ? `${secret ? 'hidden' : bothForms(key, old) || 'empty'} → ${after}` : `Enter a value.${own ? '' : ` This ${kind} has no dynamic value to remove.`}`),
+        small(description),
+      ];
+    },
     confirm: 'Save',
-    send: ({ value }) => post(`set-${kind}-setting`, { name, key, value: plainValue(key, value) }).then(() => `Changed ${key}.`),
+    send: async values => {
+      const value = newValue(values);
+      await post(`set-${kind}-setting`, { name, key, value });
+      return value ? `Saved ${key}.` : `Removed the value of ${key}.`;
+    },
   });
+}
+
+/** @type {(kind: string, name: string, settings: Setting[], query: Values) => Content[]} */
+export function settingsTable(kind, name, settings, { filter = '' }) {
   // Settings of a listener are listed only when they are set.
   const add = () => dialog('Add a setting', {
     fields: [input('key', 'Setting', { required: true, wide: true }), input('value', 'Value', { required: true, wide: true })],
     confirm: 'Save',
-    send: ({ key, value }) => post(`set-${kind}-setting`, { name, key, value: plainValue(key.trim(), value) }).then(() => `Set ${key}.`),
+    send: async values => {
+      const key = values.key.trim();
+      const largest = settings.find(one => one.name === key.replace(/^listener\.name\.[^.]+\./, ''))?.largest;
+      await post(`set-${kind}-setting`, { name, key, value: plainValue(key, values.value, largest) });
+      return `Saved ${key}.`;
+    },
   });
   return [
     bar(search('Search settings', filter), kind === 'broker' && action('Add setting', add)),
-    table('settings', [
+    element('div', { class: 'settings' }, table('settings', [
       ['Setting', 'name', '', one => [one.name, small(one.description)]],
       ['Value', 'value', 'short', valueCell],
       ['Source', 'origin', '', one => one.origin === 'default' ? quiet(one.origin) : badge(one.origin)],
-      ['', null, 'actions', one => action('Edit', () => edit(one))],
+      ['', null, 'actions', one => one.editable ? action('Edit', () => edit(kind, name, one)) : quiet('read-only')],
     ], settings.filter(one => `${one.name} ${bothForms(one.name, one.value)} ${one.origin}`.toLowerCase().includes(filter.toLowerCase())),
-    settings.length ? empty(`No settings match “${filter}”.`) : empty('No settings.', 'To see them, you need the DescribeConfigs permission.')),
+    settings.length ? empty(`No settings match “${filter}”.`) : empty('No settings.', 'To see them, you need the DescribeConfigs permission.'))),
   ];
 }

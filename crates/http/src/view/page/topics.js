@@ -26,7 +26,7 @@ export async function topics(_, { internal }) {
     ['Topic', 'name', '', one => [anchor(link('topics', one.name), one.name), health(one)]],
     ['Partitions', 'partitions', 'number'],
     ['Replicas', 'replicas', 'number wide'],
-    ['Records', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
+    ['Offsets', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
     ['Size', 'size', 'number', one => partialSum(one.size, one.unknownSizes, size)],
   ]), empty('No topics yet.', ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
     more: { internal, 'hide-schemas': !internal },
@@ -89,7 +89,7 @@ export async function topic([name, tab, partition, offset], query) {
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
       ],
     }),
-    facts(['Records', partialSum(recordsIn(partitions), sum(partitions, one => !hasOffsets(one)))],
+    facts(['Offsets', partialSum(recordsIn(partitions), sum(partitions, one => !hasOffsets(one)))],
       ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), sum(partitions, one => one.size == null), size)],
       ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', cleanup],
       ['Retention', cleanup?.includes('delete') ? readable('retention.ms', retention) : null]),
@@ -133,7 +133,7 @@ function tiers(partitions) {
 /** @type {(name: string, old: number) => void} */
 const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
   fields: [input('partitions', 'Total partitions', { type: 'number', min: old + 1, value: old + 1, required: true })],
-  preview: ({ partitions }) => {
+  summary: ({ partitions }) => {
     if (!(Number(partitions) > old)) throw new Error(`The topic has ${count(old, 'partition')}. Enter a higher number.`);
     return `${number(old)} → ${number(Number(partitions))} partitions. This cannot be undone. New records can then go to another partition than earlier ones with their key.`;
   },

@@ -11,6 +11,7 @@ type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | '
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
   fields?: Content[]; preview?: (values: Values, shown: Values, task: Task) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
+  summary?: (values: Values) => Content;
   send: (values: Values, shown: Values, task: Task) => void | Promise<string>;
 };
 
@@ -21,7 +22,7 @@ interface Error { status?: number }
 type Overview = {
   clusterId: string; version: string; nodeId: number; state: string; controllerId: number; topics: number; partitions: number; offline: number;
   underReplicated: number; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
-  schemasTopic: string; brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
+  schemasTopic: string; scramMechanisms: string[]; brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
 };
 type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean };
 type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean };
@@ -30,7 +31,7 @@ type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
   is_lag_bound: boolean;
 };
-type Setting = { name: string; value: string; secret: boolean; origin: string; description: string };
+type Setting = { name: string; value: string; secret: boolean; origin: string; description: string; own: boolean; editable: boolean; largest: number };
 type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number; unknownRecords: number; unknownSizes: number };
 type Partition = {
   index: number; leader: number; replicas: number[]; isr: number[]; start: number; end: number; size: number;
@@ -77,6 +78,7 @@ type Responses = {
   subject: { versions: number[]; compatibility: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
   faults: {
+    cluster?: boolean;
     rules: (Values & { delay_ms: number; hits: number; times: number })[];
     requests: (Values & { time_ms: number; duration_ms: number; topics: string[] })[];
   };

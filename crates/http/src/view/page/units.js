@@ -53,12 +53,20 @@ export function readable(key, value) {
 }
 
 // The value that the broker gets for what the user has typed. Text that does not begin with a digit is left for the broker to check.
-/** @type {(key: string, typed: string) => string} */
-export function plainValue(key, typed) {
+// `largest` is given for a setting of less than 64 bits.
+/** @type {(key: string, typed: string, largest?: number) => string} */
+export function plainValue(key, typed, largest) {
+  const value = withoutUnits(key, typed, BigInt(largest ?? LARGEST));
+  if ((largest || measureOf(key)) && /^\s*\d+\s*$/.test(value) && BigInt(value) > BigInt(largest ?? LARGEST)) throw new Error(`${key} can be at most ${largest ?? LARGEST}.`);
+  return value;
+}
+
+/** @type {(key: string, typed: string, largest: bigint) => string} */
+function withoutUnits(key, typed, largest) {
   const measure = measureOf(key);
   const text = typed.trim().toLowerCase();
   if (!measure) return typed;
-  if ([UNLIMITED, 'forever'].includes(text)) return RETENTION.test(key) ? '-1' : String(LARGEST);
+  if ([UNLIMITED, 'forever'].includes(text)) return RETENTION.test(key) ? '-1' : String(largest);
   if (!/^\d/.test(text) || /^\d+(\.\d+)?$/.test(text)) return typed;
   const invalid = new Error(`“${typed.trim()}” is not valid for ${key}. Enter a plain number, or a value such as ${measure.example}.`);
   const units = measure.units === DURATIONS ? [WEEK, ...DURATIONS] : measure.units;

@@ -26,6 +26,10 @@ const SECTIONS = new Map(Object.entries({
 const byId = id => document.getElementById(id);
 const main = byId('main');
 let isNew = true; // the address has changed since the last drawing
+let hasFailed = false; // the broker or its registry has failed to respond since the last complete drawing
+
+/** @type {(error: Error) => boolean} */
+const isOutage = error => error instanceof TypeError || error.name === 'TimeoutError' || error.status >= 500;
 
 async function watch() {
   /** @type {(string | false)[]} */
@@ -44,6 +48,7 @@ async function watch() {
     ];
   } catch (error) {
     if (error.status !== 401) trouble = [explain(error)];
+    hasFailed ||= isOutage(error);
   }
   const text = trouble.filter(Boolean).join(' ');
   update(byId('trouble'), [text]);
@@ -63,7 +68,9 @@ async function show() {
     document.querySelectorAll('#side a').forEach(one => { one.ariaCurrent = one.getAttribute('href') === link(section) ? 'page' : null; });
     session.overview ??= await get('overview');
     nodes = await page(rest, query);
+    hasFailed = false;
   } catch (error) {
+    if (!signal.aborted) hasFailed = isOutage(error);
     // A broker that restarts does not take away what the user is reading.
     if (!isNew && (error instanceof TypeError || error.status === 503)) return;
     nodes = error.status === 401 ? loginForms(() => watch().then(showNew)) : [empty(explain(error), anchor(link(section), 'Back to the list'))];
@@ -83,12 +90,12 @@ function showNew() {
   return show();
 }
 
-// Schemas and rights seldom change, and can be another server's.
+// Schemas and rights seldom change, and can be another server's, so they are loaded again only after a failure.
 async function repeat() {
   const start = performance.now();
   if (!document.hidden) {
     await watch();
-    if (!['schemas', 'security'].includes(place().path[0])) await show();
+    if (hasFailed || !['schemas', 'security'].includes(place().path[0])) await show();
   }
   setTimeout(repeat, Math.max(PERIOD, PAUSE_FACTOR * Math.min(performance.now() - start, PERIOD)));
 }
