@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import re
+import shutil
 import subprocess
 import time
 import urllib.error
@@ -90,6 +91,45 @@ class Browser:
         finally:
             self.process.terminate()
             self.process.wait()
+
+
+class Firefox(Browser):
+    """Firefox, through geckodriver, which Debian does not have. It cannot pose as a phone, and keeps the light scheme."""
+
+    def __init__(self, directory):
+        if not shutil.which("geckodriver"):
+            raise software.Missing("needs firefox-esr, and geckodriver from conda-forge")
+        port, self.downloads = free_ports(1)[0], Path(directory) / "downloads"
+        self.log, self.log_seen = Path(directory) / "geckodriver.log", 0
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(["geckodriver", f"--port={port}"], stdout=log, stderr=log)
+        self.path = f"http://127.0.0.1:{port}"
+        wait("the browser's driver", lambda: self.call("GET", "/status")["ready"])
+        preferences = {"browser.download.folderList": 2, "browser.download.dir": str(self.downloads), "browser.download.alwaysOpenPanel": False}
+        capabilities = {"alwaysMatch": {"moz:firefoxOptions": {"args": ["-headless"], "prefs": preferences}}}
+        self.path += "/session/" + self.call("POST", "/session", {"capabilities": capabilities})["sessionId"]
+
+    def devtools(self, command, **_):
+        raise software.Missing(f"needs Chromium, for {command}")
+
+    def show_as(self, size, _scheme):
+        width, height, _ = SIZES[size]
+        self.call("POST", "/window/rect", {"width": width, "height": height})
+
+    def press(self, keys):
+        super().press(keys)
+        # After the last element of a page, the Tab key leads to the browser's toolbar.
+        if TAB in keys and not self.run("document.hasFocus()"):
+            self.call("POST", "/window", {"handle": self.call("GET", "/window")})
+
+    def text(self):
+        """Unlike Chromium, Firefox leaves the options of a select out of a page's text."""
+        return self.run("document.body.innerText + [...document.querySelectorAll('option')].map(one => ` ${one.text}`).join('')") or ""
+
+    def errors(self):
+        lines = self.log.read_text(errors="replace").splitlines()
+        new, self.log_seen = lines[self.log_seen:], len(lines)
+        return [line for line in new if line.startswith("JavaScript error: http")]
 
 
 def wait(what, condition):
