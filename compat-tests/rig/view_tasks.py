@@ -67,7 +67,7 @@ class Tasks:
         self.orders("sorted-a")
         self.write("sorted-b", [{"value": "x"}] * 10)
         page.go("topics?filter=sorted", "sorted-b")
-        for column, names in (("Records", "ba"), ("Records", "ab"), ("Topic", "ab"), ("Topic", "ba")):
+        for column, names in (("Offsets", "ba"), ("Offsets", "ab"), ("Topic", "ab"), ("Topic", "ba")):
             page.use(column)
             page.expect("td a", [f"sorted-{name}" for name in names])
         page.go("topics/sorted-a", "4 records")
@@ -272,6 +272,6 @@ class Tasks:
         self.write("lost", [{"value": "x"}], "--replica-assignment 3")
         os.kill(self.nodes[2]["pid"], signal.SIGKILL)
         self.page.go("topics?filter=lost", "Broker 3 is fenced and does not serve clients", "lost1 offline 1 1 unknown unknown", "This leaves out broker 3")
-        self.page.go("topics/lost", "Records unknown Size unknown", "Offline and left out: partition 0")
+        self.page.go("topics/lost", "Offsets unknown Size unknown", "Offline and left out: partition 0")
         self.page.use("Empty")
         self.page.see("Partition 0 is offline")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from rig import add_option, live_groups, software, wire
 from rig.broker import Broker, free_ports
-from rig.browser import ENTER, MARKUP, SIZES, TAB, Browser, Page, wait
+from rig.browser import ENTER, MARKUP, SIZES, TAB, Browser, Firefox, Page, wait
 from rig.seeds import serving, tool
 from rig.steps import PASSED, isolated, run_steps, select_steps, total
 from rig.values import same
@@ -321,7 +321,7 @@ def login(browser, directory, binary, picture_directory):
     users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a:secret" user_bob="b";'
     settings = [f"ottla.http.listener=127.0.0.1:{http}", f"listeners={listeners}", f"advertised.listeners={listeners}",
                 "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=SASL_PLAINTEXT",
-                "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "ottla.http.view.write.enable=true",
+                "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN", "ottla.http.view.write.enable=true",
                 "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:alice;User:ANONYMOUS",
                 f"listener.name.sasl_plaintext.plain.sasl.jaas.config={users}"]
     with Broker(Path(directory) / "secured", binary=binary, ports=ports, settings=settings).format().start():
@@ -371,6 +371,7 @@ def recent_requests(visit, directory, binary):
 def options(parser):
     parser.add_argument("--pictures", type=Path, help="save screenshots of all pages in this directory")
     parser.add_argument("--only", default="", metavar="PATTERN", help="only the steps whose functions match")
+    parser.add_argument("--firefox", action="store_true", help="use Firefox, with geckodriver on the path; the steps that need Chromium's DevTools fail")
     add_option.binary(parser)
     add_option.step(parser)
     add_option.quick(parser, "only one visit, without clients: create a topic, produce, read, change a setting and delete")
@@ -401,7 +402,7 @@ def run(arguments):
     try:
         with Broker(directory, binary=arguments.binary, settings=settings).format().start() as broker:
             shop = subprocess.Popen([software.venv(PYTHON_CLIENT), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
-            browser = Browser(directory)
+            browser = (Firefox if arguments.firefox else Browser)(directory)
             visit = Visit(browser, f"http://localhost:{http}")
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
