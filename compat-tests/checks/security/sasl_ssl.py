@@ -43,7 +43,7 @@ def ottla(*arguments: object, text: str = "") -> str:
 def node(directory: Path, *flags: str, login: str = f"app:{PASSWORD}", **variables: str) -> Iterator[dict[str, Any]]:
     """The value is the line of `--json`. The log is `directory/log`."""
     command = [software.ottla(), "--json", "--data-dir=data", "--override=ottla.create.topics=orders", "--override=ottla.http.listener=127.0.0.1:0",
-               "--port=0", *flags, *([f"--sasl-ssl={login}"] if login else [])]
+               *([] if any("listeners=" in flag for flag in flags) else ["--port=0"]), *flags, *([f"--sasl-ssl={login}"] if login else [])]
     log = directory / "log"
     environment = {**os.environ, "RUST_LOG": "debug", **variables}
     with log.open("w") as errors, subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.PIPE, stderr=errors) as process:
@@ -167,7 +167,7 @@ def a_secured_broker_refuses(_directory: Path) -> None:
 
 
 def the_advice_against_open_ports_can_be_followed(directory: Path) -> None:
-    with node(directory, "--override=listeners=PLAINTEXT://:0", "--override=ottla.docker.port=0"):
+    with node(directory, "--override=listeners=PLAINTEXT://:0,CONTROLLER://127.0.0.1:0", "--override=ottla.docker.port=0"):
         pass
     setting, = re.findall(r"only from this host, set (\S+)\. ", (directory / "log").read_text())
     expect(re.escape(setting), ottla("config", "--print", "--sasl-ssl=app:secret", "--docker-port=1", f"--override={setting}"))

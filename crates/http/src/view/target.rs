@@ -179,8 +179,7 @@ impl Target {
                 && !self.checked_ids.contains(&(part, id))
             {
                 self.checked_ids.push((part, id));
-                let origin = json.topic.as_deref().unwrap_or(&self.name);
-                if !encoding.is_valid_id(part, record, origin).unwrap_or_else(|| !json.is_copy()) {
+                if !encoding.may_keep_id(part, record, json.is_copy()) {
                     self.doubt([format!(
                         "a {} has the schema id {id}, which is not known to mean the same in this \
                          cluster. `ottla produce --schemas-from URL` copies the source's schemas",
