@@ -113,7 +113,7 @@ impl OpenTransactions {
 /// A `HiddenSearch` looks for a committed record behind the last stable offset of one partition.
 struct HiddenSearch {
     log: LogOffsets,
-    /// Only records at these offsets count.
+    /// The search looks only at records with these offsets.
     offsets: Range<i64>,
     /// These producers have written such a record in a transaction whose marker has not been seen yet.
     undecided: SortedSet<i64>,

@@ -18,7 +18,7 @@ pub fn rank(time: i64, is_backward: bool) -> i64 {
 /// What was read of a partition.
 pub struct Found {
     pub partition: i32,
-    /// In the order of the page.
+    /// The rows are in the order in which the page shows them.
     pub rows: VecDeque<Row>,
     /// Where this page begins, where the next one does, and where the last one ends.
     pub first: i64,
