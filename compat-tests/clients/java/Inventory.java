@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Properties;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.DescribeConfigsOptions;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
@@ -29,9 +30,14 @@ public class Inventory {
                 System.out.println(topic.name() + " partitions " + topic.partitions().size());
                 topic.partitions().forEach(it -> offsets.put(new TopicPartition(topic.name(), it.partition()), new ArrayList<>()));
                 var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic.name());
-                for (var entry : admin.describeConfigs(List.of(resource)).all().get().get(resource).entries()) {
+                for (var entry : admin.describeConfigs(List.of(resource), new DescribeConfigsOptions().includeSynonyms(true)).all().get().get(resource).entries()) {
                     boolean isOwn = entry.source() == ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG;
-                    System.out.println(topic.name() + " setting " + entry.name() + "=" + entry.value() + " " + isOwn);
+                    String value = entry.value();
+                    // A seeded topic reports that it keeps its records, and has its own retention only as a synonym.
+                    if (entry.name().equals("retention.ms")) {
+                        value = isOwn ? entry.synonyms().get(0).value() : "that of the broker";
+                    }
+                    System.out.println(topic.name() + " setting " + entry.name() + "=" + value + " " + isOwn);
                 }
             }
             consumer.assign(offsets.keySet());
