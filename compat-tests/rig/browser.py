@@ -19,6 +19,8 @@ PATIENCE = 20
 SIZES = {"desktop": (1280, 800, False), "narrow": (960, 800, False), "phone": (390, 844, True)}
 MARKUP = "<img src=x onerror=alert(1)>"
 BACKSPACE, TAB, ENTER, CONTROL, ESCAPE, HOME, DOWN = "\ue003", "\ue004", "\ue007", "\ue009", "\ue00c", "\ue011", "\ue015"
+# The page ignores an Enter that quickly follows another across a dialog, unless a key comes between them.
+DELIBERATE_ENTER = CONTROL + ENTER
 # More than any page of the checks has places for the focus.
 MAX_TABS = 300
 
@@ -193,7 +195,7 @@ class Page:
     def use(self, text):
         """Presses a button, or follows a link."""
         self.tab_to("button, a", text)
-        self.browser.press(ENTER)
+        self.browser.press(DELIBERATE_ENTER)
 
     def open_record(self, offset=None):
         self.tab_to(".records td button", None if offset is None else str(offset))
@@ -215,7 +217,7 @@ class Page:
         """Sends the dialog, after it has shown these texts."""
         self.see(*preview)
         self.tab_to("dialog .primary")
-        self.browser.press(ENTER)
+        self.browser.press(DELIBERATE_ENTER)
 
     def act(self, label, *preview, **fields):
         """Opens a dialog, fills it in, and waits until it has done its work."""

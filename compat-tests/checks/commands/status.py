@@ -11,13 +11,15 @@ from rig import add_option, software
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.seeds import tool
-from rig.steps import expect, run_steps, select_steps, until
+from rig.steps import expect, require, run_steps, select_steps, until
 from rig.values import same
 
 
 def status(binary: Path, address: str) -> dict[str, Any]:
-    done = subprocess.run([binary, "status", "--json", "-b", address], capture_output=True, text=True, timeout=120, check=True)
-    return dict(json.loads(done.stdout))
+    done = subprocess.run([binary, "status", "--json", "-b", address], capture_output=True, text=True, timeout=120, check=False)
+    found = dict(json.loads(done.stdout))
+    require(done.returncode == 0 or None in (found["controller"], found["groups"]), f"nothing is unknown, but: {done.stderr}")
+    return found
 
 
 def kafka_has_a_status(binary: Path) -> None:

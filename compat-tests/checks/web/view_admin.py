@@ -77,6 +77,45 @@ def a_reset_previews_again_if_the_offsets_have_changed(visit: Visit) -> None:
     visit.see("Reset the offsets of movers.", "Lag 2 Type")
 
 
+def a_double_press_confirms_nothing(visit: Visit) -> None:
+    visit.broker.run("topics create twice --partitions 2")
+    visit.go("topics/twice", "Partitions 2")
+    visit.tab_to("button", "Add partitions")
+    visit.browser.press(ENTER + ENTER)
+    visit.see("2 → 3")
+    expect("PartitionCount: 2", visit.broker.run("topics --describe --topic twice"))
+    visit.confirm()
+    visit.see("twice has 3 partitions.")
+
+
+def a_dialog_does_not_replace_what_another_client_has_changed(visit: Visit) -> None:
+    for topic in "first", "second":
+        visit.broker.run(f"topics create {topic} --partitions 1")
+    visit.go("topics/first", "Partitions 1")
+    visit.use("Add partitions")
+    visit.fill(partitions="5")
+    visit.broker.run("topics alter first --partitions 2")
+    visit.confirm("1 → 5")
+    visit.see("has changed to 2 meanwhile")
+    visit.browser.press(ESCAPE)
+    visit.go("topics/first/settings?filter=delete.retention.ms", "delete.retention.ms")
+    visit.use("Edit")
+    visit.fill(value="14 days")
+    visit.broker.run("topics alter first --config delete.retention.ms=5")
+    visit.confirm()
+    visit.see("has changed to 5 meanwhile")
+    visit.browser.press(ESCAPE)
+    visit.broker.run("groups reset-offsets growing --create --topic first --to-earliest --execute")
+    visit.go("groups/growing", "first")
+    visit.use("Delete")
+    visit.see("in 2 partitions")
+    visit.broker.run("groups reset-offsets growing --topic second --to-earliest --execute")
+    visit.confirm()
+    visit.see("changed since the preview", "in 3 partitions")
+    visit.confirm()
+    visit.see("Deleted growing.")
+
+
 def a_new_user_gets_an_enabled_mechanism(visit: Visit) -> None:
     with secured_broker(visit, "PLAIN,SCRAM-SHA-512") as page:
         log_in(page, "security/users")
@@ -340,7 +379,8 @@ def an_external_registry_hangs(visit: Visit) -> None:
         require(time.monotonic() - start < 4, "the other pages wait for the registry")
 
 
-STEPS = [a_reset_previews_again_if_the_offsets_have_changed, a_new_user_gets_an_enabled_mechanism, a_new_password_replaces_all_credentials,
+STEPS = [a_reset_previews_again_if_the_offsets_have_changed, a_double_press_confirms_nothing, a_dialog_does_not_replace_what_another_client_has_changed,
+         a_new_user_gets_an_enabled_mechanism, a_new_password_replaces_all_credentials,
          an_acl_that_cannot_match_is_refused, the_names_of_an_acl_are_trimmed, a_chart_leaves_out_hidden_topics, an_unknown_setting_is_refused,
          a_static_setting_cannot_be_emptied, a_read_only_setting_has_no_edit_button, an_untouched_secret_is_kept, enter_saves_a_setting_at_once,
          unlimited_fits_a_32_bit_setting, settings_are_readable_on_a_phone, an_older_schema_is_not_registered_again, offsets_are_not_called_records,

@@ -41,6 +41,8 @@ struct Form {
     /// The id of the topic that the user has seen.
     id: Option<String>,
     partitions: Option<i32>,
+    /// The value that the user has seen, and that is to be replaced.
+    old: Option<String>,
     replicas: Option<i16>,
     /// Of a new topic: lines of `KEY=VALUE`.
     settings: Option<String>,
@@ -103,7 +105,7 @@ fn apply_to_resource(
             source.require(Operation::Delete, Group, &form.name)?;
             groups::delete(&mut source.client, &form.name)?;
         }
-        // POST /api/set-broker-setting name key [value]: Sets or removes a broker setting. `name` is the broker's id.
+        // POST /api/set-broker-setting name key [value] [old]: Sets or removes a broker setting, unless its value differs from `old`. `name` is the broker's id.
         "set-broker-setting" => {
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
             settings::set(source, ResourceType::Broker, parsed(fields)?)?;
@@ -116,11 +118,11 @@ fn apply_to_resource(
         // These four go to this broker, which checks them.
         // POST /api/create-topic name [partitions] [replicas] [settings]: Creates a topic. `settings` has one `KEY=VALUE` per line.
         "create-topic" => create_topic(&mut source.client, form)?,
-        // POST /api/add-partitions name partitions: Increases a topic's partition count to `partitions`.
-        "add-partitions" => add_partitions(&mut source.client, form)?,
+        // POST /api/add-partitions name partitions [old]: Increases a topic's partition count from `old` to `partitions`.
+        "add-partitions" => add_partitions(source, form)?,
         // POST /api/delete-topic name [id]: Deletes a topic. If you pass `id`, the topic is deleted only if its id matches.
         "delete-topic" => delete_topic(source, form)?,
-        // POST /api/set-topic-setting name key [value]: Sets or removes a topic setting.
+        // POST /api/set-topic-setting name key [value] [old]: Sets or removes a topic setting, unless its value differs from `old`.
         "set-topic-setting" => settings::set(source, ResourceType::Topic, parsed(fields)?)?,
         // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [key-message] [avro-json] [record] [schema] [key-schema] [anyway]: Writes a record to a topic, or one record per line with `lines=true`. With a subject, JSON is encoded with its schema. `record` is one line in the format of `ottla produce --json`. Records that the topic's consumers may fail to read need `anyway=true`.
         "produce" => return produce(source, fields),
@@ -177,7 +179,12 @@ fn create_topic(client: &mut Client, form: Form) -> Result<(), Refusal> {
     })
 }
 
-fn add_partitions(client: &mut Client, form: Form) -> Result<(), Refusal> {
+fn add_partitions(source: &mut Source<'_>, form: Form) -> Result<(), Refusal> {
+    if let Some(old) = &form.old {
+        let now = source.topic(Operation::Describe, &form.name)?.partitions.len().to_string();
+        Refusal::unless_current("The number of partitions", old, &now)?;
+    }
+    let client = &mut source.client;
     let count = form.partitions.ok_or_else(|| Refusal::missing("partitions"))?;
     let topic = CreatePartitionsTopic {
         name: form.name.into(),

@@ -183,6 +183,14 @@ impl Refusal {
         );
         Self::new(StatusCode::PRECONDITION_FAILED, reason)
     }
+
+    /// Refuses a change whose dialog shows an old value that someone else has replaced.
+    fn unless_current(what: &str, shown: &str, now: &str) -> Result<(), Self> {
+        let reason = format!(
+            "{what} has changed to {now} meanwhile, so nothing was done. Open the dialog again."
+        );
+        if shown == now { Ok(()) } else { Err(Self::new(StatusCode::CONFLICT, reason)) }
+    }
 }
 
 impl From<ClientError> for Refusal {

@@ -56,6 +56,10 @@ pub fn set(client: &mut Client, quota: Quota) -> Result<(), Refusal> {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "A name cannot be blank."));
         }
     }
+    if quota.value.is_some() && names[0].as_ref().is_some_and(|user| user.starts_with("User:")) {
+        let reason = "Enter the name with which the user logs in, without “User:”.";
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, reason));
+    }
     let names = ENTITY_TYPES.into_iter().zip(names);
     let entity = names.filter(|(_, name)| name.is_some()).map(|(kind, name)| EntityData {
         entity_type: kind.into(),

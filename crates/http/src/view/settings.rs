@@ -114,12 +114,18 @@ pub struct Form {
     name: String,
     key: String,
     value: Option<String>,
+    /// The value that the user has seen.
+    old: Option<String>,
 }
 
 /// Sets a setting, or removes it if there is no value. Like Kafka, the broker also accepts changes
 /// that have no effect, so those are refused here.
 pub fn set(source: &mut Source<'_>, kind: ResourceType, form: Form) -> Result<(), Refusal> {
     let key = trimmed(&form.key);
+    if let Some(old) = &form.old {
+        let now = list(source, kind, &form.name)?.into_iter().find(|it| it.name == key);
+        Refusal::unless_current(key, old, &now.and_then(|it| it.value).unwrap_or_default())?;
+    }
     let problem = match &form.value {
         Some(value) => of_stored(&source.broker.parts.config.current(), scope(kind), key, value),
         None if list(source, kind, &form.name)?.iter().any(|it| it.name == key && it.own) => None,

@@ -6,9 +6,29 @@ import { bar, button, element, problem, quiet, valuesOf, visible } from './eleme
 const READ_ONLY = 'The web UI is read-only. Set ottla.http.view.write.enable=true.';
 const STALE_PREVIEW = 412; // the status of a change that is refused because its preview is out of date
 const TYPING = 200; // milliseconds without input before a preview is asked for
+const DOUBLE_PRESS = 500; // milliseconds within which a repeated click or Enter is not meant for what the first one has brought up
+const SAME_PLACE = 8; // pixels
 
 /** @type {number} */
 let hiding;
+
+let lastPress = { key: '', x: 0, y: 0, time: 0 };
+// A dialog has opened, has closed, or has replaced a stale preview since the last press that counted.
+let hasChanged = false;
+
+/** @type {(event: Event, press: { key: string, x: number, y: number }) => void} */
+function dropDoublePress(event, { key, x, y }) {
+  const isRepeated = key === lastPress.key && event.timeStamp - lastPress.time < DOUBLE_PRESS && Math.hypot(x - lastPress.x, y - lastPress.y) < SAME_PLACE;
+  lastPress = { key, x, y, time: event.timeStamp };
+  hasChanged &&= isRepeated && ['Enter', 'click'].includes(key);
+  if (!hasChanged) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
+document.addEventListener('keydown', event => dropDoublePress(event, { key: event.key, x: 0, y: 0 }), true);
+// Enter causes a click too, whose detail is 0.
+document.addEventListener('click', event => event.detail > 0 && dropDoublePress(event, { key: 'click', x: event.screenX, y: event.screenY }), true);
 
 /** @type {(text: string) => void} */
 export function announce(text) {
@@ -17,6 +37,10 @@ export function announce(text) {
   clearTimeout(hiding);
   hiding = setTimeout(() => done.replaceChildren(), 6000);
 }
+
+// The error with which `send` asks for a new preview.
+/** @type {(what: string) => Error} */
+export const stale = what => Object.assign(new Error(`${what} have changed since the preview, so nothing was done. Check the new preview.`), { status: STALE_PREVIEW });
 
 // `obstacle` says why it cannot be used now.
 /** @type {(label: string, open: () => unknown, options?: { kind?: string, obstacle?: string | false }) => HTMLElement} */
@@ -122,6 +146,7 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
     try {
       const text = await send(values(), promised, newTask());
       box.close();
+      hasChanged = true;
       if (text) announce(text);
       redraw();
       // The broker that describes metadata may learn of a change a moment later.
@@ -130,6 +155,7 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
       if (inputs.inert) effect.replaceChildren();
       if (error.status === STALE_PREVIEW && box.open) {
         form.ariaBusy = null;
+        hasChanged = true;
         changed(0);
         redraw();
       }
@@ -146,4 +172,5 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
   document.body.append(box);
   changed(0);
   box.showModal();
+  hasChanged = true;
 }

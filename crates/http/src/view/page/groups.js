@@ -2,7 +2,7 @@
 import { link } from './address.js';
 import { get, getHistory, getOnce, post, topicNames } from './api.js';
 import { charts, hints, lagSum } from './charts.js';
-import { action, dialog } from './dialogs.js';
+import { action, dialog, stale } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
 import { ZONE, count, millisOf, number, sum, time } from './values.js';
@@ -119,15 +119,20 @@ const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'li
   history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
   history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'));
 
+/** @type {(name: string) => Promise<number>} */
+const committedPartitions = async name => sum((await getOnce('group', { name })).partitions, one => one.committed != null);
+
 /** @type {(name: string) => void} */
 const deleteGroup = name => dialog(`Delete ${name}`, {
-  preview: async () => {
-    const { partitions } = await getOnce('group', { name });
-    return `Its offsets in ${count(sum(partitions, one => one.committed != null), 'partition')} will be permanently deleted.`;
+  preview: async (_, shown) => {
+    const committed = await committedPartitions(name);
+    shown.partitions = String(committed);
+    return `Its offsets in ${count(committed, 'partition')} will be permanently deleted.`;
   },
   confirm: 'Delete group',
   isDestructive: true,
-  send: async () => {
+  send: async (_, shown) => {
+    if (await committedPartitions(name) > Number(shown.partitions)) throw stale("The group's offsets");
     await post('delete-group', { name });
     location.assign(link('groups'));
     return `Deleted ${name}.`;

@@ -49,6 +49,7 @@ export async function withProgress(topic, total, { signal, progress }, write) {
   }
   // As an error, it stays on the screen.
   if (signal.aborted && written < total) throw new Error(`${state()} It stopped before ${place}.`);
+  if (written < total) throw new Error(`${state()} The others have been deleted since the preview.`);
   return state();
 }
 

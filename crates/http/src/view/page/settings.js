@@ -43,7 +43,7 @@ function edit(kind, name, { name: key, value: old, secret, own, largest, descrip
     confirm: 'Save',
     send: async values => {
       const value = newValue(values);
-      await post(`set-${kind}-setting`, { name, key, value });
+      await post(`set-${kind}-setting`, { name, key, value, old });
       return value ? `Saved ${key}.` : `Removed the value of ${key}.`;
     },
   });

@@ -138,7 +138,7 @@ const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
     return `${number(old)} → ${number(Number(partitions))} partitions. This cannot be undone. New records can then go to another partition than earlier ones with their key.`;
   },
   confirm: 'Add partitions',
-  send: values => post('add-partitions', { name, ...values }).then(() => `${name} has ${values.partitions} partitions.`),
+  send: values => post('add-partitions', { name, old: String(old), ...values }).then(() => `${name} has ${values.partitions} partitions.`),
 });
 
 // Compaction and transactions leave offsets without a record.
@@ -166,7 +166,7 @@ const deleteTopic = name => dialog(`Delete ${name}`, {
   preview: async (_, shown) => {
     const { id, partitions } = await getOnce('topic', { name });
     shown.id = id;
-    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be permanently deleted, along with the committed offsets for this topic.`;
+    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be permanently deleted, along with any newer records and the committed offsets for this topic.`;
   },
   confirm: 'Delete topic',
   isDestructive: true,
