@@ -83,7 +83,7 @@ def a_double_press_confirms_nothing(visit: Visit) -> None:
     visit.tab_to("button", "Add partitions")
     visit.browser.press(ENTER + ENTER)
     visit.see("2 → 3")
-    expect("PartitionCount: 2", visit.broker.run("topics --describe --topic twice"))
+    expect("PartitionCount: 2", visit.broker.run("topics --describe --topic twice").stdout)
     visit.confirm()
     visit.see("twice has 3 partitions.")
 
