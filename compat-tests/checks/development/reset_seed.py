@@ -3,6 +3,7 @@
 Which topics were written again is taken from the files of their logs."""
 
 import argparse
+import contextlib
 import json
 import os
 import random
@@ -56,15 +57,20 @@ class Seeded(ResettableCluster):
     def client(self, *arguments: str) -> str:
         return tool(*CLIENT(), self.address, *arguments).stdout
 
-    def logs(self, topic: str) -> list[Any]:
-        """Changes if the topic is created again, or gets records."""
+    def logs(self, topic: str) -> set[tuple[Path, int]]:
+        """Gets a new entry if the topic is created again, or gets records. Emptied segments disappear in the background."""
         folders = [it for node in self.nodes for it in sorted(node.data.glob(f"{topic}-*")) if not it.name.endswith("-delete")]
-        return [(it.name, [file.stat().st_mtime_ns for file in sorted(it.glob("*.log")) if file.stat().st_size]) for it in folders]
+        entries = set()
+        for file in (file for it in folders for file in it.glob("*.log")):
+            with contextlib.suppress(FileNotFoundError):
+                if (status := file.stat()).st_size:
+                    entries.add((file, status.st_mtime_ns))
+        return entries
 
     def written_by_reset(self, kind: str) -> set[str]:
         before = {it: self.logs(it) for it in self.topics}
         self.reset(kind)
-        return {it for it in self.topics if self.logs(it) != before[it]}
+        return {it for it in self.topics if self.logs(it) - before[it]}
 
     def edit(self, name: str, old: str, new: str) -> None:
         """Swaps two texts. The file keeps its inode and its time of modification, as with `cp -p`."""
@@ -221,9 +227,6 @@ def waits_ignore_the_records_of_a_spared_topic(directory: Path, binary: Path, _:
                 cluster.client("produce", "plain")
                 cluster.reset(kind)
                 written = cluster.written_by_reset(kind)
-                # A follower may drop its emptied segment only after a load. The next reset then loads the topic again.
-                if kind == KEEP_TOPICS and written == ALWAYS | {"plain"}:
-                    written = cluster.written_by_reset(kind)
                 same(written, ALWAYS, "the topics written")
                 tool(binary, "wait", "records", "plain", 1, "--after", mark, "--timeout=0", url, code=1)
 

@@ -36,9 +36,9 @@ pub struct ReplicaState {
     pub node: i32,
     /// The range from the log start offset to the log end offset.
     pub offsets: Range<i64>,
-    /// The size of the log.
+    /// The size of the segments that have records in that range.
     pub bytes: u64,
-    /// The number of segments in the log.
+    /// The number of those segments.
     pub segments: usize,
     /// False if the replica is offline, damaged or compacted, or if it is the leader and has
     /// records that not all consumers can read.

@@ -61,12 +61,18 @@ fn replica(parts: &BrokerParts, partition: &Partition) -> ReplicaState {
     let is_compacted = partition.in_log(|log| log.marks().cleaned_to()) > Some(offsets.log_start);
     // Only the leader is checked, because a follower learns the high watermark later.
     let is_readable = !figures.is_leader || offsets.last_stable == offsets.log_end;
+    // Segments whose records are all deleted are removed in the background, which changes no topic.
+    let (bytes, segments) = partition.in_log(|log| {
+        let ends = log.segments().skip(1).map(|it| it.base()).chain([offsets.log_end]);
+        let live = log.segments().zip(ends).filter(|(_, end)| *end > offsets.log_start);
+        live.fold((0, 0), |(bytes, count), (segment, _)| (bytes + segment.size(), count + 1))
+    });
     ReplicaState {
         partition: figures.name.partition,
         node: parts.node_id.0,
         offsets: offsets.log_start.0..offsets.log_end.0,
-        bytes: figures.size,
-        segments: figures.segments,
+        bytes,
+        segments,
         is_intact: figures.is_online && !figures.is_damaged && !is_compacted && is_readable,
     }
 }
