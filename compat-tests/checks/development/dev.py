@@ -22,8 +22,6 @@ from rig.steps import expect, require, run_steps, select_steps, total, until
 PATIENCE = 20
 # More than a removal takes, and less than any session timeout.
 STOPPED_SECONDS = 5
-# The default of librdkafka.
-SESSION_SECONDS = 45
 CLOSED = "its connection has closed"
 REMOVAL = f"its session (has )?expired|{CLOSED}"
 
@@ -103,17 +101,13 @@ def kafkas_own_tool_resets_the_group_of_a_killed_consumer(binary: Path) -> None:
         until("the offsets are reset", lambda: re.search(rf"{site.name} +{site.name} +0 +0", software.sh(tool)), PATIENCE)
 
 
-def librdkafka_does_not_wait_for_its_own_session_after_a_sleep(binary: Path) -> None:
-    """The client's session ends during the sleep. The broker's does not, because it first reads the heartbeat that was on its way."""
-    with desk(binary) as site:
+def librdkafka_does_not_wait_for_its_own_old_session(binary: Path) -> None:
+    """After a sleep, the client's session can end while the broker's goes on. That is a race, so a rule makes the client give up its id."""
+    url = f"127.0.0.1:{free_ports(1)[0]}"
+    with desk(binary, settings=["ottla.faults.enable=true", f"ottla.http.listener={url}"]) as site:
         site.feed()
         consumer = site.launch("librdkafka").start().wait_for(PARTITIONS)
-        site.broker.pause()
-        time.sleep(STOPPED_SECONDS)
-        consumer.signal(signal.SIGSTOP)
-        time.sleep(SESSION_SECONDS)
-        site.broker.process.send_signal(signal.SIGCONT)
-        consumer.signal(signal.SIGCONT)
+        software.sh([binary, "faults", "--url", url, "fail-after", "Heartbeat", "UNKNOWN_MEMBER_ID", "--times=1"])
         until("the old member is replaced", lambda: "joins again under a new id" in site.broker.log.read_text(), PATIENCE)
         consumer.lines.clear()
         consumer.wait_for(PARTITIONS, PATIENCE)
@@ -232,7 +226,7 @@ CLIENT_STEPS = [a_restarted_application_does_not_wait_for_its_predecessor, the_o
 STEPS = [a_topic_for_three_brokers_works_on_one, a_node_that_is_down_lowers_nothing, the_first_write_of_kafka_go_creates_its_topic,
          connect_starts_with_its_default_of_three_replicas, a_member_that_a_rule_sends_away_stays, streams_waits_for_a_late_source_topic_as_long_as_on_kafka,
          a_connected_member_stays_beside_many_readers, a_reset_and_a_restart_need_no_hints, a_static_member_that_was_killed_does_not_prevent_a_reset,
-         kafkas_own_tool_resets_the_group_of_a_killed_consumer, librdkafka_does_not_wait_for_its_own_session_after_a_sleep]
+         kafkas_own_tool_resets_the_group_of_a_killed_consumer, librdkafka_does_not_wait_for_its_own_old_session]
 
 
 def options(parser: argparse.ArgumentParser) -> None:
