@@ -64,10 +64,17 @@ const EXPORTED: &str = "it looks like an exported record, but all of it would be
 
 /// Text may have the control characters of terminals, and the separators of FIX and HL7.
 fn is_binary(line: &[u8]) -> bool {
-    // Without an early exit, the loop is vectorized.
-    let has_control =
-        line.iter().fold(false, |found, it| found | matches!(it, 0 | 2..=8 | 14..=26));
-    has_control || str::from_utf8(line).is_err()
+    const ONES: u64 = u64::MAX / 0xff;
+    // This crate is compiled for size, without vector instructions. So skip eight bytes at a time, as long
+    // as none of them is below 27.
+    let mut rest = line;
+    while let Some((word, later)) = rest.split_first_chunk()
+        && let word = u64::from_be_bytes(*word)
+        && word.wrapping_sub(27 * ONES) & !word & (0x80 * ONES) == 0
+    {
+        rest = later;
+    }
+    rest.iter().any(|it| matches!(it, 0 | 2..=8 | 14..=26)) || str::from_utf8(line).is_err()
 }
 
 fn ends_inside_json(text: &[u8]) -> bool {
@@ -100,5 +107,19 @@ pub fn doubt_about_document(text: &[u8], number: usize) -> Option<&'static str> 
         Some(EXPORTED)
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_control_byte_is_found_at_any_position() {
+        for (at, byte) in (0..20).flat_map(|at| (0..128).map(move |byte| (at, byte))) {
+            let mut line = [b'a'; 20];
+            line[at] = byte;
+            assert_eq!(is_binary(&line), matches!(byte, 0 | 2..=8 | 14..=26), "{byte} at {at}");
+        }
     }
 }
