@@ -195,6 +195,7 @@ impl Loader {
             Some(_) if log_end > first && (was_clean || checkpointed) => TopicIdFile::Durable,
             Some(_) => TopicIdFile::Noted,
         };
+        let must_roll = kind == LogKind::Partition && log_start == log_end && active.size() > 0;
         let mut log = Log {
             folder: self.folder,
             config,
@@ -212,7 +213,7 @@ impl Loader {
             last_flush: now,
             write_back: Default::default(),
             roll_jitter: 0,
-            must_roll: false,
+            must_roll,
             may_end_in_gap: false,
             epochs: self.epochs,
             producers: self.producers,
@@ -230,9 +231,6 @@ impl Loader {
             following: None,
             tiered: Default::default(),
         };
-        if kind == LogKind::Partition && log_start == log_end {
-            log.roll_before_next_append();
-        }
         log.publish_marks();
         log.require_syncs_for(&log.config);
         // Otherwise a log that grows by less than a step between kills would take ever longer to check.
