@@ -7,6 +7,7 @@
 
 mod cluster;
 mod config;
+mod crash_test;
 mod curl;
 mod faults;
 mod fixture;
@@ -84,7 +85,7 @@ struct Settings {
     overrides: Vec<(String, String)>,
 }
 
-#[derive(Debug, Default, PartialEq, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Args)]
 struct AddedListeners {
     /// Add a SASL_SSL listener for this user, usually on port 9094.
     // The settings check its form, since clap's error would quote the password.
@@ -106,6 +107,8 @@ enum Command {
     },
     /// Explain a setting, or print the configuration that a broker would start with.
     Config(config::Arguments),
+    /// Find out whether a service loses or duplicates records when it crashes or a request fails.
+    CrashTest(Box<crash_test::Arguments>),
     /// Inject faults into a running broker, and show the requests that its clients have sent.
     Faults(Box<faults::Arguments>),
     /// Check whether the broker on this computer serves requests, and exit with 0 if it does.
@@ -234,6 +237,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
             guidance::completions(shell, out).map(|()| 0).map_err(CommandError::from)
         }
         Some(Command::Config(arguments)) => config::run(arguments, out),
+        Some(Command::CrashTest(arguments)) => Ok(crash_test::run(&arguments, out, err)),
         // `requests --follow` has to notice that its output is closed.
         Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),

@@ -21,6 +21,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Testing and debugging commands",
         &[
             ("run", "Run a command, such as tests, with a temporary broker"),
+            ("crash-test", "Find out whether a service loses or duplicates records"),
             ("hints", "Show client mistakes and refused requests"),
             ("report", "Summarize clients, topics, groups and transactions"),
             ("wait", "Wait for a group's partitions or commits, or for records"),

@@ -5,6 +5,8 @@
 //! only after a preflight request, which is refused. And it cannot pose as this site, because the host
 //! name must be one that nobody else can own.
 
+use std::sync::Arc;
+
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::http::request;
 use hyper::{Method, StatusCode};
@@ -12,6 +14,8 @@ use ottla_broker::BrokerParts;
 use ottla_broker::faults::json::Fields;
 use ottla_broker::faults::rule::unknown;
 use ottla_broker::faults::{FaultError, Faults, json as format};
+use ottla_diagnostics::Diagnostics;
+use ottla_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::login::Peer;
@@ -21,8 +25,13 @@ use super::{Answer, HttpState, RequestBody, access};
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
 
-const ROUTES: [&str; 4] =
-    ["/faults/rules", "/faults/rules/ID", "/faults/requests", "/faults/actions/NAME"];
+const ROUTES: [&str; 5] = [
+    "/faults/rules",
+    "/faults/rules/ID",
+    "/faults/requests",
+    "/faults/fetches",
+    "/faults/actions/NAME",
+];
 
 /// The actions with their fields.
 pub const ACTIONS: [(&str, &[&str]); 7] = [
@@ -137,10 +146,15 @@ async fn respond(
     site.map_err(|(status, reason)| Refusal::new(status, reason))?;
     let user = access::identify(broker, &node.logins, peer, &request.headers).await?;
     access::require_super_user(broker, &user)?;
-    route(&faults, request, &body).await
+    route(&broker.parts, &faults, request, &body).await
 }
 
-async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result<String, Failure> {
+async fn route(
+    parts: &BrokerParts,
+    faults: &Faults,
+    request: &request::Parts,
+    body: &[u8],
+) -> Result<String, Failure> {
     let (path, method) = (request.uri.path(), request.method.as_str());
     let segments: Vec<_> = path.split('/').skip(2).collect();
     let query = request.uri.query().filter(|query| !query.is_empty());
@@ -180,6 +194,9 @@ async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result
             faults.clear_requests();
             json!({})
         }
+        // GET /faults/fetches: Lists the offsets that each connection has fetched from each partition.
+        ("GET", ["fetches"]) => return Ok(fetches(parts)),
+        (_, ["fetches"]) => return Err(Failure::Method("GET")),
         (_, ["rules", _] | ["requests"]) => return Err(Failure::Method("GET, DELETE")),
         (
             _,
@@ -197,6 +214,28 @@ async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result
         }
     };
     Ok(json.to_string())
+}
+
+/// The recorder's budget limits the length of this list.
+fn fetches(parts: &BrokerParts) -> String {
+    let mut all = Vec::new();
+    for connection in Diagnostics::of(parts).recorder.connections(Timestamp(0)) {
+        for (partition, _, reads) in connection.traffic.lock().reads.iter() {
+            all.push((Arc::clone(&connection.client_id), partition.clone(), *reads));
+        }
+    }
+    all.retain(|(_, _, reads)| reads.fetched.is_some());
+    list("fetches", &all, |(client_id, partition, reads)| {
+        let (first, next) = reads.fetched.map(|(first, next)| (first.0, next.0)).unzip();
+        json!({
+            "client_id": &**client_id,
+            "topic": &*partition.topic,
+            "partition": partition.partition,
+            "first_offset": first,
+            "next_offset": next,
+            "first_time_ms": reads.first_fetch.0,
+        })
+    })
 }
 
 /// An object with one list. Elements become text one by one, because values need much more memory.

@@ -19,7 +19,7 @@ mod json;
 mod json_output;
 mod load;
 mod pattern;
-mod progress;
+pub mod progress;
 mod records;
 mod schemas;
 mod security;

@@ -4,10 +4,10 @@
 //! settings, `broker.rs` runs it as a child, `variables.rs` tells the command where it is,
 //! `spring.rs` how Spring Boot logs in, and `sys/os/*/foreground.rs` passes on signals and the exit code.
 
-mod broker;
-mod options;
+pub(super) mod broker;
+pub(super) mod options;
 mod spring;
-mod variables;
+pub(super) mod variables;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ use ottla_system::sys::os::foreground;
 use ottla_system::sys::os::foreground::Foreground;
 
 use self::broker::BrokerProcess;
-use self::options::Options;
+use self::options::{Mode, Options};
 use super::CommandError;
 
 /// The exit codes of `env`, `timeout` and `docker run`.
@@ -44,6 +44,8 @@ the command's exit code, or with 125 if the broker does not start or its data do
 pub struct Arguments {
     #[command(flatten)]
     options: Options,
+    #[command(flatten)]
+    mode: Mode,
     /// The program and its arguments.
     // Yarn 1 and `npm exec` remove the `--`.
     #[arg(trailing_var_arg = true)]
@@ -59,7 +61,7 @@ pub fn run(arguments: &Arguments, err: &mut dyn Write) -> u8 {
         let _ = writeln!(err, "{USAGE}");
         return 2;
     };
-    match run_with_broker(&arguments.options, program, rest, err) {
+    match run_with_broker(&arguments.options.with(arguments.mode.clone()), program, rest, err) {
         Ok(Ok(status)) => foreground::end_like(status),
         Ok(Err(error)) => {
             say(&format!("Cannot start {program:?}: {error}"), err);

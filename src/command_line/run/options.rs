@@ -18,7 +18,8 @@ const REGISTRY_PORT: u16 = 8081;
 const LISTENERS: &str = keys::LISTENERS.name;
 const REGISTRY: &str = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
 
-#[derive(Debug, Args)]
+/// The options that `ottla run` shares with `ottla crash-test`.
+#[derive(Clone, Debug, Args)]
 pub struct Options {
     /// Listen on this port instead of 9092; 0 picks a free port.
     #[arg(long)]
@@ -26,15 +27,9 @@ pub struct Options {
     /// Also set this environment variable to the broker's address; may be repeated.
     #[arg(long = "env", value_name = "NAME", value_parser = variable_name)]
     pub variables: Vec<String>,
-    /// Keep the data in this directory.
-    #[arg(long, value_name = "DIRECTORY")]
-    data_dir: Option<PathBuf>,
     /// Load topics, schemas and records from this seed folder.
     #[arg(long, value_name = "FOLDER", value_parser = NonEmptyStringValueParser::new())]
     seed: Option<String>,
-    /// If the seed folder has changed, delete all data and load it again.
-    #[arg(long)]
-    reseed: bool,
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
@@ -49,6 +44,19 @@ pub struct Options {
     /// Print the broker's log to stderr.
     #[arg(short, long)]
     pub verbose: bool,
+    #[arg(skip)]
+    mode: Mode,
+}
+
+/// The options that `ottla crash-test` lacks, because it chooses them itself.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Mode {
+    /// Keep the data in this directory.
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
+    /// If the seed folder has changed, delete all data and load it again.
+    #[arg(long)]
+    reseed: bool,
     /// Use dev mode (the default). To turn it off, pass `--override ottla.dev.enable=false`.
     #[arg(long)]
     dev: bool,
@@ -73,7 +81,29 @@ fn ports(listeners: &str) -> impl Iterator<Item = u16> {
     listeners.split(',').filter_map(|listener| listener.rsplit_once(':')?.1.trim().parse().ok())
 }
 
+impl Mode {
+    /// Returns the default mode, except that the data stays in this directory.
+    pub fn keeping_data_in(directory: PathBuf) -> Self {
+        Self { data_dir: Some(directory), ..Self::default() }
+    }
+}
+
 impl Options {
+    /// Returns these options together with that mode.
+    pub fn with(&self, mode: Mode) -> Self {
+        Self { mode, ..self.clone() }
+    }
+
+    /// Returns the seed folder, whether a flag or an override names it.
+    pub fn seed_folder(&self) -> Option<&str> {
+        self.seed.as_deref().or_else(|| self.given(keys::OTTLA_SEED_DIR.name))
+    }
+
+    /// Returns the `USER:PASSWORD` of `--sasl-ssl`.
+    pub fn credentials(&self) -> Option<&str> {
+        self.listeners.sasl_ssl.as_deref()
+    }
+
     fn given(&self, key: &str) -> Option<&str> {
         self.overrides.iter().rfind(|it| it.0 == key).map(|it| it.1.trim())
     }
@@ -92,8 +122,7 @@ impl Options {
             (keys::OTTLA_HTTP_LISTENER.name, "127.0.0.1:0".to_owned()),
             (keys::OTTLA_FAULTS_ENABLE.name, "true".to_owned()),
         ];
-        let folder = self.seed.as_deref().or_else(|| self.given(keys::OTTLA_SEED_DIR.name));
-        let has_registry = self.schema_registry || folder.is_some_and(has_schemas);
+        let has_registry = self.schema_registry || self.seed_folder().is_some_and(has_schemas);
         all.extend(has_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
         all.retain(|(key, _)| self.given(key).is_none());
         all.extend(self.overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
@@ -104,17 +133,19 @@ impl Options {
     /// flags for the defaults of a test library.
     pub fn refuse_ignored(&self) -> Result<(), CommandError> {
         let flags = [
-            ("--dev", self.dev, keys::OTTLA_DEV_ENABLE.name),
-            ("--breakpoints", self.breakpoints, keys::OTTLA_BREAKPOINTS_ENABLE.name),
-            ("--reseed", self.reseed, keys::OTTLA_SEED_RELOAD_ENABLE.name),
+            ("--dev", self.mode.dev, keys::OTTLA_DEV_ENABLE.name),
+            ("--breakpoints", self.mode.breakpoints, keys::OTTLA_BREAKPOINTS_ENABLE.name),
+            ("--reseed", self.mode.reseed, keys::OTTLA_SEED_RELOAD_ENABLE.name),
             ("--schema-registry", self.schema_registry, REGISTRY),
         ];
         refuse_cancelled_flags(&flags, &self.overrides)?;
         let [log_dirs, log_dir] = [keys::LOG_DIRS.name, keys::LOG_DIR.name];
         let reason = if self.given(log_dir).is_some() {
             format!("{log_dir} (--override) has no effect; use --data-dir")
-        } else if self.given(log_dirs).is_some() && (self.temporary || self.data_dir.is_some()) {
-            let flag = if self.temporary { "--temporary" } else { "--data-dir" };
+        } else if self.given(log_dirs).is_some()
+            && (self.mode.temporary || self.mode.data_dir.is_some())
+        {
+            let flag = if self.mode.temporary { "--temporary" } else { "--data-dir" };
             format!("{flag} cannot be used with {log_dirs} (--override); remove one of them")
         } else {
             return Ok(());
@@ -152,15 +183,15 @@ impl Options {
         let mut all = Vec::from(
             ["--json", "--stop-with-stdin", "--dev", "--print-usage"].map(OsString::from),
         );
-        match &self.data_dir {
+        match &self.mode.data_dir {
             Some(directory) => {
                 all.push(OsString::from_iter(["--data-dir=".as_ref(), directory.as_os_str()]));
             }
             None => all.extend(["--temporary".into(), "--port=0".into()]),
         }
-        all.extend(self.breakpoints.then(|| "--breakpoints".into()));
+        all.extend(self.mode.breakpoints.then(|| "--breakpoints".into()));
         all.extend(self.seed.iter().map(|folder| format!("--seed={folder}").into()));
-        all.extend(self.reseed.then(|| "--reseed".into()));
+        all.extend(self.mode.reseed.then(|| "--reseed".into()));
         let AddedListeners { sasl_ssl, docker_port } = &self.listeners;
         all.extend(sasl_ssl.iter().map(|login| format!("--sasl-ssl={login}").into()));
         all.extend(docker_port.map(|port| format!("--docker-port={port}").into()));

@@ -24,7 +24,7 @@ const RULE_FIELDS: [&str; 14] = [
     "seed",
 ];
 
-const EFFECTS: [&str; 5] = ["error", "error_after", "delay", "disconnect", "lose_response"];
+const EFFECTS: [&str; 6] = ["error", "error_after", "delay", "disconnect", "lose_response", "hold"];
 
 /// An object with only known fields. One that is null counts as omitted.
 pub struct Fields(Map<String, Value>);
@@ -123,6 +123,7 @@ fn parse_effect(fields: &Fields) -> Result<Effect, FaultError> {
         }
         "disconnect" => Effect::Disconnect,
         "lose_response" => Effect::LoseResponse,
+        "hold" => Effect::Hold,
         _ => {
             let reason = unknown("The field effect cannot be", name, EFFECTS.into_iter());
             return Err(FaultError::Invalid(reason));
@@ -146,6 +147,7 @@ pub fn rule(rule: &Rule) -> Value {
         Effect::Delay(delay) => ("delay", None, u64::try_from(delay.as_millis()).ok()),
         Effect::Disconnect => ("disconnect", None, None),
         Effect::LoseResponse => ("lose_response", None, None),
+        Effect::Hold => ("hold", None, None),
     };
     let (probability, seed) = rule.probability.unzip();
     let mut value = json!({
@@ -220,7 +222,7 @@ mod tests {
             (lose.to_owned(), "api is missing"),
             (
                 r#""api":"Fetch""#.to_owned(),
-                "delay, disconnect, error, error_after, lose_response.",
+                "delay, disconnect, error, error_after, hold, lose_response.",
             ),
             (r#""api":"Fetch","effect":"error","error":"NONE""#.into(), ", NOT_COORDINATOR, "),
             (r#""api":"Fetch","effect":"delay","delay_ms":600001"#.into(), "from 1 to 600000 ms"),

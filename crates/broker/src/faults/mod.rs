@@ -33,6 +33,8 @@ pub use self::rule_set::RuleStatus;
 pub struct FaultState {
     rules: Mutex<RuleSet>,
     is_armed: AtomicBool,
+    /// Wakes the held requests when a rule is removed.
+    removals: watch::Sender<()>,
     pub recent: Arc<dyn RequestList>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
@@ -52,7 +54,8 @@ impl FaultState {
                 false => warn!("{line}"),
             }
             let stopping = watch::Sender::new(false);
-            Arc::new(Self { rules: Mutex::default(), is_armed: false.into(), recent, stopping })
+            let (rules, removals) = (Mutex::default(), watch::Sender::new(()));
+            Arc::new(Self { rules, is_armed: false.into(), removals, recent, stopping })
         })
     }
 
@@ -64,9 +67,26 @@ impl FaultState {
 
     pub fn with_rules<R>(&self, work: impl FnOnce(&mut RuleSet) -> R) -> R {
         let mut rules = self.rules.lock();
+        let count = rules.count();
         let result = work(&mut rules);
         self.is_armed.store(rules.can_fire(), Ordering::Release);
+        if rules.count() < count {
+            drop(rules);
+            self.removals.send_replace(());
+        }
         result
+    }
+
+    /// Waits until the rule with this id is removed. Returns false if the node stops first.
+    pub async fn wait_for_removal(&self, id: u64) -> bool {
+        let (mut removals, mut stopping) = (self.removals.subscribe(), self.stopping.subscribe());
+        while self.with_rules(|rules| rules.get(id).is_ok()) {
+            tokio::select! {
+                _ = removals.changed() => {}
+                _ = stopping.wait_for(|is_stopping| *is_stopping) => return false,
+            }
+        }
+        true
     }
 }
 

@@ -33,6 +33,9 @@ pub enum Effect {
     /// The request is carried out, and then what matches gets the error with this name, as with a real
     /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` or `REQUEST_TIMED_OUT`.
     ErrorAfter(String),
+    /// The request waits until the rule is removed, and is then treated as if it had just arrived. Later
+    /// requests on its connection wait too.
+    Hold,
 }
 
 impl Effect {

@@ -106,6 +106,11 @@ impl RuleSet {
         self.entries.clear();
     }
 
+    /// Returns the number of rules, including those that are used up.
+    pub fn count(&self) -> usize {
+        self.entries.len()
+    }
+
     pub fn can_fire(&self) -> bool {
         self.entries.iter().any(Entry::can_fire)
     }

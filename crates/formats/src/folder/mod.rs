@@ -10,6 +10,7 @@ mod fingerprint;
 pub mod names;
 pub mod offset_metadata;
 mod records;
+mod single_file;
 pub mod subjects;
 #[cfg(test)]
 mod tests;

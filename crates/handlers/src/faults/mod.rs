@@ -86,6 +86,8 @@ enum Plan {
     Fail(Failure),
     /// Serve all of it, and then report the failure.
     FailAfter(Failure),
+    /// Decide again when the rule with this id has been removed.
+    Hold(u64),
 }
 
 async fn run(
@@ -95,23 +97,33 @@ async fn run(
     mut body: Reader,
     is_large: bool,
 ) -> Reply {
-    // As in `Call::admit`, a request that needs much memory waits for its turn.
-    let (mut parsed, mut turn) = (parse(codec, &call, &body, Some(FREE_MEMORY)), None);
-    if matches!(parsed, Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. }))) {
-        turn = call.parts.large_requests.turn().await;
-        parsed = parse(codec, &call, &body, None);
-    }
-    if parsed.as_ref().is_ok_and(|request| request.is_of_follower()) {
-        drop((parsed, turn));
-        return serve(call, body, is_large).await;
-    }
-    let mut entry = Entry { emitter: call.emitter(), summary: Summary::default() };
-    // Normal dispatch refuses what cannot be parsed.
-    let plan =
-        parsed.map_or(Plan::Serve(None), |request| decide(&state, &mut entry, &call, request));
-    drop(turn);
+    let mut listed = None;
+    let (plan, mut entry) = loop {
+        // As in `Call::admit`, a request that needs much memory waits for its turn.
+        let (mut parsed, mut turn) = (parse(codec, &call, &body, Some(FREE_MEMORY)), None);
+        if matches!(parsed, Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. }))) {
+            turn = call.parts.large_requests.turn().await;
+            parsed = parse(codec, &call, &body, None);
+        }
+        if parsed.as_ref().is_ok_and(|request| request.is_of_follower()) {
+            drop((parsed, turn));
+            return serve(call, body, is_large).await;
+        }
+        let new = || Entry { emitter: call.emitter(), summary: Summary::default() };
+        let mut entry = listed.take().unwrap_or_else(new);
+        // Normal dispatch refuses what cannot be parsed.
+        let plan =
+            parsed.map_or(Plan::Serve(None), |request| decide(&state, &mut entry, &call, request));
+        drop(turn);
+        match plan {
+            Plan::Hold(rule) if state.wait_for_removal(rule).await => listed = Some(entry),
+            plan => break (plan, entry),
+        }
+    };
     let header = Header::of(&call);
     let reply = match plan {
+        // The node is stopping.
+        Plan::Hold(_) => Reply::Close,
         Plan::Fail(Failure::Whole(reply)) => reply,
         Plan::Fail(Failure::Partial { rest, failed, afterwards }) => {
             body = with_body(body, &rest);
@@ -194,6 +206,7 @@ fn decide(
             if is_served { Plan::FailAfter(failure) } else { Plan::Fail(failure) }
         }
         None if effect == Effect::Disconnect => Plan::Fail(Failure::Whole(Reply::Close)),
+        None if effect == Effect::Hold => Plan::Hold(id),
         None => Plan::Serve(Some(effect)),
     }
 }

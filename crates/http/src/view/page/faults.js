@@ -6,7 +6,7 @@ import { search, table } from './tables.js';
 import { ZONE, number, time } from './values.js';
 
 /** @type {Values} */
-const EFFECTS = { disconnect: 'disconnect', lose_response: 'lose the response' };
+const EFFECTS = { disconnect: 'disconnect', lose_response: 'lose the response', hold: 'hold' };
 
 /** @type {Page} */
 export async function faults(_, { filter }) {

@@ -4,7 +4,10 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, test_kill_process_group,
+    waitid,
+};
 
 use crate::sys::os::ChildSignal;
 
@@ -18,14 +21,27 @@ pub fn spawn_in_own_group(command: &mut Command) -> io::Result<Child> {
     command.process_group(0).spawn()
 }
 
-pub fn signal(process: u32, signal: ChildSignal) -> io::Result<()> {
-    let signal = match signal {
+fn number(signal: ChildSignal) -> Signal {
+    match signal {
         ChildSignal::Terminate => Signal::TERM,
         ChildSignal::Kill => Signal::KILL,
         ChildSignal::Pause => Signal::STOP,
         ChildSignal::Resume => Signal::CONT,
-    };
-    Ok(kill_process(pid(process)?, signal)?)
+    }
+}
+
+pub fn signal(process: u32, signal: ChildSignal) -> io::Result<()> {
+    Ok(kill_process(pid(process)?, number(signal))?)
+}
+
+/// Sends a signal to a child of [`spawn_in_own_group`] and to all processes in its group.
+pub fn signal_group(leader: u32, signal: ChildSignal) -> io::Result<()> {
+    Ok(kill_process_group(pid(leader)?, number(signal))?)
+}
+
+/// Returns true while the group of that child has a process, even one that only waits to be reaped.
+pub fn group_exists(leader: u32) -> bool {
+    pid(leader).is_ok_and(|leader| test_kill_process_group(leader).is_ok())
 }
 
 /// True once all threads of a child have stopped after [`ChildSignal::Pause`].

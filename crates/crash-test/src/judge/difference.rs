@@ -1,0 +1,169 @@
+//! Compares the results of a run with a fault to those without. `[P]`
+
+use ottla_types::{SortedMap, SortedSet};
+
+use super::item::{Item, name_of};
+use super::{Expectation, Expected, Mode, Results, Source, compared_items};
+
+/// The rules say what a run may have besides the expected results.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rules {
+    /// A duplicate in a topic is a failure.
+    pub is_exactly_once: bool,
+    /// The input had a bad record, which may have results of its own but excuses no missing one.
+    pub has_bad_record: bool,
+}
+
+/// A difference lists how a run's results depart from the expected ones.
+#[derive(Clone, Debug, Default)]
+pub struct Difference {
+    /// The expected results that are absent, and for which no dead letter accounts.
+    pub missing: Vec<(Source, Item)>,
+    /// The results that no run without faults has.
+    pub unexpected: Vec<(Source, Item)>,
+    /// The duplicates that are failures.
+    pub forbidden_duplicates: Vec<(Source, Item)>,
+    /// The number of duplicates that pass.
+    pub allowed_duplicates: usize,
+    /// The number of records in dead letter topics.
+    pub dead_letters: usize,
+    /// The number of absent results for which a dead letter accounts.
+    pub parked: usize,
+}
+
+impl Difference {
+    /// Returns true if every expected result is there, so that waiting longer cannot help.
+    pub fn is_complete(&self) -> bool {
+        self.missing.is_empty() && self.parked == 0
+    }
+}
+
+/// Returns true if a topic's name says that it is for records that have failed.
+pub fn looks_like_dead_letters(topic: &str) -> bool {
+    let name = topic.to_ascii_lowercase();
+    ["dlq", "dlt", "dead", "retry", "error", "fail", "reject", "invalid"]
+        .iter()
+        .any(|it| name.contains(it))
+}
+
+impl Expectation {
+    /// Compares the results of a run with the expected ones.
+    pub fn compare(&self, results: &Results, rules: Rules) -> Difference {
+        let mut difference = Difference::default();
+        for (source, expected) in &self.sources {
+            let found = results.get(source).map_or(&[][..], Vec::as_slice);
+            expected.compare(source, found, rules, &mut difference);
+        }
+        let others = results.iter().filter(|(source, _)| !self.sources.contains_key(*source));
+        let mut dead_letters = Vec::from_iter(others.flat_map(|(_, items)| items.iter().cloned()));
+        // The input can have records that are parked in every run, so such a topic can be expected too.
+        let is_parked = |(source, _): &mut (Source, Item)| {
+            self.sources.len() > 1
+                && matches!(source, Source::Topic(it) if looks_like_dead_letters(it))
+        };
+        dead_letters.extend(difference.unexpected.extract_if(.., is_parked).map(|(_, item)| item));
+        difference.dead_letters = dead_letters.len();
+        if rules.has_bad_record {
+            if difference.missing.is_empty() {
+                difference.unexpected.clear();
+            }
+        } else if !difference.missing.is_empty() {
+            self.account_for(&dead_letters, &mut difference);
+        }
+        difference
+    }
+
+    /// Takes the results that the dead letters stand for off the list of missing ones.
+    ///
+    /// A dead letter stands for the results of one input record. It must have that record, or a word that
+    /// identifies the missing result. An error message alone accounts for nothing.
+    fn account_for(&self, dead_letters: &[Item], difference: &mut Difference) {
+        let words_of_value = |it: &Item| Item { key: None, value: it.value.clone() }.words();
+        let input =
+            Vec::from_iter(self.input.iter().map(words_of_value).filter(|it| !it.is_empty()));
+        let letters = Vec::from_iter(dead_letters.iter().map(Item::words));
+        // A record that passes through retry topics is still one record.
+        let mut seen = SortedSet::new();
+        let originals = letters.iter().map(|letter| {
+            let held = input.iter().enumerate().filter(|(_, words)| words.is_subset(letter));
+            held.max_by_key(|(_, words)| words.len()).map(|(index, _)| index)
+        });
+        let mut letters = Vec::from_iter(letters.iter().zip(originals));
+        letters.retain(|(_, original)| original.is_none_or(|index| seen.insert(index)));
+        for (source, expected) in &self.sources {
+            let mut counts = SortedMap::<String, usize>::new();
+            for word in expected.items.iter().flat_map(Item::words) {
+                *counts.entry(word).or_default() += 1;
+            }
+            let per_record = expected.items.len().div_ceil(self.input.len().max(1));
+            // Input records can differ in their number of results.
+            let share = if per_record > 1 { 2 * per_record } else { 1 };
+            for (letter, original) in &letters {
+                let names = |item: &Item| {
+                    let is_rare = |word: &String| counts.get(word).is_some_and(|it| *it <= share);
+                    item.words().intersection(letter).any(is_rare)
+                };
+                let open = |test: &dyn Fn(&Item) -> bool, difference: &Difference| {
+                    let all = difference.missing.iter().enumerate();
+                    Vec::from_iter(
+                        all.filter(|(_, it)| it.0 == *source && test(&it.1)).map(|it| it.0),
+                    )
+                };
+                let mut parked = open(&names, difference);
+                // The results need not have any word of their input.
+                if parked.is_empty() && original.is_some() && !expected.items.iter().any(names) {
+                    parked = open(&|_| true, difference);
+                }
+                for index in parked.into_iter().take(share).rev() {
+                    let (_, item) = difference.missing.remove(index);
+                    if expected.mode == Mode::Last {
+                        difference.unexpected.retain(|it| it.0 != *source || it.1.key != item.key);
+                    }
+                    difference.parked += 1;
+                }
+            }
+        }
+    }
+
+    /// Returns the missing result that is most like an unexpected one, and the names of the fields that differ.
+    pub fn counterpart<'d>(
+        &self,
+        difference: &'d Difference,
+        (source, found): &(Source, Item),
+    ) -> Option<(&'d Item, SortedSet<String>)> {
+        let (compared, found) = (&self.sources.get(source)?.fields.compared, found.fields());
+        let others = difference.missing.iter().filter(|it| it.0 == *source).map(|(_, item)| {
+            let fields = item.fields();
+            (item, Vec::from_iter(compared.iter().filter(|it| fields.get(*it) != found.get(*it))))
+        });
+        let (item, paths) = others
+            .min_by_key(|(_, paths)| (paths.len(), paths.iter().any(|it| it.starts_with("key"))))?;
+        Some((item, paths.into_iter().map(|path| name_of(path)).collect()))
+    }
+}
+
+impl Expected {
+    fn compare(&self, source: &Source, found: &[Item], rules: Rules, difference: &mut Difference) {
+        let identities = Vec::from_iter(self.items.iter().map(|it| self.identity(&it.fields())));
+        let mut open = SortedMap::<u64, usize>::new();
+        for identity in &identities {
+            *open.entry(*identity).or_default() += 1;
+        }
+        for item in compared_items(self.mode, found) {
+            match open.get_mut(&self.identity(&item.fields())) {
+                Some(count @ 1..) => *count -= 1,
+                Some(_) if rules.is_exactly_once || *source == Source::Lines => {
+                    difference.forbidden_duplicates.push((source.clone(), item.clone()));
+                }
+                Some(_) => difference.allowed_duplicates += 1,
+                None => difference.unexpected.push((source.clone(), item.clone())),
+            }
+        }
+        for (identity, item) in identities.iter().zip(&self.items) {
+            if let Some(count @ 1..) = open.get_mut(identity) {
+                *count -= 1;
+                difference.missing.push((source.clone(), item.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Examples and seeded properties of the judge.
+
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::{each_seed, fuzz};
+use serde_json::json;
+
+use super::*;
+use crate::report::Outcome;
+
+const EXACTLY_ONCE: Rules = Rules { is_exactly_once: true, has_bad_record: false };
+const BAD_RECORD: Rules = Rules { is_exactly_once: false, has_bad_record: true };
+
+fn record(key: impl ToString, value: impl ToString) -> Item {
+    Item { key: Some(key.to_string()), value: Some(value.to_string()) }
+}
+
+fn order(id: u64) -> Item {
+    record(format!("c{}", id % 5), json!({"order": id, "cents": 1000 + 7 * id}))
+}
+
+fn context(orders: u64) -> Context {
+    Context::new((1..=orders).map(order).collect(), false, vec!["2027-01-31".into()])
+}
+
+fn topic(name: &str, items: Vec<Item>) -> Results {
+    Results::from([(Source::Topic(name.into()), items)])
+}
+
+fn lines(text: &str) -> Results {
+    Results::from([(Source::Lines, text.lines().filter_map(Item::of_line).collect())])
+}
+
+fn shuffled(mut ids: Vec<u64>, dice: &Random) -> Vec<u64> {
+    for index in (1..ids.len()).rev() {
+        ids.swap(index, dice.below(index as u64 + 1) as usize);
+    }
+    ids
+}
+
+/// These are the results of a service that has processed these orders, in one of several styles.
+fn invoices(style: u64, ids: &[u64], dice: &Random) -> Results {
+    let first_serial = 1 + style % 2 * 99;
+    let items = ids.iter().zip(first_serial..).map(|(id, serial)| {
+        let (cents, key, random) = (1000 + 7 * id, format!("c{}", id % 5), dice.uuid());
+        let time = format!("2027-01-31T10:{:02}", dice.below(2));
+        match style {
+            0 => record(key, json!({"order": id, "cents": cents, "n": serial, "id": random.to_string(), "at": time})),
+            1 => record(random, json!({"invoice": format!("INV-{serial:05}"), "items": [{"ref": id}], "day": "2027-01-31"})),
+            2 => record(key, format!("order {id} was billed at {time} as {random}")),
+            3 => record(key, json!({"payload": json!({"order": id, "at": time}).to_string(), random.to_string(): 1})),
+            _ => Item { key: None, value: Some(format!("{serial}|{key}|{id}|{time}")) },
+        }
+    });
+    topic("invoices", items.collect())
+}
+
+#[test]
+fn only_lost_and_duplicated_records_count_whatever_else_varies() {
+    each_seed(300, |seed| {
+        let dice = Random::from_seed(seed);
+        let (style, count) = (seed % 5, 12 + dice.below(30));
+        let ids = || shuffled(Vec::from_iter(1..=count), &dice);
+        let runs = [invoices(style, &ids(), &dice), invoices(style, &ids(), &dice)];
+        let expectation = Expectation::learn([&runs[0], &runs[1]], &context(count)).unwrap();
+
+        let (lost, twice) = (dice.below(3) as usize, dice.below(3) as usize);
+        let mut processed = ids().split_off(lost);
+        processed.extend_from_within(..twice);
+        let found = invoices(style, &shuffled(processed, &dice), &dice);
+        let difference = expectation.compare(&found, Rules::default());
+        assert!(difference.unexpected.is_empty(), "{difference:?}");
+        assert_eq!((difference.missing.len(), difference.allowed_duplicates), (lost, twice));
+        let strict = expectation.compare(&found, EXACTLY_ONCE);
+        assert_eq!(Outcome::of(&strict) == Outcome::Ok, lost + twice == 0);
+    });
+}
+
+/// Returns the running totals of each customer. The cache of Kafka Streams drops some updates.
+fn totals(ids: &[u64], drops: impl Fn() -> bool) -> Results {
+    let (mut sums, mut items) = ([0; 5], Vec::new());
+    for (index, id) in ids.iter().enumerate() {
+        sums[*id as usize % 5] += id;
+        if !ids[index + 1..].iter().any(|it| it % 5 == id % 5) || !drops() {
+            items.push(record(id % 5, sums[*id as usize % 5]));
+        }
+    }
+    topic("totals", items)
+}
+
+#[test]
+fn an_aggregation_is_judged_by_the_last_value_of_each_key() {
+    each_seed(100, |seed| {
+        let dice = Random::from_seed(seed);
+        let (mut ids, sometimes) = (Vec::from_iter(1..=20), || dice.below(2) == 0);
+        let runs = [totals(&ids, || true), totals(&ids, || false)];
+        let expectation = Expectation::learn([&runs[0], &runs[1]], &context(20)).unwrap();
+        let outcome =
+            |ids: &[u64]| Outcome::of(&expectation.compare(&totals(ids, sometimes), EXACTLY_ONCE));
+        assert_eq!(outcome(&ids), Outcome::Ok);
+        match dice.below(2) {
+            0 => ids.push(1 + dice.below(20)),
+            _ => drop(ids.remove(dice.below(20) as usize)),
+        }
+        assert_eq!(outcome(&ids), Outcome::Wrong);
+    });
+}
+
+#[test]
+fn results_that_could_hide_a_loss_cannot_be_judged() {
+    let dice = Random::from_seed(1);
+    let each =
+        |count: u64, item: &dyn Fn(u64) -> Item| topic("out", (1..=count).map(item).collect());
+    let anonymous =
+        || each(20, &|id| record(id % 5, json!({"id": dice.uuid().to_string(), "status": "ok"})));
+    let unkeyed = |count| each(count, &|id| Item { key: None, ..order(id) });
+    let random = || each(20, &|_| Item { key: None, value: Some(dice.uuid().to_string()) });
+    let repeats = each(25, &|id| order(if id > 20 { id - 5 } else { id }));
+    let stale = each(10, &|id| record(id % 5, 100 + id));
+    for (first, second, reason) in [
+        (
+            anonymous(),
+            anonymous(),
+            "cannot be told apart without the fields that differ between runs (id)",
+        ),
+        (unkeyed(20), unkeyed(19), "out has 20 results in one and 19 in the other"),
+        (unkeyed(20), Results::new(), "20 results in one and 0"),
+        (random(), random(), "agree in no field"),
+        (each(20, &order), repeats, "more duplicates"),
+        (each(5, &|id| record(id % 5, id)), stale, "differ in value"),
+    ] {
+        let refusal = Expectation::learn([&first, &second], &context(20)).unwrap_err();
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+}
+
+#[test]
+fn a_dead_letter_accounts_only_for_its_own_record() {
+    let all = topic(
+        "invoices",
+        (1..=20).map(|id| record("k", json!({"order": id, "due": 500 + id}))).collect(),
+    );
+    let expectation = Expectation::learn([&all, &all], &context(20)).unwrap();
+    let judge = |lost: &[usize], letters: Vec<Item>, rules| {
+        let mut results = all.clone();
+        let invoices = results.values_mut().next().unwrap();
+        lost.iter().rev().for_each(|id| drop(invoices.remove(id - 1)));
+        results.extend(topic("orders.DLT", letters));
+        expectation.compare(&results, rules).missing.len()
+    };
+    let wrapped = record("k", json!({"error": "refused", "record": order(7).value}));
+    assert_eq!(judge(&[7], vec![order(7)], Rules::default()), 0);
+    assert_eq!(judge(&[7], vec![wrapped], Rules::default()), 0);
+    assert_eq!(judge(&[7], vec![record("k", json!({"order": 7}))], Rules::default()), 0);
+    assert_eq!(judge(&[7], vec![record("k", "the write has failed")], Rules::default()), 1);
+    assert_eq!(judge(&[7], vec![order(8)], Rules::default()), 1);
+    assert_eq!(judge(&[7, 8], vec![order(7), order(7)], Rules::default()), 1);
+    assert_eq!(judge(&[7], vec![order(7)], BAD_RECORD), 1);
+}
+
+#[test]
+fn a_bad_record_may_have_a_result_of_its_own() {
+    let (all, more) =
+        (topic("out", (1..=8).map(order).collect()), topic("out", (1..=9).map(order).collect()));
+    let expectation = Expectation::learn([&all, &all], &context(8)).unwrap();
+    assert_eq!(Outcome::of(&expectation.compare(&more, BAD_RECORD)), Outcome::Ok);
+    assert_eq!(Outcome::of(&expectation.compare(&more, Rules::default())), Outcome::Wrong);
+}
+
+#[test]
+fn a_table_is_compared_without_its_decoration_and_its_serial_number() {
+    let table = |rows: &[(u64, u64)]| {
+        let body =
+            String::from_iter(rows.iter().map(|(serial, id)| format!(" {serial:3} | {id:5}\n")));
+        lines(&format!(
+            " id | order\n----+{}\n{body}({} rows)\n\n",
+            "-".repeat(rows.len()),
+            rows.len()
+        ))
+    };
+    let mut context = context(4);
+    context.has_one_partition = true;
+    let plain = table(&[(1, 1), (2, 2), (3, 3), (4, 4)]);
+    let expectation = Expectation::learn([&plain, &plain], &context).unwrap();
+    let outcome = |rows| Outcome::of(&expectation.compare(&table(rows), Rules::default()));
+    assert_eq!(outcome(&[(1, 1), (2, 2), (7, 3), (8, 4)]), Outcome::Ok);
+    assert_eq!(outcome(&[(1, 1), (2, 2), (3, 3), (4, 3), (5, 4)]), Outcome::Duplicated);
+    assert_eq!(outcome(&[(1, 1), (2, 2), (3, 4)]), Outcome::Lost);
+}
+
+#[test]
+fn an_ignored_field_is_not_compared_and_must_exist() {
+    let run = |attempt: u64| {
+        topic(
+            "out",
+            (1..=8).map(|id| record(id, json!({"meta": [{"attempt": attempt}]}))).collect(),
+        )
+    };
+    let ignoring = |name: &str| {
+        let context = Context { ignored: vec![name.into()], ..context(8) };
+        Expectation::learn([&run(1), &run(1)], &context)
+    };
+    for name in ["meta", "meta.attempt"] {
+        assert!(ignoring(name).unwrap().compare(&run(2), Rules::default()).unexpected.is_empty());
+    }
+    assert!(ignoring("met").unwrap_err().ends_with("They have key, meta.attempt."));
+}
+
+#[test]
+fn any_bytes_are_a_result_that_equals_itself_and_prints_on_one_line() {
+    let corpus = [
+        r#"{"a":[1,{"b":"{\"c\":2}"}],"d":{}}"#,
+        "1|x|2027-01-31",
+        "a b\tc",
+        "7,8",
+        "\0\0\0\0\0\0\0\x07",
+    ];
+    fuzz(2000, &corpus.map(Vec::from), |bytes| {
+        let item = record("k", item::text_of(bytes));
+        assert!(!item.to_string().contains(['\n', '\x1b']));
+        let results = topic("out", vec![item]);
+        let expectation = Expectation::learn([&results, &results], &context(1)).unwrap();
+        assert_eq!(Outcome::of(&expectation.compare(&results, EXACTLY_ONCE)), Outcome::Ok);
+    });
+}

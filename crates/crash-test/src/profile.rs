@@ -1,0 +1,72 @@
+//! What the runs without faults teach about how a service works, and the waiting times that follow. `[P]`
+
+use std::time::Duration;
+
+use ottla_types::SortedSet;
+
+/// A service may be silent for this long in its first run. Kafka Streams commits every 30 seconds.
+pub const LONGEST_SILENCE: Duration = Duration::from_secs(40);
+/// The results must be still for at least this long before any is called lost.
+const MIN_SETTLE: Duration = Duration::from_secs(4);
+/// Clients back off for up to 10 seconds, and may then have to join their group again.
+const MIN_PATIENCE: Duration = Duration::from_secs(15);
+
+/// A profile describes how a service works without faults.
+#[derive(Clone, Debug, Default)]
+pub struct Profile {
+    /// False until the first run has ended.
+    pub is_learned: bool,
+    /// The groups that it joins.
+    pub member_of: SortedSet<String>,
+    /// The groups for which it commits offsets, each with a topic.
+    pub committed: SortedSet<(String, String)>,
+    /// True if those offsets reach the ends of the topics. Some services always stay one record behind.
+    pub commits_to_end: bool,
+    /// True if it writes in transactions.
+    pub has_transactions: bool,
+    /// True if its offsets are part of those transactions.
+    pub commits_in_transactions: bool,
+    /// True if it is a Kafka Streams application with internal topics.
+    pub is_streams: bool,
+    /// The topics whose writes get faults.
+    pub written: Vec<String>,
+    /// The longest time from its start until it has fetched.
+    pub startup: Duration,
+    /// The longest time for which it had input and committed nothing.
+    pub commit_delay: Duration,
+    /// The longest silence before a result that came after it had caught up.
+    pub lateness: Duration,
+    /// The value of `--settle`.
+    pub chosen_settle: Option<Duration>,
+}
+
+impl Profile {
+    /// Returns how long the results must be still before the service counts as done.
+    pub fn settle(&self) -> Duration {
+        self.chosen_settle.unwrap_or(MIN_SETTLE + 2 * self.lateness)
+    }
+
+    /// Returns how long the service may make no progress before it counts as stuck.
+    pub fn patience(&self) -> Duration {
+        MIN_PATIENCE + self.settle() + 2 * (self.commit_delay + self.startup)
+    }
+
+    /// Returns how long a fault lasts, so that a service that commits too early has done so.
+    pub fn commit_window(&self) -> Duration {
+        if self.committed.is_empty() {
+            return Duration::ZERO;
+        }
+        (self.commit_delay * 5 / 4 + Duration::from_millis(500)).min(LONGEST_SILENCE)
+    }
+
+    /// Returns the APIs with which the service makes a commit final.
+    pub fn commit_api(&self) -> &'static str {
+        if self.commits_in_transactions { "EndTxn" } else { "OffsetCommit" }
+    }
+
+    /// Returns the groups that the service joins or commits for.
+    pub fn groups(&self) -> SortedSet<&str> {
+        let committing = self.committed.iter().map(|(group, _)| group);
+        committing.chain(&self.member_of).map(String::as_str).collect()
+    }
+}

@@ -1,0 +1,200 @@
+//! The two runs without faults, which teach what the service produces and how it works.
+//!
+//! The runs differ as much as a correct service allows, so that a field which depends on batches, on the order
+//! of partitions or on offsets is not compared.
+
+use std::time::Duration;
+
+use ottla_system::sys::clock::wall_now;
+
+use super::{LinesGuard, Run};
+use crate::Error;
+use crate::judge::{Context, Expectation, Results, looks_like_dead_letters};
+use crate::profile::LONGEST_SILENCE;
+
+/// The second run feeds this many records one at a time, and waits this long at most for each to be fetched.
+const SINGLE_RECORDS: usize = 40;
+const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
+/// The results may go on changing for this long after the last progress with the input.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A request that arrives this long after the kill, within the second time, comes from a process that has survived.
+const SURVIVAL: (i64, Duration) = (200, Duration::from_millis(1200));
+
+impl Run<'_> {
+    /// Feeds all input at once, and returns the results.
+    pub fn first_baseline(&mut self, guard: &mut LinesGuard) -> Result<Results, Error> {
+        self.supervisor.is_faultless = true;
+        self.begin(guard, Duration::from_millis(500))?;
+        self.feed(&self.setting.input.all())?;
+        self.await_silence(&|_| false)?;
+        if let Some(reason) = self.why_no_results() {
+            return Err(Error::Unjudged(reason));
+        }
+        guard.remember(&self.lines);
+        self.learn();
+        let results = self.results();
+        self.check_kill()?;
+        Ok(results)
+    }
+
+    /// Feeds the input one record at a time, and returns what both runs have in common.
+    pub fn second_baseline(
+        &mut self,
+        guard: &mut LinesGuard,
+        first: &Results,
+        context: &Context,
+    ) -> Result<Expectation, Error> {
+        self.supervisor.is_faultless = true;
+        // The offsets of the first run's groups mean nothing if the service now has other groups.
+        let earlier = self.profile.clone();
+        (self.profile.member_of, self.profile.committed) = Default::default();
+        self.begin(guard, Duration::from_millis(500))?;
+        let records = self.setting.input.interleaved();
+        let (singles, rest) = records.split_at(records.len().min(SINGLE_RECORDS));
+        for (index, record) in singles.iter().enumerate() {
+            self.feed(&[record])?;
+            self.tick()?;
+            self.linger(FETCH_TIMEOUT, &|run| run.is_fetched())?;
+            // An aggregation that writes only when it commits must do so more often than in the first run.
+            if index == singles.len() / 2 && earlier.commits_to_end {
+                self.wait(earlier.patience(), &mut |run| Ok(run.is_committed()))?;
+            }
+        }
+        if !rest.is_empty() {
+            self.feed(rest)?;
+        }
+        let groups = |run: &Self| {
+            Vec::from_iter(run.watch.member_of.iter().chain(&run.watch.committers).cloned())
+        };
+        let mut stale = earlier.groups();
+        stale.retain(|it| !groups(self).iter().any(|group| group == it));
+        let is_new = |group: &String| !earlier.groups().contains(&**group);
+        if let Some((old, new)) = stale.first().zip(groups(self).into_iter().find(is_new))
+            && earlier.committed.iter().all(|it| stale.contains(&*it.0))
+        {
+            return Err(Error::Unjudged(format!(
+                "The service takes a new group at each start, {old:?} and then {new:?}, so it cannot go on where it stopped. Give it a fixed group.id."
+            )));
+        }
+        let counts =
+            |results: &Results| Vec::from_iter(results.iter().map(|it| (it.0.clone(), it.1.len())));
+        let learn = |run: &Self| Expectation::learn([first, &run.results()], context);
+        self.await_silence(&|run| counts(&run.results()) == counts(first) && learn(run).is_ok())?;
+        self.learn();
+        // A fault must not wait for a group that only one start had.
+        self.profile.member_of.retain(|it| earlier.member_of.contains(it));
+        self.profile.committed.retain(|it| earlier.committed.contains(it));
+        self.profile.commits_to_end &= earlier.commits_to_end;
+        learn(self).map_err(Error::Unjudged)
+    }
+
+    /// Waits until the service is done. `is_complete` can end the wait early.
+    fn await_silence(&mut self, is_complete: &dyn Fn(&Self) -> bool) -> Result<(), Error> {
+        let mut checked = None;
+        loop {
+            self.tick()?;
+            self.check_input()?;
+            if self.is_fetched() || self.is_committed() {
+                self.poll_lines()?;
+            }
+            let last_event = self.times.progress.max(self.times.result);
+            let (silence, needed) = (self.since(last_event), self.needed_silence());
+            let may_end_early = needed < LONGEST_SILENCE
+                && silence > Duration::from_millis(300)
+                && checked != Some(last_event);
+            if may_end_early {
+                checked = Some(last_event);
+            }
+            if (silence >= needed || may_end_early && is_complete(self)) && self.confirm_lines()? {
+                break;
+            } else if self.supervisor.keeps_exiting() {
+                return Err(Error::Unjudged("The service keeps exiting without a fault, before it has read and committed its input.".to_owned()));
+            } else if self.times.result > self.times.progress + SETTLE_TIMEOUT.max(3 * needed) {
+                return Err(Error::Unjudged("The service never settles: its results go on changing without new input. If it writes heartbeats or metrics to a topic, leave that out with --ignore-topic.".to_owned()));
+            }
+        }
+        if self.is_fetched() || self.is_committed() {
+            return Ok(());
+        }
+        Err(Error::Unjudged("The service stopped fetching before the end of its input, without a fault. If it is only slow, raise --settle.".to_owned()))
+    }
+
+    /// Returns how long nothing must happen before the service counts as done. That is long while a first commit or
+    /// a first result may still come.
+    fn needed_silence(&self) -> Duration {
+        let topics = self.committed_topics();
+        let may_commit =
+            !self.watch.member_of.is_empty() || self.watch.apis.contains("OffsetFetch");
+        // It is a common mistake to commit the offset of the last record instead of the next one.
+        let is_one_behind =
+            |(_, partition, offset): (_, _, i64)| offset + 1 == self.watch.logs[partition].end;
+        let has_committed = !topics.is_empty()
+            && self.watch.uncommitted(&topics).all(is_one_behind)
+            && self.watch.uncommitted(&topics).next().is_some();
+        let is_known = self.profile.is_learned && !self.profile.commits_to_end;
+        let is_caught_up =
+            self.is_committed() || self.is_fetched() && (!may_commit || has_committed || is_known);
+        let mut profile = self.profile.clone();
+        profile.lateness = profile.lateness.max(self.lateness());
+        if is_caught_up && self.why_no_results().is_none() {
+            profile.settle()
+        } else {
+            LONGEST_SILENCE.max(profile.settle())
+        }
+    }
+
+    fn lateness(&self) -> Duration {
+        if self.is_committed() { self.times.late_after_commit } else { self.times.late_after_fetch }
+    }
+
+    fn why_no_results(&self) -> Option<String> {
+        let has_command = self.setting.options.results.is_some();
+        if has_command && self.lines.items == self.lines.initial {
+            Some("--results prints the same before and after a run without faults. It must print the service's results, and --before-each must remove them.".to_owned())
+        } else if !has_command && self.watch.records.is_empty() {
+            Some("The service gave no results: it wrote to no topic. If it writes to a database, print the rows with --results, and delete them with --before-each.".to_owned())
+        } else {
+            None
+        }
+    }
+
+    fn check_input(&self) -> Result<(), Error> {
+        let topics = self.setting.input.topics();
+        let logs = self.watch.logs.iter().filter(|it| topics.contains(&*it.0.topic));
+        if logs.map(|it| it.1.records).sum::<usize>() > self.fed {
+            return Err(Error::Unjudged("The service writes to its own input, so its results cannot be told from the records that it is fed. Give --input a topic that it only reads.".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn learn(&mut self) {
+        let (commits_to_end, lateness) = (self.is_committed(), self.lateness());
+        let (profile, watch) = (&mut self.profile, &self.watch);
+        profile.is_learned = true;
+        profile.member_of = watch.member_of.clone();
+        profile.committed = watch.committed_topics();
+        profile.commits_to_end = commits_to_end;
+        profile.has_transactions = watch.apis.contains("EndTxn");
+        profile.commits_in_transactions = watch.apis.contains("TxnOffsetCommit");
+        profile.is_streams = watch.logs.keys().any(|it| watch.is_of_streams(&it.topic));
+        profile.lateness = profile.lateness.max(lateness);
+        // A service cannot park a record if that write fails as well.
+        let topics = || watch.records.keys().cloned();
+        profile.written = topics().filter(|it| !looks_like_dead_letters(it)).collect();
+        if profile.written.is_empty() {
+            profile.written = topics().collect();
+        }
+    }
+
+    /// Refuses a service that outlives its kill, because no fault would then be what it claims.
+    fn check_kill(&mut self) -> Result<(), Error> {
+        self.kill_service()?;
+        let killed_ms = wall_now().0;
+        let has_survived = |run: &mut Self| run.watch.last_request_ms > killed_ms + SURVIVAL.0;
+        self.linger(SURVIVAL.1, &has_survived)?;
+        if has_survived(self) {
+            return Err(Error::Unjudged("The service still sends requests after it was killed, or another program uses the broker. Stop that process. If the service runs in a container or as a daemon, name a command that kills it with --kill.".to_owned()));
+        }
+        Ok(())
+    }
+}

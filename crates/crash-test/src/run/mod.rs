@@ -1,0 +1,353 @@
+//! One run: a new broker, the service under a supervisor, and the waits that all kinds of run share.
+//!
+//! Everything happens on one thread. Each wait calls [`Run::tick`], which looks at the broker, and restarts
+//! the service if it has ended. `baseline.rs` has the runs without faults, `injection.rs` places a fault,
+//! `ending.rs` waits for its outcome, `evidence.rs` explains a failure, and `lines.rs` runs `--results`.
+
+mod baseline;
+mod ending;
+mod evidence;
+mod injection;
+mod lines;
+mod supervisor;
+
+use std::path::Path;
+use std::time::Duration;
+
+use ottla_client::groups;
+use ottla_types::{SortedSet, TopicPartition};
+
+use self::lines::Lines;
+pub use self::lines::LinesGuard;
+use self::supervisor::Supervisor;
+use crate::control::Control;
+use crate::input::{Input, InputRecord, WAVES};
+use crate::judge::{Results, Source};
+use crate::processes::{Launcher, Timer};
+use crate::profile::Profile;
+use crate::watch::Watch;
+use crate::{Error, Options};
+
+/// The broker is asked this often, and less often once nothing has happened for a second.
+const TICK: Duration = Duration::from_millis(20);
+const SLOW_TICK: Duration = Duration::from_millis(100);
+/// A service may take this long until it fetches, because its command can include a build.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Once the service fetches, its other consumers get this long to find their places.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A wait ends after this many times its limit, even if the service keeps making progress.
+const MAX_EXTENSIONS: u32 = 20;
+
+/// The setting is what all runs of a crash test have in common.
+#[derive(Clone, Copy)]
+pub struct Setting<'s> {
+    /// The user's options.
+    pub options: &'s Options,
+    /// The records to feed.
+    pub input: &'s Input,
+    /// The time, and the user's interruption.
+    pub timer: &'s Timer,
+    /// This is called at each tick, to redraw the line of progress.
+    pub on_tick: &'s dyn Fn(),
+}
+
+/// These are the times at which something last happened, and since which conditions have held.
+#[derive(Clone, Copy, Debug, Default)]
+struct Times {
+    /// Input was fed, fetched for the first time, or committed.
+    progress: Duration,
+    result: Duration,
+    lookup: Duration,
+    fetched_since: Option<Duration>,
+    committed_since: Option<Duration>,
+    /// There is input, and nothing has been committed since this time.
+    uncommitted_since: Option<Duration>,
+    /// This is the longest silence before a result that came after all input was fetched.
+    late_after_fetch: Duration,
+    /// This is the longest silence before a result that came after all input was committed.
+    late_after_commit: Duration,
+}
+
+/// A run takes the service through the whole input once.
+pub struct Run<'s> {
+    setting: Setting<'s>,
+    /// A run without faults adds to it.
+    pub profile: Profile,
+    supervisor: Supervisor,
+    /// It starts the run's processes, and has the service's log.
+    pub launcher: Launcher,
+    watch: Watch,
+    lines: Lines,
+    times: Times,
+    /// The number of records that have been fed, and the next wave.
+    fed: usize,
+    wave: usize,
+    control: Control,
+}
+
+impl<'s> Run<'s> {
+    /// Prepares a run on a broker that has the input topics.
+    pub fn new(
+        setting: Setting<'s>,
+        profile: Profile,
+        mut control: Control,
+        directory: &Path,
+    ) -> Result<Self, Error> {
+        let inputs = setting.input.topics().into_iter().map(str::to_owned).collect();
+        let mut watch = Watch::new(&mut control, inputs, setting.options.ignore_topic.clone())?;
+        // A commit whose response is delayed is not in the list of requests yet.
+        watch.committers.extend(profile.committed.iter().map(|it| it.0.clone()));
+        let launcher = Launcher::new(directory, control.broker.variables.clone())?;
+        let (supervisor, lines, times) = Default::default();
+        Ok(Self {
+            setting,
+            profile,
+            supervisor,
+            launcher,
+            watch,
+            lines,
+            times,
+            fed: 0,
+            wave: 0,
+            control,
+        })
+    }
+
+    fn now(&self) -> Duration {
+        self.setting.timer.now()
+    }
+
+    fn since(&self, earlier: Duration) -> Duration {
+        self.setting.timer.since(earlier)
+    }
+
+    /// Waits a moment, and looks at the broker and the service.
+    fn tick(&mut self) -> Result<(), Error> {
+        let is_idle = self.since(self.times.progress.max(self.times.result).max(self.times.lookup))
+            > Duration::from_secs(1);
+        self.setting.timer.pause(if is_idle { SLOW_TICK } else { TICK })?;
+        (self.setting.on_tick)();
+        // What the service did before it ended must be known when its end is judged.
+        let exit = self.supervisor.exit_status()?;
+        self.look()?;
+        self.supervise(exit)
+    }
+
+    fn look(&mut self) -> Result<(), Error> {
+        let (news, now) = (self.watch.update(&mut self.control)?, self.now());
+        if news.result {
+            self.note_result();
+        }
+        if news.lookup {
+            self.times.lookup = now;
+        }
+        if news.commit || news.fetch {
+            self.times.progress = now;
+            self.supervisor.note_progress();
+        }
+        let (is_fetched, is_committed) = (self.is_fetched(), self.is_committed());
+        let times = &mut self.times;
+        if news.commit
+            && let Some(since) = times.uncommitted_since
+        {
+            self.profile.commit_delay = self
+                .profile
+                .commit_delay
+                .max(if self.supervisor.is_faultless { now - since } else { Duration::ZERO });
+            times.uncommitted_since = (!is_committed).then_some(now);
+        }
+        times.fetched_since = is_fetched.then(|| times.fetched_since.unwrap_or(now));
+        times.committed_since = is_committed.then(|| times.committed_since.unwrap_or(now));
+        Ok(())
+    }
+
+    fn note_result(&mut self) {
+        let (now, times) = (self.now(), &mut self.times);
+        let silence =
+            |since: Option<Duration>| since.map_or(Duration::ZERO, |it| now - it.max(times.result));
+        (times.late_after_fetch, times.late_after_commit) = (
+            times.late_after_fetch.max(silence(times.fetched_since)),
+            times.late_after_commit.max(silence(times.committed_since)),
+        );
+        times.result = now;
+    }
+
+    /// Waits until a condition holds. Returns false if the service makes no progress for `limit`, or keeps exiting.
+    fn wait(
+        &mut self,
+        limit: Duration,
+        is_done: &mut dyn FnMut(&mut Self) -> Result<bool, Error>,
+    ) -> Result<bool, Error> {
+        let start = self.now();
+        loop {
+            self.tick()?;
+            if is_done(self)? {
+                return Ok(true);
+            }
+            let silence = self.since(self.times.progress.max(start));
+            if silence > limit
+                || self.since(start) > limit * MAX_EXTENSIONS
+                || self.supervisor.keeps_exiting()
+            {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Waits until a condition holds, but no longer than `limit`.
+    fn linger(
+        &mut self,
+        limit: Duration,
+        is_done: &dyn Fn(&mut Self) -> bool,
+    ) -> Result<(), Error> {
+        let start = self.now();
+        while !is_done(self) && self.since(start) < limit {
+            self.tick()?;
+        }
+        Ok(())
+    }
+
+    fn feed(&mut self, records: &[&InputRecord]) -> Result<(), Error> {
+        self.control.produce(records)?;
+        self.fed += records.len();
+        let now = self.now();
+        self.times.progress = now;
+        self.times.uncommitted_since.get_or_insert(now);
+        (self.times.fetched_since, self.times.committed_since) = (None, None);
+        self.look()
+    }
+
+    /// Feeds the waves before this one that have not been fed yet.
+    fn feed_waves_before(&mut self, end: usize) -> Result<(), Error> {
+        debug_assert!(end <= WAVES);
+        let input = self.setting.input;
+        let records = Vec::from_iter((self.wave..end).flat_map(|wave| input.wave(wave)));
+        self.wave = self.wave.max(end);
+        if records.is_empty() { Ok(()) } else { self.feed(&records) }
+    }
+
+    /// Returns an input partition that the service's current process has not fetched at all.
+    fn unread_partition(&self) -> Option<&'s TopicPartition> {
+        let started = self.supervisor.started_ms;
+        self.setting.input.partitions().find(|it| self.watch.position(it, started).is_none())
+    }
+
+    /// Returns true if the service's current process has fetched all input so far.
+    fn is_fetched(&self) -> bool {
+        self.setting.input.partitions().all(|it| {
+            let end = self.watch.logs.get(it).map_or(0, |log| log.end);
+            self.watch.position(it, self.supervisor.started_ms) >= Some(end)
+        })
+    }
+
+    /// Returns the groups and topics for which commits are expected.
+    fn committed_topics(&self) -> SortedSet<(String, String)> {
+        let mut topics = self.watch.committed_topics();
+        topics.extend(self.profile.committed.iter().cloned());
+        topics
+    }
+
+    /// Returns true if each group has committed all records of its topics, and no transaction is open.
+    fn is_committed(&self) -> bool {
+        let topics = self.committed_topics();
+        let written = self.watch.logs.iter().filter(|it| it.1.records > 0).map(|it| &*it.0.topic);
+        let repartitioned =
+            written.filter(|it| it.ends_with("-repartition") && self.watch.is_of_streams(it));
+        let mut to_read = self.setting.input.topics().into_iter().chain(repartitioned);
+        to_read.all(|topic| topics.iter().any(|it| it.1 == topic))
+            && self.watch.uncommitted(&topics).next().is_none()
+            && self.watch.open_transactions.is_empty()
+    }
+
+    /// Returns the time since which the service has done all that it does with its input in Kafka.
+    fn caught_up_since(&self) -> Option<Duration> {
+        if self.profile.commits_to_end {
+            self.times.committed_since
+        } else {
+            self.times.fetched_since.filter(|_| self.watch.open_transactions.is_empty())
+        }
+    }
+
+    /// Returns true if all groups that the service joins have their members and are not rebalancing.
+    fn are_groups_stable(&mut self) -> bool {
+        let mut all = self.watch.member_of.iter().chain(&self.profile.member_of);
+        all.all(|group| {
+            let described = groups::describe_any(&mut self.control.client, group);
+            described.is_ok_and(|it| it.state == "Stable" && !it.members.is_empty())
+        })
+    }
+
+    /// Runs `--before-each`, starts the service, and waits until it would notice a new record.
+    ///
+    /// The input comes only then, because a consumer that starts at `latest` skips what is there already.
+    fn begin(&mut self, guard: &mut LinesGuard, quiet: Duration) -> Result<(), Error> {
+        self.reset_database(guard)?;
+        let start = self.now();
+        self.start_service()?;
+        // A service that ends when it has read everything need not fetch from an empty topic.
+        let has_finished = |run: &Self| run.supervisor.has_finished() && !run.watch.apis.is_empty();
+        if !self.wait(START_TIMEOUT, &mut |run| {
+            Ok(run.unread_partition().is_none() || has_finished(run) || run.skips_a_partition())
+        })? || self.unread_partition().is_some() && !has_finished(self)
+        {
+            return Err(Error::Unjudged(self.why_not_reading()));
+        }
+        self.profile.startup = self.profile.startup.max(self.since(start));
+        let is_ready = |run: &mut Self| {
+            has_finished(run) || run.since(run.times.lookup) >= quiet && run.are_groups_stable()
+        };
+        self.linger(LOOKUP_TIMEOUT + self.profile.startup, &is_ready)?;
+        // The fetches do not tell which of two groups they are for.
+        for topic in self.setting.input.topics() {
+            let readers = self
+                .profile
+                .committed
+                .iter()
+                .filter(|it| it.1 == topic && self.profile.member_of.contains(&it.0));
+            if readers.clone().count() > 1 {
+                readers
+                    .into_iter()
+                    .try_for_each(|(group, _)| self.control.await_assignment(group, topic))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the service has long been reading some of the input, and so is not just slow to start.
+    fn skips_a_partition(&self) -> bool {
+        !self.watch.fetches.is_empty() && self.since(self.times.progress) > self.profile.patience()
+    }
+
+    fn why_not_reading(&self) -> String {
+        let servers = &self.control.broker.servers;
+        let partition = self.unread_partition().map(ToString::to_string).unwrap_or_default();
+        if self.watch.apis.is_empty() {
+            format!(
+                "The service never connected to {servers}. To put this address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port."
+            )
+        } else if self.watch.apis.contains("ShareFetch") {
+            "The service uses a share group, and a crash test can judge only consumers with offsets.".to_owned()
+        } else {
+            format!(
+                "The service never fetched {partition}. Check the topic in --input. If the service needs other topics or another number of partitions, define them with --seed."
+            )
+        }
+    }
+
+    /// Returns the results so far.
+    fn results(&self) -> Results {
+        let topics = self
+            .watch
+            .records
+            .iter()
+            .map(|(topic, items)| (Source::Topic(topic.clone()), items.clone()));
+        let lines = Some((Source::Lines, self.lines.items.clone())).filter(|it| !it.1.is_empty());
+        topics.chain(lines).collect()
+    }
+}
+
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        let _ = self.kill_service();
+    }
+}
