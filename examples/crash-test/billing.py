@@ -5,7 +5,7 @@ import os
 import uuid
 from datetime import UTC, datetime
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
+from confluent_kafka import Consumer, KafkaError, Message, Producer  # type: ignore[import-not-found, unused-ignore]
 
 broker = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 consumer = Consumer({**broker, "group.id": "billing", "auto.offset.reset": "earliest"})
