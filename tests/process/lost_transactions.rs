@@ -18,6 +18,7 @@ use ottla_protocol::messages::produce_request::{
 };
 use ottla_protocol::messages::produce_response::ProduceResponse;
 use ottla_protocol::{ErrorCode, Records};
+use ottla_records::batch::batches;
 use ottla_records::batch_builder::{BatchBuilder, BatchOptions};
 use ottla_types::{ProducerEpoch, ProducerId, Timestamp};
 
@@ -192,10 +193,11 @@ impl Server {
         fs::read_to_string(path).unwrap()
     }
 
-    /// The records that a `read_committed` consumer gets now.
+    /// The first two records that a `read_committed` consumer gets.
     fn committed(&self, topic: &str) -> String {
-        let options = "--partition 0 --offset earliest --isolation-level read_committed";
-        self.tool("console-consumer", &format!("--topic {topic} {options} --timeout-ms 1000"))
+        let options =
+            "--partition 0 --offset earliest --isolation-level read_committed --max-messages 2";
+        self.tool("console-consumer", &format!("--topic {topic} {options} --timeout-ms 60000"))
     }
 
     fn has_open_transaction(&self, topic: &str) -> bool {
@@ -224,6 +226,24 @@ fn a_transaction_without_its_state_is_aborted_and_its_producer_is_fenced() {
         server.complete(&mut successor);
         assert_eq!(server.committed("b"), "old\nnew\n");
     }
+}
+
+#[test]
+fn all_markers_of_a_commit_have_one_time() {
+    // So many markers take longer than a millisecond.
+    let topics = Vec::from_iter((0..60).map(|number| &*format!("t{number}").leak()));
+    let setting = format!("ottla.create.topics={}", topics.join(","));
+    let server = Server::with_settings(&[SETTINGS, &setting], Stdio::null(), Stdio::null());
+    let mut producer = Producer::start(&server, false);
+    topics.iter().for_each(|topic| producer.write(topic, "new"));
+    server.complete(&mut producer);
+    let marker_time = |topic: &&str| {
+        let (_, bytes) = server.stored(topic);
+        batches(&bytes).last().unwrap().unwrap().header().max_timestamp
+    };
+    let mut times = Vec::from_iter(topics.iter().map(marker_time));
+    times.dedup();
+    assert_eq!(times.len(), 1, "{times:?}");
 }
 
 #[test]

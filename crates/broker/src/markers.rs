@@ -17,7 +17,7 @@ use ottla_records::control::EndTransactionMarker;
 use ottla_storage::log::ProducerContext;
 use ottla_system::sys::clock::{Clock, sleep, within};
 use ottla_system::sys::watch;
-use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
+use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp, TopicPartition};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -100,13 +100,15 @@ impl MarkerWriter {
         budget: &Mutex<WriteBudget>,
     ) -> Vec<ErrorCode> {
         let deadline = self.clock.monotonic() + self.timeout;
+        // After a power failure, only their time shows that markers belong to the same transaction.
+        let now = self.clock.wall();
         // Append all markers before waiting for the first.
         let mut appended = Vec::with_capacity(partitions.len());
         for partition in partitions {
             appended.push(if *partition.topic == *GROUP_TOPIC {
                 None
             } else {
-                Some(self.append(marker, partition, &mut *budget.lock().await).await)
+                Some(self.append(marker, now, partition, &mut *budget.lock().await).await)
             });
         }
         let mut errors = vec![ErrorCode::None; partitions.len()];
@@ -132,13 +134,13 @@ impl MarkerWriter {
     async fn append(
         &self,
         marker: &Marker,
+        now: Timestamp,
         partition: &TopicPartition,
         budget: &mut WriteBudget,
     ) -> Result<(Arc<Partition>, LeaderOffset), ErrorCode> {
         let partition = self.partitions.get(&partition.topic, partition.partition);
         let partition = partition.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
         let producer = (marker.producer.id, marker.producer.epoch);
-        let now = self.clock.wall();
         let batch = marker.end.batch(Offset::ZERO, LeaderEpoch::NONE, now, producer);
         let batch = batch.map_err(|_| ErrorCode::UnknownServerError)?;
         let context = ProducerContext {
@@ -322,7 +324,7 @@ mod tests {
     use ottla_network::client::Tcp;
     use ottla_storage::log::LogConfig;
     use ottla_system::sys::clock::ManualClock;
-    use ottla_types::{ProducerEpoch, ProducerId, Timestamp, TopicId};
+    use ottla_types::{ProducerEpoch, ProducerId, TopicId};
 
     use super::*;
 
