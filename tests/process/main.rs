@@ -15,6 +15,8 @@ mod client_settings;
 mod cluster;
 mod console_schemas;
 mod consume;
+#[cfg(unix)]
+mod crash_test;
 mod data_directory;
 #[cfg(unix)]
 mod defaults;

@@ -416,6 +416,30 @@ fn a_delayed_request_is_carried_out_first() {
 }
 
 #[test]
+fn a_held_request_arrives_again_when_its_rule_is_removed() {
+    for (later, stored) in [(None, 1), (Some(Effect::Disconnect), 0)] {
+        let (node, faults, id) = start();
+        let rule = faults.add_rule(Rule::new("Produce", Effect::Hold).times(1)).unwrap();
+        let mut client = node.client();
+        client.send(13, &produce(id, &[0], None));
+        assert!(attempts().any(|()| faults.hits(rule) == Ok(1)));
+        assert_eq!(append(&node, id), 0);
+        let other = faults.add_rule(Rule::new("Fetch", Effect::Hold)).unwrap();
+        faults.remove_rule(other).unwrap();
+        assert!(!client.is_ready(Duration::from_millis(1)));
+        if let Some(effect) = later.clone() {
+            faults.add_rule(Rule::new("Produce", effect).times(1)).unwrap();
+        }
+        faults.remove_rule(rule).unwrap();
+        match later {
+            None => assert_eq!(produced(client.receive(13).unwrap()), [(0, 0, 1)]),
+            Some(_) => assert!(client.is_closed()),
+        }
+        assert_eq!(append(&node, id), 1 + stored);
+    }
+}
+
+#[test]
 fn an_incremental_fetch_fails_for_partitions_of_its_session_and_loses_no_records() {
     let (node, faults, id) = start();
     let partition =

@@ -1,0 +1,83 @@
+//! What `ottla crash-test` refuses, and what it leaves behind. The check `crash-test` has the verdicts.
+
+use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::tools::{finish, ottla, until};
+use super::*;
+
+/// Returns a directory with `orders.jsonl`, and a crash test that runs there and keeps its data there.
+fn crash_test(records: usize, options: &str, script: &str) -> (TempDir, Command) {
+    let directory = tempfile::tempdir().unwrap();
+    let lines =
+        (0..records).map(|id| format!("{{\"key\":\"c{id}\",\"value\":{{\"order\":{id}}}}}\n"));
+    fs::write(directory.path().join("orders.jsonl"), String::from_iter(lines)).unwrap();
+    let mut command = ottla(&format!("crash-test --port 0 --input orders=orders.jsonl {options}"));
+    command
+        .args(["--", "sh", "-c", script])
+        .current_dir(&directory)
+        .env("TMPDIR", directory.path());
+    (directory, command)
+}
+
+fn kept_runs(directory: &TempDir) -> usize {
+    let names = fs::read_dir(directory).unwrap().map(|it| it.unwrap().file_name());
+    names.filter(|it| it.to_string_lossy().starts_with("ottla-crash-test-")).count()
+}
+
+#[test]
+fn a_usage_error_starts_no_service_and_keeps_nothing() {
+    for (records, options, message) in [
+        (0, "", "orders.jsonl has no records"),
+        (3, "", "the input is too small"),
+        (36, "--input other=missing.jsonl", "missing.jsonl"),
+        (36, "--input a/b=orders.jsonl", "cannot be created"),
+        (36, "--only write-refuse", "write-refused"),
+        (36, "--only database-away", "needs --database-down"),
+        (36, "--seed missing", "missing"),
+        (36, "--override log.dirs=data", "log.dirs"),
+    ] {
+        let (directory, mut command) = crash_test(records, options, "touch started");
+        finish(&mut command, "").fails(2, message);
+        assert!(!directory.path().join("started").exists());
+        assert_eq!(kept_runs(&directory), 0, "{options}");
+    }
+    finish(&mut ottla("crash-test --input a=b -- docker compose up"), "").fails(2, "--kill");
+}
+
+#[test]
+fn a_service_that_does_nothing_does_not_pass() {
+    for (options, script, reason) in [
+        ("", "echo farewell", "never connected"),
+        ("", "echo farewell; exit 7", "exited without a fault (exit status: 7)"),
+        ("--before-each false", "echo farewell", "--before-each has failed"),
+    ] {
+        let (directory, mut command) = crash_test(36, &format!("--json {options}"), script);
+        let done = finish(&mut command, "");
+        let report: serde_json::Value = serde_json::from_str(&done.out).unwrap();
+        assert_eq!((done.code, report["verdict"].as_str()), (Some(3), Some("cannot-judge")));
+        assert!(report["reason"].as_str().unwrap().contains(reason), "{report}");
+        assert_eq!(report["last_lines"][0] == "farewell", options.is_empty(), "{report}");
+        assert_eq!(kept_runs(&directory), 1);
+    }
+}
+
+#[test]
+fn an_interruption_leaves_no_process_and_no_data() {
+    // The inner process ignores the signals that a terminal or a supervisor would send first.
+    let script = "(trap '' INT TERM; echo $KAFKA_BOOTSTRAP_SERVERS > address; exec sleep 600) 3> alive & wait";
+    let (directory, mut command) = crash_test(36, "", script);
+    let alive = directory.path().join("alive");
+    assert!(Command::new("mkfifo").arg(&alive).status().unwrap().success());
+    let mut test = command.stderr(Stdio::null()).spawn().unwrap();
+    let mut alive = fs::File::open(alive).unwrap();
+    until(&|| {
+        fs::read_to_string(directory.path().join("address")).is_ok_and(|it| it.ends_with('\n'))
+    });
+    kill_process(Pid::from_child(&test), Signal::TERM).unwrap();
+    assert_eq!(test.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    assert_eq!(alive.read(&mut [0]).unwrap(), 0);
+    assert_eq!(kept_runs(&directory), 0);
+}
