@@ -1,6 +1,6 @@
 //! Checks of the source code that no other tool does: the layers inside crates, honest import paths,
 //! the purity of files marked `[P]`, a comment at the head of every file, the length of files, and
-//! leftovers. It also compares the map in `docs/architecture.md` with the crates' manifests.
+//! leftovers. It also compares the map in `contributing/architecture.md` with the crates' manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -297,7 +297,7 @@ fn the_architecture_page_shows_the_crates_as_they_are() {
     fn leads_to(graph: &Graph, from: &str, to: &str) -> bool {
         graph[from].contains(to) || graph[from].iter().any(|next| leads_to(graph, next, to))
     }
-    let page = fs::read_to_string(repository().join("docs/architecture.md")).unwrap();
+    let page = fs::read_to_string(repository().join("contributing/architecture.md")).unwrap();
     let graph = crate_dependencies();
     let mut expected = BTreeSet::new();
     for (name, used) in &graph {

@@ -38,7 +38,7 @@ def missing_paths(page: PurePosixPath, text: str, files: list[PurePosixPath]) ->
 
     words = {word for code in CODE.findall(text) for word in code.strip("`").split() if RELATIVE_PATH.fullmatch(word)}
     paths = (word for word in words - FOREIGN_PATHS if word.endswith(SOURCE_SUFFIXES) or word.startswith(prefixes))
-    if page.parts[0] == "docs" and page.name != "architecture.md":
+    if page.parts[0] == "docs":
         paths = (path for path in paths if path.startswith(OUR_DIRECTORIES))
     return sorted(path for path in paths if BUILD_DIRECTORIES.isdisjoint(path.split("/")) and not exists(path))
 
