@@ -1,9 +1,9 @@
-"""The tables in docs/reference/what-is-tested.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives
+"""The tables in compat-tests/client-results.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives
 the same result. They are generated from the recorded expectations and the known differences, so they are correct as long as `run` passes."""
 
 from rig import software
 
-PAGE = software.REPOSITORY / "docs/reference/what-is-tested.md"
+PAGE = software.REPOSITORY / "compat-tests/client-results.md"
 BEGIN, END = "<!-- matrix: written by compat-tests/run --table -->\n", "<!-- /matrix -->\n"
 SECURITY_BEGIN, SECURITY_END = "<!-- security matrix: written by compat-tests/run --table -->\n", "<!-- /security matrix -->\n"
 GROUPS_BEGIN, GROUPS_END = "<!-- group matrix: written by compat-tests/run --table -->\n", "<!-- /group matrix -->\n"
@@ -67,7 +67,7 @@ def table(rows, known, titles):
 
 
 def current(general, security, groups, known):
-    """docs/reference/what-is-tested.md as it should be."""
+    """compat-tests/client-results.md as it should be."""
     page = PAGE.read_text()
     for begin, end, rows, titles in ((BEGIN, END, general, COLUMNS), (SECURITY_BEGIN, SECURITY_END, security, SECURITY_COLUMNS),
                                      (GROUPS_BEGIN, GROUPS_END, groups, GROUP_COLUMNS)):

@@ -307,7 +307,7 @@ def options(parser):
     parser.add_argument("--jobs", type=int, default=2, help="rows at a time (default 2)")
     parser.add_argument("--nodes", type=int, default=1, help="size of the cluster; with three, topics have as many replicas (default 1)")
     parser.add_argument("--setup", action="store_true", help="only fetch and build what the rows need")
-    parser.add_argument("--table", action="store_true", help="only update the table in docs/reference/what-is-tested.md")
+    parser.add_argument("--table", action="store_true", help="only update the table in compat-tests/client-results.md")
 
 
 def prepare(arguments):
@@ -369,13 +369,13 @@ def run(arguments):
             counts += [judge(name, seen, arguments.nodes, directory, arguments.dev) for name, seen in results.items()]
     passed, failed, skipped = total(counts)
     if not (arguments.row or arguments.kafka or arguments.binary or arguments.nodes > 1 or matrix.is_current(*recorded())):
-        say("The table in docs/reference/what-is-tested.md is outdated: run compat-tests/run --table")
+        say("The table in compat-tests/client-results.md is outdated: run compat-tests/run --table")
         failed += 1
     return passed, failed, skipped
 
 
 def record(rows, directory):
-    """Writes the expectations, and the table in docs/reference/what-is-tested.md."""
+    """Writes the expectations, and the table in compat-tests/client-results.md."""
     directory.mkdir(exist_ok=True)
     for name, seen in rows.items():
         failed = [operation for operation, cell in seen.items() if cell[0] == "FAIL"]

@@ -45,7 +45,7 @@ def schema(kind: str, record: dict) -> str:
     if kind == "JSON":
         properties = {"item": {"type": "string"}, "boxSizes": {"type": "array"}, **({"count": {"type": count}} if count else {})}
         return json.dumps({"title": "Order", "type": "object", "properties": properties, "additionalProperties": False})
-    # No map: the JavaScript client misreads one that was registered as text (docs/reference/what-is-tested.md).
+    # No map: the JavaScript client misreads one that was registered as text (docs/troubleshooting.md).
     more = f"{count} count = 3;" if count else ""
     return f'syntax = "proto3"; package shop; message Order {{ string item = 1; repeated int32 box_sizes = 2; {more} }}'
 
