@@ -1,4 +1,4 @@
-"""Writes the benchmarks page, its chart and the README's headline from a run. Only the blocks between `<!-- name -->` comments change."""
+"""Writes the two pages of benchmarks, the chart and the README's headline from a run. Only the blocks between `<!-- name -->` comments change."""
 
 import re
 import statistics
@@ -11,6 +11,7 @@ from bench.loads import LOADS, Load
 
 RAW = "docs/data/performance.json"
 PAGE = "docs/reference/benchmarks.md"
+MORE_RESULTS = "compat-tests/bench/README.md"
 CHART = "docs/images/performance.svg"
 BLOCK = re.compile(r"<!-- ([\w-]+) -->.*?<!-- /\1 -->", re.DOTALL)
 MEASURES = {"throughput": "Throughput (MB/s)", "p50": "Median latency (ms)", "p99": "99th percentile (ms)",
@@ -22,16 +23,14 @@ def measured(run: Run) -> dict[str, Load]:
 
 
 def headline(run: Run) -> str:
+    """The README has one set of figures, that of the first build, which is the one that its readers compile."""
     if START not in run.results:
         return ""
-    figures = run.figures(START)
-    start, memory = figures["start"], figures["memory"]
-    first, *others = run.builds
-    sentences = [(f"Ottla's {BUILDS[first]} acknowledges its first record **{rounded(start[first].candidate)} ms** after you start it, and uses "
-                  f"**{rounded(memory[first].candidate)} MiB** of memory when idle."),
-                 f"Kafka 4.4.0, with its default heap, needs {rounded(start[first].reference / 1000)} s and {rounded(memory[first].reference)} MiB."]
-    sentences += [f"Ottla's {BUILDS[build]} needs {rounded(start[build].candidate)} ms and {rounded(memory[build].candidate)} MiB." for build in others]
-    return "\n".join(sentences)
+    build = run.builds[0]
+    start, memory = (run.figures(START)[key][build] for key in ("start", "memory"))
+    return (f"Ottla's {BUILDS[build]} acknowledges its first record **{rounded(start.candidate)} ms** after you start it, and uses "
+            f"**{rounded(memory.candidate)} MiB** of memory when idle.\n"
+            f"Kafka 4.4.0, with its default heap, needs {rounded(start.reference / 1000)} s and {rounded(memory.reference)} MiB.")
 
 
 def compared(run: Run) -> list[str]:
@@ -93,9 +92,10 @@ def fill(text: str, blocks: dict[str, str]) -> str:
 
 def render(run: Run, repository: Path) -> dict[str, str]:
     """The new text of each file."""
-    blocks = {"startup": start_table(run), "cpu": cpu_table(run), "throughput": speed_table(run, ["throughput"]),
-              "latency": speed_table(run, ["p50", "p99"]), "setup": setup(run), "noise": noise_table(run)}
-    files = {name: fill((repository / name).read_text(), own) for name, own in {PAGE: blocks, "README.md": {"headline": headline(run)}}.items()}
+    blocks = {PAGE: {"startup": start_table(run), "cpu": cpu_table(run), "setup": setup(run)},
+              MORE_RESULTS: {"throughput": speed_table(run, ["throughput"]), "latency": speed_table(run, ["p50", "p99"]), "noise": noise_table(run)},
+              "README.md": {"headline": headline(run)}}
+    files = {name: fill((repository / name).read_text(), own) for name, own in blocks.items()}
     return files | {CHART: chart.draw(run.builds, {load.title: run.figures(name)["cpu"] for name, load in measured(run).items()})}
 
 

@@ -29,8 +29,17 @@ class Publish(unittest.TestCase):
         chart = ElementTree.fromstring(publish.render(made_up_run(), REPOSITORY)[publish.CHART])
         self.assertLessEqual({load.title for load in LOADS.values()} | {"Ottla, release build", "Ottla, profile-guided build"}, set(chart.itertext()))
 
+    def test_the_headline_has_only_the_release_build(self) -> None:
+        self.assertRegex(publish.headline(made_up_run()), r"^Ottla's release build .*30 ms.*16 MiB.*\nKafka .* 5.0 s and 400 MiB.$")
+
+    def test_every_block_of_the_pages_is_written(self) -> None:
+        files = publish.render(made_up_run(), REPOSITORY)
+        for name, blocks in (publish.PAGE, ["startup", "cpu", "setup"]), (publish.MORE_RESULTS, ["throughput", "latency", "noise"]):
+            self.assertEqual(publish.BLOCK.findall(files[name]), blocks)
+            for block in publish.BLOCK.finditer(files[name]):
+                self.assertNotIn(block[0], (REPOSITORY / name).read_text())
+
     def test_each_build_has_its_own_figures_and_the_release_build_leads(self) -> None:
-        self.assertRegex(publish.headline(made_up_run()), r"(?s)^Ottla's release build .*30 ms.*16 MiB.*profile-guided build needs 20 ms and 10 MiB")
         table = publish.start_table(made_up_run())
         self.assertIn("| Kafka | Ottla, release build | Times better | Ottla, profile-guided build | Times better |", table)
         self.assertIn("| 400 | 16 | 25 (25–25) | 10 | 40 (40–40) |", table)
