@@ -37,7 +37,7 @@ jobs:
             echo "::notice::The manual is not published. To publish it, choose GitHub Actions as the source under Settings > Pages."
           fi
       - if: steps.pages.outputs.enabled == 'true'
-        uses: actions/upload-pages-artifact@v4
+        uses: actions/upload-pages-artifact@v5
         with:
           path: target/site/html
 
@@ -54,4 +54,4 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
