@@ -1,6 +1,7 @@
-"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds the manual's site."""
+"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds and searches the manual's site."""
 
 import fnmatch
+import json
 import re
 import sys
 from pathlib import PurePosixPath
@@ -58,8 +59,20 @@ def the_site_builds_without_warnings(_pages, _files):
     software.sh([sys.executable, software.REPOSITORY / "packages/site", "build"])
 
 
+def searches_find_their_pages(_pages: list[PurePosixPath], _files: list[PurePosixPath]) -> None:
+    """Each line of searches.tsv has a query, and a page that must be among its first three results in the site that was just built."""
+    theme = software.REPOSITORY / "packages/site-theme"
+    wanted = dict(line.split("\t") for line in (theme / "searches.tsv").read_text().splitlines())
+    node = software.venv(software.NODE).with_name("node")
+    results = json.loads(software.sh([node, theme / "try-search.js", software.REPOSITORY / "target/site/html/search.json", *wanted]))
+    missed = [f"{query}: {found}, and not {page}" for (query, page), found in zip(wanted.items(), results, strict=True)
+              if not any(location.startswith(page) for location in found)]
+    if missed:
+        raise RuntimeError("\n".join(["searches with the wrong results:", *missed]))
+
+
 def run(_arguments):
     listed = software.sh(["git", "ls-files", "--cached", "--others", "--exclude-standard"], cwd=software.REPOSITORY)
     files = [PurePosixPath(name) for name in listed.splitlines() if (software.REPOSITORY / name).exists()]
     pages = [file for file in files if file.suffix == ".md"]
-    return run_steps([links_and_anchors_exist, source_paths_exist, the_site_builds_without_warnings], pages, files)
+    return run_steps([links_and_anchors_exist, source_paths_exist, the_site_builds_without_warnings, searches_find_their_pages], pages, files)
