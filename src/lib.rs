@@ -17,7 +17,7 @@
 //! With `default-features = false`, the crate builds sooner. The features `schema-registry` and
 //! `tiered-storage` add those, and `program` adds both, the command line and the web UI.
 //!
-//! How the broker works is described in `docs/architecture.md`, for those who want to change it.
+//! How the broker works is described in `contributing/architecture.md`, for those who want to change it.
 
 #![cfg_attr(
     not(feature = "program"),

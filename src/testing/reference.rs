@@ -107,7 +107,7 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     ),
     (
         "Changes from the web UI",
-        "These routes also need the setting [`ottla.http.view.write.enable`](web-ui.md#settings). Send the \
+        "These routes also need the setting [`ottla.http.view.write.enable`](../develop/web-ui.md#settings). Send the \
          parameters as a URL-encoded form.",
         &["crates/http/src/view/changes.rs"],
     ),
