@@ -21,7 +21,7 @@ LANGUAGES = ("python", "node", "java")
 CHECKED_PAGES = {
     "compose": ("develop/docker.md", "migrate/from-an-image.md"),
     "kubernetes": ("reference/helm-chart.md",),
-    "operations": ("operate/clusters.md", "operate/change-a-cluster.md", "reference/clusters.md"),
+    "operations": ("operate/clusters.md", "operate/change-a-cluster.md"),
 }
 DOCS = Path(__file__).parents[4] / "docs"
 
