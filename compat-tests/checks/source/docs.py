@@ -1,10 +1,13 @@
-"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds the manual's site."""
+"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds the manual's site.
+
+A limit whose comment names a constant must have that constant's value."""
 
 import fnmatch
 import re
 import sys
 from pathlib import PurePosixPath
 
+from checks.source.limits import wrong_limits
 from rig import software
 from rig.steps import run_steps
 
@@ -54,6 +57,15 @@ def source_paths_exist(pages, files):
         raise RuntimeError("\n".join(["not in the repository:", *missing]))
 
 
+def limits_match_their_constants(pages: list[PurePosixPath], _files: list[PurePosixPath]) -> None:
+    def read(path: str | PurePosixPath) -> str:
+        file = software.REPOSITORY / path
+        return file.read_text() if file.exists() else ""
+
+    if problems := [f"{page}: {problem}" for page in pages for problem in wrong_limits(read(page), read)]:
+        raise RuntimeError("\n".join(problems))
+
+
 def the_site_builds_without_warnings(_pages, _files):
     software.sh([sys.executable, software.REPOSITORY / "packages/site", "build"])
 
@@ -62,4 +74,4 @@ def run(_arguments):
     listed = software.sh(["git", "ls-files", "--cached", "--others", "--exclude-standard"], cwd=software.REPOSITORY)
     files = [PurePosixPath(name) for name in listed.splitlines() if (software.REPOSITORY / name).exists()]
     pages = [file for file in files if file.suffix == ".md"]
-    return run_steps([links_and_anchors_exist, source_paths_exist, the_site_builds_without_warnings], pages, files)
+    return run_steps([links_and_anchors_exist, source_paths_exist, limits_match_their_constants, the_site_builds_without_warnings], pages, files)
