@@ -373,7 +373,7 @@ impl PartitionState {
         match self.epoch_ahead {
             Some(ahead) => tracing::error!(
                 "{} has records of leader epoch {ahead}, but the cluster's metadata say {}: they are older \
-                 than the log. See \"Older metadata\" in docs/reference/storage.md",
+                 than the log. See \"Older metadata\" in docs/operate/disks.md",
                 self.log.dir().display(),
                 leadership.leader_epoch
             ),

@@ -333,7 +333,7 @@ fn wait_for_members(roster: &Roster) -> Obstacle {
         true => "other brokers to show up in ZooKeeper".to_owned(),
         false => format!(
             "the brokers {ids:?}, which have the metadata of this ZooKeeper's cluster. Start them. \
-             If a majority has lost its volumes, see docs/reference/zookeeper.md. To begin an \
+             If a majority has lost its volumes, see docs/migrate/from-kafka-3.md. To begin an \
              empty cluster, delete the node {} in ZooKeeper, or remove all volumes \
              (`docker compose down -v`)",
             roster::PATH

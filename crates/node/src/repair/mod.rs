@@ -65,7 +65,7 @@ async fn repair_all(parts: &BrokerParts) {
         {
             warn!(
                 "The repair of {list}. Start absent replicas, free space, or restore the files from a backup. \
-                 To give up the records, read \"Damaged files\" in docs/reference/storage.md, \
+                 To give up the records, read \"Damaged files\" in docs/operate/disks.md, \
                  stop this node and run \
                  `ottla storage verify --config FILE --discard-damaged --partition NAME`"
             );

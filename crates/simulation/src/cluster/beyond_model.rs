@@ -1,4 +1,4 @@
-//! Seeds with more faults than the model of `docs/reference/storage.md` allows. Ottla then keeps at
+//! Seeds with more faults than the model of `docs/operate/disks.md` allows. Ottla then keeps at
 //! least what Kafka keeps, and does not panic.
 //!
 //! First all nodes end at once, most by a power failure. Kafka compares no logs, so any replica that was

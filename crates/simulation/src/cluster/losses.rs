@@ -1,4 +1,4 @@
-//! Keeps a seed inside the fault model of `docs/reference/storage.md`: one node at a time loses
+//! Keeps a seed inside the fault model of `docs/operate/disks.md`: one node at a time loses
 //! its power, a disk or a file, and the next loss comes only after that node has healed.
 //!
 //! Kills, pauses and network faults need no such care, and go on meanwhile.

@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Compacted logs that were assigned elsewhere and back while their broker was down can lack tombstones
-    /// that are gone by now. `docs/reference/storage.md` says to delete them.
+    /// that are gone by now. `docs/operate/disks.md` says to delete them.
     pub(super) fn remove_outdated_logs(&mut self, id: i32) {
         if !self.deployment.hazards.busy_jobs {
             return;

@@ -2,7 +2,7 @@
 //!
 //! A voter's metadata are rolled back only while both others have all of them: Raft does not survive a
 //! majority that forgets. No volume is rolled back where tombstones expire within seconds: an older copy
-//! would bring back what they have deleted, as `docs/reference/storage.md` says.
+//! would bring back what they have deleted, as `docs/operate/disks.md` says.
 
 use std::collections::BTreeSet;
 use std::path::Path;
