@@ -1,4 +1,6 @@
-"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds and searches the manual's site."""
+"""Finds dead links and anchors in Markdown files, and source paths in them that do not exist as written. It also builds and searches the manual's site.
+
+A limit whose comment names a constant must have that constant's value."""
 
 import fnmatch
 import json
@@ -6,6 +8,7 @@ import re
 import sys
 from pathlib import PurePosixPath
 
+from checks.source.limits import wrong_limits
 from rig import software
 from rig.steps import run_steps
 
@@ -55,6 +58,15 @@ def source_paths_exist(pages, files):
         raise RuntimeError("\n".join(["not in the repository:", *missing]))
 
 
+def limits_match_their_constants(pages: list[PurePosixPath], _files: list[PurePosixPath]) -> None:
+    def read(path: str | PurePosixPath) -> str:
+        file = software.REPOSITORY / path
+        return file.read_text() if file.exists() else ""
+
+    if problems := [f"{page}: {problem}" for page in pages for problem in wrong_limits(read(page), read)]:
+        raise RuntimeError("\n".join(problems))
+
+
 def the_site_builds_without_warnings(_pages, _files):
     software.sh([sys.executable, software.REPOSITORY / "packages/site", "build"])
 
@@ -75,4 +87,5 @@ def run(_arguments):
     listed = software.sh(["git", "ls-files", "--cached", "--others", "--exclude-standard"], cwd=software.REPOSITORY)
     files = [PurePosixPath(name) for name in listed.splitlines() if (software.REPOSITORY / name).exists()]
     pages = [file for file in files if file.suffix == ".md"]
-    return run_steps([links_and_anchors_exist, source_paths_exist, the_site_builds_without_warnings, searches_find_their_pages], pages, files)
+    steps = [links_and_anchors_exist, source_paths_exist, limits_match_their_constants, the_site_builds_without_warnings, searches_find_their_pages]
+    return run_steps(steps, pages, files)
