@@ -1,6 +1,6 @@
 """Real clients make the mistakes that hints explain, and do similar things that are none: each gets exactly the hints that are true.
 
-docs/reference/hints.md lists the mistakes. The route of the hints must obey rights."""
+docs/develop/debug-a-client.md lists the mistakes. The route of the hints must obey rights."""
 
 import argparse
 import base64
@@ -73,6 +73,9 @@ SCENARIOS = [
     Scenario("slow", "rebalances", f"consumer a U {QUICK}; assigned a; consumer b U {QUICK}" + "; assigned b; stall b 3" * 3,
              text='"slow/b".*max.poll.interval.ms'),
     Scenario("in-turn", None, "; ".join(["consumer a T; assigned a; close a"] * 4)),
+    Scenario("crashing", "crash-loop", f"{COMMITTED}send p T 1" + "; consumer b T enable.auto.commit=false; read b 1; close b" * 3,
+             text="offset 2 of crashing-0.*--topic crashing:0 --to-offset 3"),
+    Scenario("restarted", None, COMMITTED[:-2] + "; send p T 1; consumer b T enable.auto.commit=false; read b 1; commit b; close b" * 3),
     Scenario("open", "open-transaction", f"{OPEN}consumer a T {EARLIEST} isolation.level=read_committed; assigned a", text='offset 0 .*id "open"'),
     Scenario("open-later", "open-transaction", f"consumer a T isolation.level=read_committed {EARLIEST}; assigned a; {OPEN[:-2]}"),
     Scenario("uncommitted", None, f"{OPEN}consumer a T {EARLIEST} isolation.level=read_uncommitted; read a 1"),

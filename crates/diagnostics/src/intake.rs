@@ -64,7 +64,7 @@ impl Observer for Diagnostics {
                 if let Some(contact) = contact.filter(|_| !self.members.allows_breakpoints) {
                     hints.suggest_breakpoints(group, &change, &contact);
                 }
-                hints.member_changed(group, change);
+                hints.member_changed(group, change, contact.as_ref());
             }
             (GroupEvent::Notice(text), _) if self.has_charts => {
                 self.recorder.add_notice(group, text)

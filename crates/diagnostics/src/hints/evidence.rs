@@ -20,7 +20,7 @@ use ottla_types::{BrokerId, Offset, TopicPartition};
 
 use super::names::similar_topic;
 use super::rules::MIN_WAIT;
-use super::{Hints, addresses, kafka3};
+use super::{Hints, addresses, crash_loop, kafka3};
 use crate::recorder::observations::{
     Client, EXPLAINED_PARTITIONS, Ends, Kafka3, Limit, Observation,
 };
@@ -178,8 +178,16 @@ pub fn of_first_read(
     offset: Offset,
     readable: &Readable,
 ) {
+    let client = client(origin);
+    if readable.slice.is_some()
+        && let Some(resumed) = hints
+            .recorder
+            .look_back(|history, now| crash_loop::resumed(history, now, &client, partition, offset))
+    {
+        hints.report(resumed);
+    }
     hints.report(Observation::Began {
-        client: client(origin),
+        client,
         partition: partition.clone(),
         offset,
         is_late: offset > readable.offsets.log_start,

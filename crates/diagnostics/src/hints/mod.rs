@@ -12,6 +12,7 @@
 
 mod addresses;
 mod breakpoint;
+mod crash_loop;
 mod dead_member;
 pub(crate) mod evidence;
 mod http_port;
@@ -82,15 +83,24 @@ impl Hints {
     }
 
     /// Reports that a member has come or gone.
-    pub(crate) fn member_changed(&self, group: &str, change: MemberChange) {
-        self.watch_group(group);
+    pub(crate) fn member_changed(
+        &self,
+        group: &str,
+        change: MemberChange,
+        contact: Option<&MemberStatus>,
+    ) {
         // No rule needs the member id, so it is not kept.
         let change = MemberChange {
             member: Arc::default(),
             client_id: cut(&change.client_id).into(),
             ..change
         };
+        if let Some(ending) = crash_loop::ending(&change, contact) {
+            let (group, client_id) = (cut(group).into(), Arc::clone(&change.client_id));
+            self.report(Observation::Ended { group, client_id, ending });
+        }
         self.report(Observation::MemberChanged { group: cut(group).into(), change });
+        self.watch_group(group);
     }
 
     pub(crate) fn suggest_breakpoints(

@@ -11,7 +11,7 @@ use ottla_groups::{ChangeCause, MemberChange, Quoted};
 use ottla_security::acl::ResourceType::{Group, Topic, TransactionalId};
 use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-use super::DEV_ADVICE;
+use super::{DEV_ADVICE, crash_loop};
 use crate::recorder::Finding;
 use crate::recorder::observations::{
     Client, Ends, Kafka3, Limit, Observation, Observations, REBALANCE_WINDOW, Route, START_WINDOW,
@@ -33,6 +33,8 @@ pub fn apply(observation: &Observation, history: &Observations, now: Duration) -
         Observation::Arrived(..)
         | Observation::ToldCommit { .. }
         | Observation::ToldEnd { .. }
+        | Observation::Resumed { .. }
+        | Observation::Ended { .. }
         | Observation::ProducerBegan { .. } => None,
         Observation::Directed { client, route } => past.never_arrives(client, route),
         Observation::UnexpectedTls(ends) => Some(mismatch("tls", "uses TLS", ends)),
@@ -244,7 +246,8 @@ impl Past<'_> {
                 (count, first, has_returned) = (count + 1, age, false);
             }
         }
-        (count >= MIN_DEPARTURES).then(|| {
+        // No timeout would help a consumer that crashes, which has a hint of its own.
+        (count >= MIN_DEPARTURES && crash_loop::find(self.history, group).is_none()).then(|| {
             let text = format!(
                 "Members with the client id {} {what} {count} times in {} s, and each time group {} \
                  has rebalanced. {advice}.",

@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::BrokerParts;
+use ottla_broker::faults::recent::cut;
 use ottla_config::keys;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource, ResourceType};
 use ottla_system::sys::clock::{sleep, within};
-use ottla_types::SortedSet;
+use ottla_types::{SortedSet, TopicPartition};
 
 use super::members::{self, Member};
-use super::{Hints, Observation, dead_member, kafka3};
+use super::{Hints, Observation, crash_loop, dead_member, kafka3};
 use crate::Diagnostics;
+use crate::recorder::Finding;
+use crate::recorder::observations::Start;
 use crate::report::groups::describe;
-use crate::report::state::Group;
+use crate::report::local;
+use crate::report::state::{Count, Group, PartitionName, Query};
 
 /// Time between two looks, and for the response of a coordinator.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -53,6 +57,9 @@ async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
     let described = within(INTERVAL, describe(parts, &image, name, MAX_GROUP_BYTES)).await;
     let group = described.and_then(Result::ok).flatten();
     let Some(group) = group.filter(|it| it.members.len() <= MAX_MEMBERS) else { return false };
+    if let Some(hint) = look_for_crash_loop(parts, hints, name).await {
+        hints.add(hint);
+    }
     let removes_dead = parts.members.removes_dead();
     let timeout = session_timeout_ms(parts, &image, &group);
     if let Some(hint) = dead_member::hint(&group, timeout, removes_dead) {
@@ -66,6 +73,32 @@ async fn look_at(parts: &BrokerParts, hints: &Hints, name: &Arc<str>) -> bool {
     let has_observations = !observations.is_empty();
     observations.into_iter().for_each(|observation| hints.report(observation));
     has_observations
+}
+
+async fn look_for_crash_loop(
+    parts: &BrokerParts,
+    hints: &Hints,
+    name: &Arc<str>,
+) -> Option<Finding> {
+    let found =
+        hints.recorder.look_back(|history, _| crash_loop::find(history, &cut(name).into()))?;
+    let ask = |query| Box::pin(local::respond(parts, query));
+    let group = ask(Query::Group(name.to_string())).await.groups.pop()?;
+    let starts = found.starts.iter().map(|Start { partition, offset, .. }| {
+        (PartitionName(partition.topic.to_string(), partition.partition), offset.0)
+    });
+    let stuck =
+        starts.filter(|(name, offset)| group.commit(name).is_none_or(|it| it.offset == *offset));
+    // A healthy consumer does not commit either if it gets only transaction markers and aborted records.
+    let counts = ask(Query::Counts(stuck.collect())).await.counts;
+    let first_record = |name: &TopicPartition| {
+        let is_same =
+            |it: &&Count| it.partition.0 == *name.topic && it.partition.1 == name.partition;
+        counts.iter().find(is_same)?.first_record
+    };
+    let records =
+        found.starts.iter().filter_map(|it| Some((&it.partition, first_record(&it.partition)?)));
+    crash_loop::hint(name, &found, &Vec::from_iter(records))
 }
 
 /// Nothing unless it is a stable group of consumers that all run.

@@ -74,6 +74,27 @@ pub enum Limit {
     Segment,
 }
 
+/// Where a consumer of a group has started to read a partition that had records for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Start {
+    pub partition: TopicPartition,
+    pub offset: Offset,
+    /// False if the group had no offset there.
+    pub is_committed: bool,
+}
+
+/// How a member has gone from its group.
+#[derive(Clone, Copy, Debug)]
+pub enum Ending {
+    /// It has closed its connection without leaving. It `is_brief` if it had only just started.
+    Died {
+        is_brief: bool,
+    },
+    /// It has left, and was the only member.
+    LeftAlone,
+    Other,
+}
+
 #[derive(Debug)]
 pub enum Observation {
     /// A client was told this node's address, for a topic or a coordinator.
@@ -113,6 +134,18 @@ pub enum Observation {
     MemberChanged {
         group: Arc<str>,
         change: MemberChange,
+    },
+    /// A consumer of this group got records with its first fetch of a partition on a connection.
+    Resumed {
+        group: Arc<str>,
+        client_id: Arc<str>,
+        start: Start,
+    },
+    /// A member has gone.
+    Ended {
+        group: Arc<str>,
+        client_id: Arc<str>,
+        ending: Ending,
     },
     /// In a stable group, others have all `partitions` of a member's topics.
     MemberIdle {
@@ -213,6 +246,8 @@ pub enum Subject {
     Route(Client, Arc<str>),
     Reader(Client, TopicPartition),
     Group(Arc<str>),
+    /// The starts and ends of a group's consumers.
+    Attempts(Arc<str>),
     Producer(ProducerId),
 }
 
@@ -230,6 +265,9 @@ impl Observation {
                 Subject::Reader(client.clone(), partition.clone())
             }
             Self::MemberChanged { group, .. } => Subject::Group(Arc::clone(group)),
+            Self::Resumed { group, .. } | Self::Ended { group, .. } => {
+                Subject::Attempts(Arc::clone(group))
+            }
             Self::ProducerBegan { id, .. } => Subject::Producer(*id),
             _ => return None,
         })
@@ -241,7 +279,9 @@ impl Observation {
             (Self::Arrived(..) | Self::ProducerBegan { .. }, _) => false,
             (Self::Began { .. }, _) => !matches!(newer, Self::Began { .. }),
             (Self::ToldEnd { offset: a, .. }, Self::ToldEnd { offset: b, .. }) if a == b => false,
-            (Self::MemberChanged { .. }, _) => age <= REBALANCE_WINDOW,
+            (Self::MemberChanged { .. } | Self::Resumed { .. } | Self::Ended { .. }, _) => {
+                age <= REBALANCE_WINDOW
+            }
             _ => age <= START_WINDOW,
         }
     }
@@ -250,7 +290,7 @@ impl Observation {
 impl Weigh for Subject {
     fn weigh(&self) -> usize {
         match self {
-            Self::Arrival(_, name) | Self::Group(name) => name.weigh(),
+            Self::Arrival(_, name) | Self::Group(name) | Self::Attempts(name) => name.weigh(),
             Self::Route(client, listener) => client.id.weigh() + listener.weigh(),
             Self::Reader(client, partition) => client.id.weigh() + partition.weigh(),
             Self::Producer(_) => 0,
@@ -269,6 +309,10 @@ impl Weigh for Observation {
             }
             Self::ToldEnd { client, .. } | Self::Began { client, .. } => client.id.weigh(),
             Self::MemberChanged { group, change } => group.weigh() + change.client_id.weigh(),
+            Self::Resumed { group, client_id, start } => {
+                group.weigh() + client_id.weigh() + start.partition.weigh()
+            }
+            Self::Ended { group, client_id, .. } => group.weigh() + client_id.weigh(),
             Self::ProducerBegan { client, transactional_id, .. } => {
                 client.id.weigh() + transactional_id.weigh()
             }
@@ -350,6 +394,11 @@ impl Recorder {
         // One request can name more than the budget holds.
         self.make_room();
         hint
+    }
+
+    /// Passes the earlier observations and the monotonic time to `read`.
+    pub fn look_back<T>(&self, read: impl FnOnce(&Observations, Duration) -> T) -> T {
+        read(&self.observations.lock(), self.clock.monotonic())
     }
 
     pub fn await_retry(&self, client_id: &str, topic: &str) {
