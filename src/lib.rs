@@ -14,8 +14,8 @@
 //!
 //! [`faults`] makes the broker fail on demand, to test what an application does then.
 //!
-//! With `default-features = false`, the crate builds sooner. The features `schema-registry` and
-//! `tiered-storage` add those, and `program` adds both, the command line and the web UI.
+//! With `default-features = false`, the crate builds sooner. The features `records`, `schema-registry`
+//! and `tiered-storage` add those, and `program` adds them all, the command line and the web UI.
 //!
 //! How the broker works is described in `docs/architecture.md`, for those who want to change it.
 
@@ -37,11 +37,15 @@ pub mod faults;
 mod node;
 
 pub use node::sasl_ssl::SaslSsl;
+#[cfg(feature = "records")]
+pub use node::test_broker::RecordQuery;
 pub use node::test_broker::{
     TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster, Wait, WaitError,
 };
 pub use node::{Broker, StartError};
 pub use ottla_config::{Config, ConfigError};
+#[cfg(feature = "records")]
+pub use ottla_http::{TopicHeader, TopicRecord};
 
 #[cfg(test)]
 mod testing;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_broker::tls::Tls;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_config::{Config, keys};
-#[cfg(feature = "program")]
+#[cfg(feature = "records")]
 use ottla_formats::schemas::RemoteRegistry;
 use ottla_http::{Http, HttpSecurity};
 use ottla_network::Listener;
@@ -72,7 +72,7 @@ pub fn configure(
     }
     Ok(HttpSecurity {
         node: platform.secure.broker_security(),
-        #[cfg(feature = "program")]
+        #[cfg(feature = "records")]
         other_registry: other_registry(config)?,
         users: users.map(Arc::clone),
         certificates,
@@ -80,7 +80,7 @@ pub fn configure(
     })
 }
 
-#[cfg(feature = "program")]
+#[cfg(feature = "records")]
 fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError> {
     let url_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL;
     let file_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG;

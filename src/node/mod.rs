@@ -72,6 +72,8 @@ pub struct Broker {
     advertised: Vec<Endpoint>,
     http: Option<Http>,
     registry: Option<BuiltIn>,
+    /// What the HTTP servers know of it. A test in this process reads records through it.
+    started: Option<Arc<Started>>,
     /// For callers that show no log.
     pub(crate) seed_report: SeedReport,
     admissions: Arc<Admissions>,
@@ -180,6 +182,7 @@ impl Broker {
             advertised,
             http,
             registry: None,
+            started: None,
             seed_report: SeedReport::default(),
             admissions,
             threads,

@@ -80,8 +80,9 @@ impl Broker {
             }
         }
         if let Some(http) = &self.http {
-            http.started(started);
+            http.started(Arc::clone(&started));
         }
+        self.started = Some(started);
         Ok(self)
     }
 }

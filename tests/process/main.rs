@@ -24,6 +24,7 @@ mod export;
 mod filters;
 mod input;
 mod lost_transactions;
+mod matches;
 mod produce_refusals;
 mod records;
 mod registry;

@@ -225,7 +225,7 @@ def rust(directory, _profile):
 def features(_directory, _profile):
     """The check `lint` sees the crate only with all of them."""
     software.need_rust_component("clippy", "clippy")
-    for enabled in "", "schema-registry", "seed", "tiered-storage":
+    for enabled in "", "records", "schema-registry", "seed", "tiered-storage":
         sh(["cargo", "clippy", "--package=ottla", "--no-default-features", f"--features={enabled}", "--", "-D", "warnings"], cwd=REPOSITORY)
 
 

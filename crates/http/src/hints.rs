@@ -3,6 +3,8 @@
 //! It has the login and the rights of the web UI. Like the routes of [`faults`], it needs no special
 //! header.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 use hyper::http::request;
 use ottla_config::keys;
@@ -22,7 +24,7 @@ pub(super) async fn admit<'a>(
     node: &'a HttpState,
     peer: &Peer,
     request: &request::Parts,
-) -> Result<(&'a Started, User), Refusal> {
+) -> Result<(&'a Arc<Started>, User), Refusal> {
     let starting = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.");
     let broker = node.started.get().ok_or_else(starting)?;
     let parts = &broker.parts;

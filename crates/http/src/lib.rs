@@ -83,6 +83,8 @@ use self::readiness::BrokerLogin;
 use self::responses::{Refusal, json_result};
 use self::slots::{Slot, Slots};
 use self::view::View;
+#[cfg(feature = "view")]
+pub use self::view::matches::{TopicHeader, TopicRecord, read_matches};
 use self::worker::Worker;
 
 /// Time for a client to send its request while others wait to be accepted.
@@ -123,6 +125,12 @@ pub struct Started {
     /// Its schema registry, if it has one.
     #[cfg(feature = "schema-registry")]
     pub registry: OnceLock<Arc<ottla_registry::Registry>>,
+}
+
+impl std::fmt::Debug for Started {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Started").finish_non_exhaustive()
+    }
 }
 
 impl Started {

@@ -34,6 +34,28 @@ pub struct Fields {
     pub members: Option<usize>,
     pub count: Option<u64>,
     pub after: Option<String>,
+    pub partition: Option<i32>,
+    pub key: Option<String>,
+    pub header: Option<String>,
+    #[serde(rename = "where")]
+    pub condition: Option<String>,
+    pub search: Option<String>,
+}
+
+/// Selects the records that `/wait/matches` returns. The filters are those of `ottla consume`.
+#[derive(Clone, Debug, Default)]
+pub struct MatchQuery {
+    pub topic: String,
+    pub partition: Option<i32>,
+    pub key: Option<String>,
+    pub header: Option<String>,
+    /// The condition of `--where`.
+    pub condition: Option<String>,
+    pub search: Option<String>,
+    /// A mark of the topic.
+    pub after: Option<String>,
+    /// The number of matches to wait for.
+    pub count: Option<u64>,
 }
 
 enum Route {
@@ -41,6 +63,7 @@ enum Route {
     /// Of one topic, or of all.
     Mark(Option<String>),
     Wait(Condition),
+    Matches(MatchQuery),
 }
 
 fn invalid(reason: impl Into<String>) -> Refusal {
@@ -102,7 +125,24 @@ impl Fields {
                 let after = after.transpose().map_err(invalid)?;
                 Condition::Records(Records { topic, count, after })
             }
-            _ => return Err(Refusal::not_found("The waits are assigned, committed and records.")),
+            // GET /wait/matches topic [key] [header] [where] [search] [partition] [after] [count] [timeout_ms] [since]: Returns the `records` that pass the filters. With `count`, it first waits until so many do.
+            "/matches" => {
+                self.timeout_ms = None;
+                return Ok(Route::Matches(MatchQuery {
+                    topic: required(&mut self.topic, "topic")?,
+                    partition: self.partition.take(),
+                    key: self.key.take(),
+                    header: self.header.take(),
+                    condition: self.condition.take(),
+                    search: self.search.take(),
+                    after: self.after.take(),
+                    count: self.count.take(),
+                }));
+            }
+            _ => {
+                let reason = "The waits are assigned, committed, records and matches.";
+                return Err(Refusal::not_found(reason));
+            }
         };
         self.timeout_ms = None;
         Ok(Route::Wait(condition))
@@ -149,6 +189,10 @@ pub(super) async fn respond(
     }
     let result = match route {
         Route::Wait(condition) => inspector.wait(&condition, timeout).await.map(|()| json!({})),
+        Route::Matches(query) => {
+            let records = node.view.matches(broker, &user, &inspector, query, timeout).await?;
+            Ok(json!({ "records": records }))
+        }
         Route::Mark(Some(topic)) => {
             inspector.mark(&topic, timeout).await.map(|it| json!({ "mark": it.to_string() }))
         }
@@ -166,13 +210,17 @@ pub(super) async fn respond(
             Ok(json!({ "text": inspector.report(None).await.ok_or_else(forbidden)? }))
         }
     };
-    result.map_err(|failure| {
+    Ok(result?)
+}
+
+impl From<WaitFailure> for Refusal {
+    fn from(failure: WaitFailure) -> Self {
         let status = match failure {
             WaitFailure::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
             WaitFailure::ZeroCount => StatusCode::BAD_REQUEST,
             WaitFailure::NeedsHints => StatusCode::CONFLICT,
             WaitFailure::Forbidden => StatusCode::FORBIDDEN,
         };
-        Refusal::new(status, failure.to_string())
-    })
+        Self::new(status, failure.to_string())
+    }
 }

@@ -16,6 +16,8 @@ use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
+#[cfg(feature = "records")]
+use crate::{RecordQuery, TopicRecord};
 
 /// Nodes like [`TestBroker`](super::TestBroker) that form a cluster; each is broker and controller.
 ///
@@ -150,6 +152,18 @@ impl TestCluster {
     /// As [`Self::wait`], but blocks the thread.
     pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
         self.reporter().wait_blocking(wait)
+    }
+
+    /// As [`TestBroker::records`](super::TestBroker::records).
+    #[cfg(feature = "records")]
+    pub async fn records(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.reporter().records(query).await
+    }
+
+    /// As [`Self::records`], but blocks the thread.
+    #[cfg(feature = "records")]
+    pub fn records_blocking(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.reporter().records_blocking(query)
     }
 
     fn reporter(&self) -> Arc<Report> {

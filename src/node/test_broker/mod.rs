@@ -2,6 +2,8 @@
 
 mod cluster;
 pub(crate) mod port;
+#[cfg(feature = "records")]
+mod records;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -14,8 +16,12 @@ use std::sync::mpsc;
 
 use ottla_config::flags::Flags;
 use ottla_config::{ConfigError, Sources, keys};
+#[cfg(feature = "records")]
+use ottla_http::TopicRecord;
 
 pub use self::cluster::TestCluster;
+#[cfg(feature = "records")]
+pub use self::records::RecordQuery;
 use self::thread::{NodeThread, Running};
 pub use self::wait::{Wait, WaitError};
 use super::sasl_ssl::SaslSsl;
@@ -115,6 +121,27 @@ impl TestBroker {
     /// ```
     pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
         self.thread.report.wait_blocking(wait)
+    }
+}
+
+#[cfg(feature = "records")]
+impl TestBroker {
+    /// Returns the records that a query selects, ordered by partition and offset, on any async runtime.
+    /// The error of a timeout has the records that did not match, and the report.
+    pub async fn records(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.thread.report.records(query).await
+    }
+
+    /// Does the same as [`Self::records`], but blocks the thread.
+    ///
+    /// ```
+    /// let kafka = ottla::TestBroker::builder().topic("invoices", 3).start()?;
+    /// let invoices = kafka.records_blocking(ottla::RecordQuery::topic("invoices").key("c1"))?;
+    /// assert!(invoices.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn records_blocking(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.thread.report.records_blocking(query)
     }
 }
 

@@ -2,10 +2,13 @@
 
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 
-use ottla_broker::{Broadcast, BrokerParts};
+use ottla_broker::Broadcast;
 use ottla_diagnostics::Diagnostics;
 use ottla_diagnostics::recorder::Recorder;
 use ottla_diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
+use ottla_http::Started;
+#[cfg(feature = "records")]
+use ottla_http::{TopicRecord, read_matches};
 use ottla_logging::RecentWarnings;
 use ottla_types::Timestamp;
 use tokio::runtime::Handle;
@@ -15,12 +18,14 @@ use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
 use tracing_subscriber::layer::SubscriberExt as _;
 
+#[cfg(feature = "records")]
+use super::RecordQuery;
 use super::{Wait, WaitError};
 
 const NOT_RUNNING: &str = "The broker does not run.";
 
 /// Gets a report, a mark, or no text for a condition that is met.
-type Callback = Box<dyn FnOnce(Result<String, String>) + Send>;
+type Callback<T = String> = Box<dyn FnOnce(Result<T, String>) + Send>;
 
 enum Task {
     Report,
@@ -43,9 +48,20 @@ impl Task {
     }
 }
 
+fn inspector<'a>(node: &'a Started, brokers: &'a Broadcast) -> Inspector<'a> {
+    Inspector {
+        parts: &node.parts,
+        brokers,
+        may_describe: &|_, _| true,
+        sees_warnings: true,
+        since: 0,
+        absent: Vec::new(),
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Report {
-    node: OnceLock<(Weak<BrokerParts>, Handle)>,
+    node: OnceLock<(Weak<Started>, Handle)>,
     recorder: OnceLock<Arc<Recorder>>,
     warnings: RecentWarnings,
 }
@@ -62,10 +78,10 @@ impl Report {
     }
 
     /// Call it on the node's runtime when it has started. Warnings about its settings were printed before.
-    pub fn begin(&self, parts: &Arc<BrokerParts>) {
+    pub fn begin(&self, started: &Arc<Started>) {
         self.warnings.clear();
-        self.node.get_or_init(|| (Arc::downgrade(parts), Handle::current()));
-        self.recorder.get_or_init(|| Arc::clone(&Diagnostics::of(parts).recorder));
+        self.node.get_or_init(|| (Arc::downgrade(started), Handle::current()));
+        self.recorder.get_or_init(|| Arc::clone(&Diagnostics::of(&started.parts).recorder));
     }
 
     pub fn hints(&self) -> Vec<String> {
@@ -109,22 +125,41 @@ impl Report {
 
     /// `done` is dropped without a call if the node has ended.
     fn inspect(&self, task: Task, done: Callback) {
-        let Some((parts, runtime)) = self.node.get() else { return };
-        let Some(parts) = parts.upgrade() else { return };
-        runtime.spawn(async move {
-            let inspector = Inspector {
-                parts: &parts,
-                brokers: &Broadcast::default(),
-                may_describe: &|_, _| true,
-                sees_warnings: true,
-                since: 0,
-                absent: Vec::new(),
-            };
-            done(task.run(&inspector).await);
-        });
+        let Some((node, runtime)) = self.running() else { return };
+        runtime
+            .spawn(async move { done(task.run(&inspector(&node, &Broadcast::default())).await) });
+    }
+
+    fn running(&self) -> Option<(Arc<Started>, &Handle)> {
+        let (node, runtime) = self.node.get()?;
+        Some((node.upgrade()?, runtime))
     }
 
     fn last_words(&self) -> String {
         [vec![NOT_RUNNING.to_owned()], self.warnings.since(Timestamp(0))].concat().join("\n")
+    }
+}
+
+#[cfg(feature = "records")]
+impl Report {
+    pub async fn records(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        let (sender, result) = oneshot::channel();
+        self.read(query, Box::new(|records| drop(sender.send(records))));
+        result.await.unwrap_or_else(|_| Err(self.last_words())).map_err(WaitError)
+    }
+
+    pub fn records_blocking(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        let (sender, result) = mpsc::channel();
+        self.read(query, Box::new(move |records| drop(sender.send(records))));
+        result.recv().unwrap_or_else(|_| Err(self.last_words())).map_err(WaitError)
+    }
+
+    /// `done` is dropped without a call if the node has ended.
+    fn read(&self, RecordQuery { query, timeout }: RecordQuery, done: Callback<Vec<TopicRecord>>) {
+        let Some((node, runtime)) = self.running() else { return };
+        runtime.spawn(async move {
+            let brokers = Broadcast::default();
+            done(read_matches(&node, &inspector(&node, &brokers), query, timeout).await);
+        });
     }
 }

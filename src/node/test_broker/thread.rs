@@ -90,7 +90,7 @@ async fn run(
         Err(error) => return report(Err(error.into())),
     };
     broker.seed_report.warnings.iter().for_each(|warning| print(warning));
-    seen.begin(&broker.core.parts);
+    broker.started.iter().for_each(|started| seen.begin(started));
     let serving = async {
         let mut images = broker.core.parts.image.subscribe();
         within(PEER_TIMEOUT, images.wait_for(|it| it.unfenced_brokers().count() >= brokers)).await;

@@ -61,11 +61,24 @@ impl Inspector<'_> {
         if matches!(condition, Condition::Records(records) if records.count == 0) {
             return Err(WaitFailure::ZeroCount);
         }
+        let reason = match self.until(condition, timeout).await {
+            Err(WaitFailure::TimedOut(reason)) => reason,
+            other => return other,
+        };
+        let seconds = timeout.as_secs_f32();
+        let mut lines =
+            vec![format!("Timed out after {seconds} s waiting until {condition}: {reason}.")];
+        lines.extend(self.report(Some(condition)).await);
+        Err(WaitFailure::TimedOut(lines.join("\n")))
+    }
+
+    /// Does the same as [`Self::wait`], but a timeout has only the reason, without a report.
+    pub async fn until(&self, condition: &Condition, timeout: Duration) -> Result<(), WaitFailure> {
         let clock = &self.parts.clock;
         let start = clock.monotonic();
         let waited = || clock.monotonic().saturating_sub(start);
         let mut counter = Counter::default();
-        let reason = loop {
+        loop {
             let (reason, pause) = match self.check(condition, &mut counter).await {
                 Ok(()) => return Ok(()),
                 Err(Unmet::Never(failure)) => return Err(failure),
@@ -74,15 +87,10 @@ impl Inspector<'_> {
             };
             let left = timeout.saturating_sub(waited());
             if left.is_zero() {
-                break reason;
+                return Err(WaitFailure::TimedOut(reason));
             }
             sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE).min(left)).await;
-        };
-        let seconds = timeout.as_secs_f32();
-        let mut lines =
-            vec![format!("Timed out after {seconds} s waiting until {condition}: {reason}.")];
-        lines.extend(self.report(Some(condition)).await);
-        Err(WaitFailure::TimedOut(lines.join("\n")))
+        }
     }
 
     async fn check(&self, condition: &Condition, counter: &mut Counter) -> Result<(), Unmet> {

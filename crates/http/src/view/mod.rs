@@ -17,6 +17,7 @@ mod faults;
 mod groups;
 mod history;
 mod list;
+pub mod matches;
 mod merge;
 mod names;
 mod origins;
@@ -117,6 +118,8 @@ pub struct View {
     turns: Arc<Semaphore>,
     /// The [`REGISTRY_ROUTES`] take these, so that a registry that hangs does not hold up other pages.
     registry_turns: Arc<Semaphore>,
+    /// Limits the calls of [`matches`].
+    searches: Semaphore,
     local: Arc<LocalConnections>,
     pub(super) others: Arc<Broadcast>,
 }
@@ -124,7 +127,8 @@ pub struct View {
 impl Default for View {
     fn default() -> Self {
         let [turns, registry_turns] = [TURNS; 2].map(|it| Arc::new(Semaphore::new(it)));
-        Self { turns, registry_turns, local: Arc::default(), others: Arc::default() }
+        let searches = Semaphore::new(matches::MAX_CALLS);
+        Self { turns, registry_turns, searches, local: Arc::default(), others: Arc::default() }
     }
 }
 

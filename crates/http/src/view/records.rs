@@ -248,7 +248,7 @@ pub fn positions(
 
 pub struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
-    ranges: RangeReader,
+    pub ranges: RangeReader,
     pub rows: RowMaker<'r, 's>,
     /// These are the times of the first and the last record that was searched.
     times: Option<[i64; 2]>,

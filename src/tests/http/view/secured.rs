@@ -86,6 +86,13 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
     allow("Describe --group a --group b");
     let records = data("alice", "records?topic=open&from=oldest");
     assert_eq!(records["records"][0]["value"]["size"], 4);
+    let matches =
+        |login, topic| plain(page, login, &format!("/wait/matches?topic={topic}&count=1"));
+    assert!(matches("alice:alice-secret", "open").1.contains(r#""value":"text""#));
+    for topic in ["listed", "hidden", "absent"] {
+        assert_eq!(matches("alice:alice-secret", topic).0, 403, "{topic}");
+    }
+    assert_eq!(["", "alice:wrong"].map(|login| matches(login, "open").0), [401, 401]);
     for request in ["overview", "topics?internal=true", "groups", "group?name=a", "group?name=b"] {
         assert!(!data("alice", request).to_string().contains("hidden"), "{request}");
     }

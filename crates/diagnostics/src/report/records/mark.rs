@@ -6,9 +6,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::BrokerParts;
 use ottla_broker::faults::actions::catch_up;
+use ottla_broker::seed::end_of_seed;
 use ottla_groups::Quoted;
-use ottla_metadata::cluster::ClusterImage;
+use ottla_metadata::cluster::{ClusterImage, Topic};
 use ottla_security::acl::ResourceType;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_types::{TopicId, parse_uuid, uuid_text};
@@ -40,6 +42,11 @@ impl fmt::Display for Mark {
 }
 
 impl Mark {
+    /// Creates a mark with an offset for each partition.
+    pub fn new(topic: &Topic, ends: impl Iterator<Item = i64>) -> Self {
+        Self { topic: topic.name.to_string(), id: topic.id, ends: ends.map(Some).collect() }
+    }
+
     /// Accepts only a mark from which the records of `topic` can be counted exactly.
     pub fn parse(text: &str, topic: &str) -> Result<Self, String> {
         let end = |text: &str| match text {
@@ -57,9 +64,12 @@ impl Mark {
     }
 
     /// The offset from which a partition counts. All that is newer than the mark counts whole.
-    pub(super) fn start(&self, image: &ClusterImage, partition: usize) -> i64 {
+    pub fn first_new(&self, parts: &BrokerParts, image: &ClusterImage, partition: i32) -> i64 {
         let is_same = image.topic(&self.topic).is_some_and(|it| it.id == self.id);
-        self.ends.get(partition).copied().flatten().filter(|_| is_same).unwrap_or(0)
+        let end = self.ends.get(partition as usize).copied().flatten().filter(|_| is_same);
+        // What a reset has loaded again since the mark is not new.
+        let seeded = end_of_seed(parts, image, &self.topic, partition).map_or(0, |it| it.0);
+        end.unwrap_or(0).max(seeded)
     }
 
     fn complete(self) -> Result<Self, String> {

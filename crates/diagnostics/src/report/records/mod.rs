@@ -4,7 +4,6 @@ mod mark;
 
 use std::fmt;
 
-use ottla_broker::seed::end_of_seed;
 use ottla_groups::Quoted;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_types::SortedSet;
@@ -40,12 +39,8 @@ impl Records {
         counter: &mut Counter,
     ) -> Result<(), Unmet> {
         let partitions = partitions(image, &self.topic);
-        // What a reset has loaded again since the mark is not new.
-        let seeded = |index| {
-            end_of_seed(inspector.parts, image, &self.topic, index as i32).map_or(0, |it| it.0)
-        };
         let start =
-            |index| self.after.as_ref().map_or(0, |it| it.start(image, index).max(seeded(index)));
+            |index| self.after.as_ref().map_or(0, |it| it.first_new(inspector.parts, image, index));
         let ranges = partitions.iter().cloned().zip((0..).map(start)).collect();
         let counts = counter.count(inspector, image, ranges, &[]).await;
         let is_counting = counts.values().any(|it| !it.is_complete() && it.next > it.from);
