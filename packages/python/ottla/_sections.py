@@ -34,7 +34,8 @@ def pytest_runtest_makereport(call: Any) -> Generator[None, Any, None]:
         for journal in list(_journal.watched):
             if report.failed and not journal.is_reported_by(error):
                 report.sections.append((journal.title, journal.report()))
-            if journal.final_report is None:
-                journal.advance()
-            else:
+            if journal.final_report is not None:
                 _journal.watched.remove(journal)
+            elif report.when == "teardown":
+                # Not at a failure, because a test goes on after a subtest has failed.
+                journal.advance()
