@@ -12,7 +12,10 @@ func TestAnOrderIsBilled(t *testing.T) {
 	client := startBilling(t, kafka.Addrs())
 	kafka.WaitForAssignment(t, "billing")
 	client.Produce(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("book")}, nil)
-	kafka.WaitForRecords(t, "invoices", 1, ottlatest.WaitInThisTest())
+	invoices := kafka.Records(t, "invoices", ottlatest.WaitCount(1))
+	if invoices[0].Value != "book" {
+		t.Fatalf("got %+v", invoices)
+	}
 	kafka.WaitForCommit(t, "billing")
 }
 

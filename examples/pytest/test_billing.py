@@ -12,5 +12,6 @@ def test_a_sale_is_billed():
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
         producer.produce("sales", "book")
         producer.flush(30)
-        kafka.wait_for_records("invoices", 1, in_this_test=True)
+        [invoice] = kafka.records("invoices", count=1)
+        assert invoice.value == "book"
         kafka.wait_for_commit("billing")

@@ -20,7 +20,7 @@ def test_lost_response(ottla, ottla_faults, naive):
         producer.produce("orders", "book")
         producer.flush()
     assert rule.hits == 1
-    assert read(ottla, "orders") == ["pen", "book"]
+    assert [record.value for record in ottla_faults.records("orders")] == ["pen", "book"]
 
 
 def test_rebalance_before_commit(ottla, ottla_faults, naive):
@@ -37,7 +37,7 @@ def test_rebalance_before_commit(ottla, ottla_faults, naive):
         ottla_faults.wait_for_assignment("billing")
         send(ottla, "payments", "second")
         ottla_faults.wait_for_records("invoices", 2, in_this_test=True)
-    assert read(ottla, "invoices") == ["first", "second"]
+    assert [record.value for record in ottla_faults.records("invoices")] == ["first", "second"]
 
 
 def test_output_is_blocked(ottla, ottla_faults, naive):
@@ -54,7 +54,7 @@ def test_output_is_blocked(ottla, ottla_faults, naive):
     assert committed(ottla, "billing", "payments") == 0, "a payment is committed without its invoice"
     with billing():
         ottla_faults.wait_for_commit("billing")
-    assert read(ottla, "invoices") == ["first"]
+    assert [record.value for record in ottla_faults.records("invoices")] == ["first"]
 
 
 def test_transaction_times_out(ottla, ottla_faults, naive):
@@ -71,7 +71,7 @@ def test_transaction_times_out(ottla, ottla_faults, naive):
             break
         except KafkaException as error:
             print("not committed:", error)
-    assert read(ottla, "transfers") == ["100 EUR"]
+    assert [record.value for record in ottla_faults.records("transfers")] == ["100 EUR"]
 
 
 def test_retention_overtakes_consumer(ottla, ottla_faults, naive):
@@ -102,7 +102,7 @@ def test_leader_dies(ottla_cluster, naive):
     for node in followers:
         ottla_cluster.resume_node(node)
     producer.flush()
-    stored = len(set(read(servers, "clicks")))
+    stored = len({record.value for record in ottla_cluster.records("clicks")})
     assert stored == 201, "acknowledged records are lost"
 
 
@@ -129,18 +129,3 @@ def committed(servers, group, topic):
     [partition] = consumer.committed([TopicPartition(topic, 0)], timeout=60)
     consumer.close()
     return max(partition.offset, 0)
-
-
-def read(servers, topic):
-    """The committed values of a topic with one partition. A last record shows where they end."""
-    send(servers, topic, "end")
-    consumer = new_consumer(servers, "reader")
-    consumer.assign([TopicPartition(topic, 0, offset=0)])
-    values = []
-    while "end" not in values:
-        record = consumer.poll(60)
-        assert record is not None, f"only {len(values)} records have arrived"
-        if not record.error():
-            values.append(record.value().decode())
-    consumer.close()
-    return values[:-1]

@@ -7,9 +7,9 @@ test("an order is stored after an error", { timeout: 30_000 }, async () => {
   const rule = await ottla.fail("Produce", "NOT_ENOUGH_REPLICAS", { times: 1 });
   const producer = new Kafka({ brokers: ottla.brokers }).producer();
   await producer.connect();
-  const [sent] = await producer.send({ topic: "orders", messages: [{ value: "book" }] });
+  await producer.send({ topic: "orders", messages: [{ value: "book" }] });
   await producer.disconnect();
-  expect(sent.baseOffset).toBe("0");
+  expect(await ottla.records("orders")).toMatchObject([{ value: "book" }]);
   expect(await rule.hits()).toBe(1);
 });
 

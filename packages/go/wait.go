@@ -32,22 +32,22 @@ func WaitTimeout(timeout time.Duration) WaitOption {
 
 // WaitMembers makes [Broker.WaitForAssignment] wait for at least so many members instead of one.
 func WaitMembers(count int) WaitOption {
-	return func(request *waitRequest) { request.query.Add("members", fmt.Sprint(count)) }
+	return parameter("members", count)
 }
 
 // WaitTopic makes [Broker.WaitForAssignment] or [Broker.WaitForCommit] wait for all partitions of this topic.
 func WaitTopic(name string) WaitOption {
-	return func(request *waitRequest) { request.query.Add("topic", name) }
+	return parameter("topic", name)
 }
 
-// WaitInThisTest makes [Broker.WaitForRecords] count only the records since the test called [Broker.Attach] or [Start].
+// WaitInThisTest makes [Broker.WaitForRecords] and [Broker.Records] see only the records since the test called [Broker.Attach] or [Start].
 func WaitInThisTest() WaitOption {
 	return func(request *waitRequest) { request.inThisTest = true }
 }
 
-// WaitAfter makes [Broker.WaitForRecords] count only the records after a [Broker.Mark].
+// WaitAfter makes [Broker.WaitForRecords] and [Broker.Records] see only the records after a [Broker.Mark].
 func WaitAfter(mark string) WaitOption {
-	return func(request *waitRequest) { request.query.Add("after", mark) }
+	return parameter("after", mark)
 }
 
 // Mark returns where the topic ends now, for [WaitAfter]. It need not exist yet.
@@ -70,22 +70,22 @@ func (b *Broker) markAll() ([]string, error) {
 // WaitForAssignment waits until the group has its partitions. A record that is sent afterwards arrives also at a consumer that begins at the end.
 func (b *Broker) WaitForAssignment(t testing.TB, group string, options ...WaitOption) {
 	t.Helper()
-	b.waitFor(t, "assigned", url.Values{"group": {group}}, options)
+	b.waitFor(t, "assigned", url.Values{"group": {group}}, options, nil)
 }
 
 // WaitForCommit waits until the group has committed all records of its topics.
 func (b *Broker) WaitForCommit(t testing.TB, group string, options ...WaitOption) {
 	t.Helper()
-	b.waitFor(t, "committed", url.Values{"group": {group}}, options)
+	b.waitFor(t, "committed", url.Values{"group": {group}}, options, nil)
 }
 
 // WaitForRecords waits until the topic has at least so many records that a consumer with read_committed would get.
 func (b *Broker) WaitForRecords(t testing.TB, topic string, count int, options ...WaitOption) {
 	t.Helper()
-	b.waitFor(t, "records", url.Values{"topic": {topic}, "count": {fmt.Sprint(count)}}, options)
+	b.waitFor(t, "records", url.Values{"topic": {topic}, "count": {fmt.Sprint(count)}}, options, nil)
 }
 
-func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, options []WaitOption) {
+func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, options []WaitOption, result any) {
 	t.Helper()
 	test := b.attachmentOf(t)
 	request := waitRequest{query: query, timeout: defaultWaitTimeout}
@@ -93,8 +93,8 @@ func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, optio
 		option(&request)
 	}
 	if request.inThisTest {
-		if condition != "records" || query.Has("after") {
-			t.Fatalf("ottla: WaitInThisTest applies only to WaitForRecords without WaitAfter")
+		if (condition != "records" && condition != "matches") || query.Has("after") {
+			t.Fatalf("ottla: WaitInThisTest applies only to WaitForRecords and Records without WaitAfter")
 		}
 		if test.marksError != nil {
 			t.Fatalf("ottla: the start of this test was not marked: %v", test.marksError)
@@ -107,7 +107,7 @@ func (b *Broker) waitFor(t testing.TB, condition string, query url.Values, optio
 	}
 	request.query.Set("timeout_ms", fmt.Sprint(request.timeout.Milliseconds()))
 	request.query.Set("since", fmt.Sprint(test.since.sinceMs))
-	status, err := b.get(b.base(), "/wait/"+condition+"?"+request.query.Encode(), request.timeout+waitMargin, nil)
+	status, err := b.get(b.base(), "/wait/"+condition+"?"+request.query.Encode(), request.timeout+waitMargin, result)
 	if status == http.StatusGatewayTimeout {
 		test.isReported.Store(true)
 		err = errors.Unwrap(err) // The status would suggest that the broker is at fault.

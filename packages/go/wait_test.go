@@ -58,3 +58,15 @@ func TestAResetCanKeepTopics(t *testing.T) {
 	equal(t, broker.Mark(t, "orders"), mark)
 	failsWith(t, "it has 0", func(t testing.TB) { broker.WaitForRecords(t, "orders", 1, WaitTimeout(0)) })
 }
+
+func TestRecordsAreFilteredAndAwaited(t *testing.T) {
+	broker := Start(t, topics)
+	produce(t, broker)
+	records := broker.Records(t, "orders", MatchSearch("BOOK"), MatchPartition(0), WaitCount(1), WaitInThisTest())
+	equal(t, len(records), 1)
+	equal(t, []any{records[0].Value, records[0].ValueBytes, records[0].KeyBytes}, []any{"book", []byte("book"), []byte(nil)})
+	for _, option := range []WaitOption{MatchKey("a"), MatchHeader("a"), MatchWhere("a")} {
+		equal(t, len(broker.Records(t, "orders", option)), 0)
+		failsWith(t, "value book", func(t testing.TB) { broker.Records(t, "orders", option, WaitCount(1), WaitTimeout(0)) })
+	}
+}

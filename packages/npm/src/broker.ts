@@ -1,6 +1,7 @@
 import { type Call, type Credentials, ignoreDeath, send } from "./control";
 import { type Hint, Journal, type WaitOptions } from "./journal";
 import type { BrokerProcess } from "./process";
+import { type RecordOptions, type TopicRecord, withBytes } from "./records";
 import { Rule, type Scope } from "./rule";
 import { markOfTest, watchBroker } from "./watch";
 
@@ -111,13 +112,13 @@ export class Broker {
    * Waits until the group has so many `members` (by default 1) and its partitions, or all of `topic`.
    * A record that is sent afterwards arrives also at a consumer that begins at the end.
    */
-  waitForAssignment(group: string, options?: WaitOptions & { members?: number; topic?: string }): Promise<void> {
-    return this.#journal.wait("assigned", { group }, options);
+  async waitForAssignment(group: string, options?: WaitOptions & { members?: number; topic?: string }): Promise<void> {
+    await this.#journal.wait("assigned", { group }, options);
   }
 
   /** Waits until the group has committed all records of its topics, or of `topic`. */
-  waitForCommit(group: string, options?: WaitOptions & { topic?: string }): Promise<void> {
-    return this.#journal.wait("committed", { group }, options);
+  async waitForCommit(group: string, options?: WaitOptions & { topic?: string }): Promise<void> {
+    await this.#journal.wait("committed", { group }, options);
   }
 
   /**
@@ -125,14 +126,25 @@ export class Broker {
    * With `inThisTest`, which needs the set-up for reports, only those count that came since the test began; with `after`, those after a `mark`.
    */
   async waitForRecords(topic: string, count: number, options?: WaitOptions & { inThisTest?: boolean; after?: string }): Promise<void> {
+    await this.#journal.wait("records", { topic, count }, this.#withMark(topic, options));
+  }
+
+  /** The records that a consumer with read_committed would get, ordered by partition and offset, and decoded with the registry. */
+  async records(topic: string, options?: RecordOptions): Promise<TopicRecord[]> {
+    const { records } = await this.#journal.wait<{ records: TopicRecord<string>[] }>("matches", { topic }, this.#withMark(topic, options));
+    return records.map(withBytes);
+  }
+
+  /** Replaces `inThisTest` with the mark at which the test began. */
+  #withMark(topic: string, options?: RecordOptions): RecordOptions | undefined {
     if (options?.inThisTest === undefined) {
-      return this.#journal.wait("records", { topic, count }, options);
+      return options;
     }
     const { inThisTest, ...others } = options;
     if (inThisTest && others.after !== undefined) {
       throw new TypeError("Pass either inThisTest or after");
     }
-    return this.#journal.wait("records", { topic, count, after: inThisTest ? markOfTest(this.#journal, topic) : undefined }, others);
+    return inThisTest ? { ...others, after: markOfTest(this.#journal, topic) } : others;
   }
 
   /** Where the topic ends now, for `waitForRecords`. It need not exist yet. */

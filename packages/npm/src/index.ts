@@ -3,6 +3,7 @@
 export { startBroker, startCluster } from "./start";
 export type { BrokerOptions, ClusterOptions } from "./start";
 export type { Broker, Cluster, ClusterNode, RecentRequest, SaslSsl } from "./broker";
+export type { RecordOptions, TopicRecord } from "./records";
 export type { Rule, Scope } from "./rule";
 export type { Hint, WaitOptions } from "./journal";
 export type { Credentials } from "./control";

@@ -78,7 +78,7 @@ export class Journal {
   }
 
   /** The broker refuses an option that the condition does not have. */
-  async wait(condition: string, subject: object, options: WaitOptions = {}): Promise<void> {
+  async wait<T>(condition: string, subject: object, options: WaitOptions = {}): Promise<T> {
     if (typeof options !== "object") {
       throw new TypeError("Expected options such as { timeoutMs: 5000 }");
     }
@@ -91,7 +91,7 @@ export class Journal {
       }
     }
     try {
-      await this.#get(this.#base, `/wait/${condition}?${query}`, wholeMs + WAIT_MARGIN_MS);
+      return await this.#get<T>(this.#base, `/wait/${condition}?${query}`, wholeMs + WAIT_MARGIN_MS);
     } catch (error) {
       if (error instanceof FaultError && error.status === GATEWAY_TIMEOUT) {
         this.#timeoutMessage = error.message;

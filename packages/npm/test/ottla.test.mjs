@@ -25,6 +25,16 @@ function inNewProcess(script, variables) {
   return spawnSync(process.execPath, ["-e", `require("./test/system.cjs").withChild(require("ottla").startBroker).then((broker) => { ${script} })`], options);
 }
 
+test("records are filtered and awaited", async () => {
+  await using broker = await startBroker({ topics: ["orders"] });
+  produce(broker);
+  const [record, ...others] = await broker.records("orders", { search: "BOOK", partition: 0, count: 1 });
+  assert.deepEqual([record.key, record.value, String(record.valueBytes), record.timestampMs > 0, others], [null, "book", "book", true, []]);
+  assert.deepEqual(await broker.records("orders", { after: await broker.mark("orders") }), []);
+  await assert.rejects(broker.records("orders", { key: "a", count: 1, timeoutMs: 0 }), /offset 0: key null, value book/);
+  await assert.rejects(broker.records("orders", { keys: "a" }), /unknown field/);
+});
+
 test("rules fire and requests are listed", async () => {
   await using broker = await startBroker({ topics: ["orders"] });
   const once = { topic: "orders", clientId: "console-producer", times: 1 };

@@ -11,10 +11,11 @@ from typing import Any, TypeVar
 
 from . import _process
 from ._journal import Journal
+from ._records import TopicRecord
 from ._sasl_ssl import SaslSsl
 from .faults import Broker, Cluster, FaultError, Faults, Hint, Node, Request, Rule, _parse
 
-__all__ = ["Broker", "Cluster", "FaultError", "Faults", "Hint", "Node", "Request", "Rule", "SaslSsl", "broker", "broker_with_faults", "cluster"]
+__all__ = ["Broker", "Cluster", "FaultError", "Faults", "Hint", "Node", "Request", "Rule", "SaslSsl", "TopicRecord", "broker", "broker_with_faults", "cluster"]
 
 _Started = TypeVar("_Started", bound=Broker)
 

@@ -105,10 +105,10 @@ class Journal:
             raise errors[0] if errors else FaultError(NO_LISTENER)
         return sorted(hints.values(), key=lambda hint: hint.time_ms)
 
-    def wait(self, condition: str, timeout: float, fields: dict[str, object]) -> None:
+    def wait(self, condition: str, timeout: float, fields: dict[str, object]) -> Any:
         __tracebackhide__ = True
         try:
-            self._require_control()._wait(condition, timeout, since=self._since_ms, **fields)
+            return self._require_control()._wait(condition, timeout, since=self._since_ms, **fields)
         except TimeoutError as error:
             # A socket raises the same class if the broker is frozen, and that error has no report.
             if isinstance(error.__context__, FaultError):

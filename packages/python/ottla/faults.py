@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 from urllib.parse import urlencode, urlsplit
 
 from . import _clock
+from ._records import TopicRecord, parse_record
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
@@ -247,9 +248,24 @@ class Faults:
 
         With `in_this_test`, only those count that came since pytest began the test; with `after`, those after a `mark`."""
         __tracebackhide__ = True
+        self._wait("records", timeout, topic=topic, count=count, after=self._start(topic, in_this_test, after))
+
+    def records(self, topic: str, *, key: str | None = None, header: str | None = None, where: str | None = None, search: str | None = None,
+                partition: int | None = None, count: int | None = None, timeout: float = 30, in_this_test: bool = False,
+                after: str | None = None) -> list[TopicRecord]:
+        """Returns the records that a consumer with read_committed would get, ordered by partition and offset, and decoded with the registry.
+
+        The filters are those of `ottla consume`, as in `header="source=shop"` or `where="city=Oslo and total>100"`.
+        With `count`, it first waits until at least so many match. `in_this_test` and `after` work as in `wait_for_records`."""
+        __tracebackhide__ = True
+        response = self._wait("matches", timeout, topic=topic, key=key, header=header, where=where, search=search, partition=partition, count=count,
+                              after=self._start(topic, in_this_test, after))
+        return [parse_record(fields) for fields in response["records"]]
+
+    def _start(self, topic: str, in_this_test: bool, after: str | None) -> str | None:
         if in_this_test and after is not None:
             raise TypeError("Pass either in_this_test or after")
-        self._wait("records", timeout, topic=topic, count=count, after=self._mark_of_test(topic) if in_this_test else after)
+        return self._mark_of_test(topic) if in_this_test else after
 
     def mark(self, topic: str) -> str:
         """Where the topic ends now, for `wait_for_records`. It need not exist yet."""
@@ -265,12 +281,15 @@ class Faults:
     def _report(self, since_ms: int) -> str:
         return str(self._request("GET", f"/report?since={since_ms}", timeout=_REPORT_TIMEOUT_SECONDS)["text"])
 
-    def _wait(self, condition: str, timeout: float, **fields: object) -> None:
+    def _wait(self, condition: str, timeout: float, **fields: object) -> Any:
         __tracebackhide__ = True  # pytest then shows the test's own line above the report.
+        if any(isinstance(value, (bytes, list, tuple, dict)) for value in fields.values()):
+            # The broker would compare records with the value's repr, and find none.
+            raise TypeError(f"Names and filters must be str: {fields}")
         query = {name: value for name, value in fields.items() if value is not None}
         query["timeout_ms"] = round(timeout * 1000)
         try:
-            self._request("GET", f"/wait/{condition}?{urlencode(query)}", timeout=timeout + _WAIT_MARGIN_SECONDS)
+            return self._request("GET", f"/wait/{condition}?{urlencode(query)}", timeout=timeout + _WAIT_MARGIN_SECONDS)
         except FaultError as error:
             if error.status == http.HTTPStatus.GATEWAY_TIMEOUT:
                 raise TimeoutError(str(error)) from None
@@ -347,12 +366,11 @@ class Broker(Faults):
             raise FaultError(f"The start of this test was not marked: {marks}") from marks
         return next((mark for mark in marks if mark.startswith(f"{topic}:")), None)
 
-    def _wait(self, condition: str, timeout: float, **fields: object) -> None:
+    def _wait(self, condition: str, timeout: float, **fields: object) -> Any:
         __tracebackhide__ = True
         if self._journal is None:
-            super()._wait(condition, timeout, **fields)
-        else:
-            self._journal.wait(condition, timeout, fields)
+            return super()._wait(condition, timeout, **fields)
+        return self._journal.wait(condition, timeout, fields)
 
 
 class Cluster(Broker):

@@ -28,6 +28,7 @@ import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import ottla.TopicRecord;
 import ottla.junit.OttlaExtension;
 
 /** Six failures that a correct application survives. With the variable NAIVE=1, each test also runs with a naive one, and fails. */
@@ -45,7 +46,7 @@ class FailuresTest {
             producer.send(new ProducerRecord<>("orders", "book")).get();
             assertEquals(1, rule.hits());
         }
-        assertEquals(List.of("pen", "book"), read(OTTLA, "orders"));
+        assertEquals(List.of("pen", "book"), OTTLA.records("orders").stream().map(TopicRecord::value).toList());
     }
 
     @ParameterizedTest
@@ -85,7 +86,7 @@ class FailuresTest {
         // The application has stopped, so no commit is still to come.
         assertEquals(0, committed("billing", "payments"), "a payment is committed without its invoice");
         billOnePayment(naive);
-        assertEquals(List.of("first"), read(OTTLA, "invoices"));
+        assertEquals(List.of("first"), OTTLA.records("invoices").stream().map(TopicRecord::value).toList());
     }
 
     static void billOnePayment(boolean naive) throws InterruptedException {
@@ -104,7 +105,7 @@ class FailuresTest {
 
     @ParameterizedTest
     @MethodSource("naive")
-    void transactionTimesOut(boolean naive) {
+    void transactionTimesOut(boolean naive) throws Exception {
         for (int attempt = 0; attempt < (naive ? 1 : 2); attempt++) {
             try (var producer = producer(OTTLA, Map.of("transactional.id", "bank"))) {
                 producer.initTransactions();
@@ -118,7 +119,7 @@ class FailuresTest {
                 System.out.println("not committed: " + error);
             }
         }
-        assertEquals(List.of("100 EUR"), read(OTTLA, "transfers"));
+        assertEquals(List.of("100 EUR"), OTTLA.records("transfers").stream().map(TopicRecord::value).toList());
     }
 
     @ParameterizedTest
@@ -157,7 +158,7 @@ class FailuresTest {
                 CLUSTER.killNode(leader);
                 followers.forEach(CLUSTER::resumeNode);
             }
-            assertEquals(201, read(CLUSTER, topic).stream().distinct().count(), "acknowledged records are lost");
+            assertEquals(201, CLUSTER.records(topic).stream().map(TopicRecord::value).distinct().count(), "acknowledged records are lost");
         }
     }
 
@@ -203,16 +204,5 @@ class FailuresTest {
             var commit = consumer.committed(Set.of(partition)).get(partition);
             return commit == null ? 0 : commit.offset();
         }
-    }
-
-    /** The committed values of a topic with one partition. A last record shows where they end. */
-    static List<String> read(OttlaExtension ottla, String topic) {
-        send(ottla, new ProducerRecord<>(topic, "end"));
-        var values = new ArrayList<String>();
-        try (var consumer = consumer(ottla, Map.of())) {
-            consumer.assign(List.of(new TopicPartition(topic, 0)));
-            pollUntil(consumer, values, () -> values.contains("end"));
-        }
-        return values.subList(0, values.size() - 1);
     }
 }

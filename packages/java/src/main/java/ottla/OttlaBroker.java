@@ -1,5 +1,6 @@
 package ottla;
 
+import com.grack.nanojson.JsonObject;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.URLEncoder;
@@ -14,6 +15,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 
 /** A running broker or cluster, on free ports and with temporary data. It ends when it is closed, or with the JVM. */
 public final class OttlaBroker implements Faults, Waits, AutoCloseable {
@@ -128,6 +130,17 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         } else {
             awaitRecords(topic, count, timeout);
         }
+    }
+
+    @Override
+    public List<TopicRecord> records(RecordQuery query) throws InterruptedException {
+        if (query.isInThisTest && query.parameters.containsKey("after")) {
+            throw new IllegalArgumentException("Use either inThisTest() or after().");
+        }
+        RecordQuery marked = query.isInThisTest ? marks.ofTest(query.parameters.get("topic")).map(query::after).orElse(query) : query;
+        String path = marked.parameters.entrySet().stream().map(each -> each.getKey() + "=" + encode(each.getValue()))
+                .collect(Collectors.joining("&", "matches?", ""));
+        return window.await(path, query.timeout).getArray("records").stream().map(JsonObject.class::cast).map(TopicRecord::parse).toList();
     }
 
     @Override

@@ -76,7 +76,7 @@ final class TestWindow {
     }
 
     /** Lets the broker wait. {@code condition} is a path below /wait/ with its query. */
-    void await(String condition, Duration timeout) throws InterruptedException {
+    JsonObject await(String condition, Duration timeout) throws InterruptedException {
         // The broker refuses a timeout that is out of range, and names the range.
         long timeoutMs = TimeUnit.MILLISECONDS.convert(timeout);
         int httpTimeoutMs = (int) Math.max(0, Math.min(timeoutMs, Integer.MAX_VALUE - WAIT_MARGIN_MS)) + WAIT_MARGIN_MS;
@@ -88,7 +88,7 @@ final class TestWindow {
         caller.setDaemon(true);
         caller.start();
         try {
-            response.get();
+            return response.get();
         } catch (ExecutionException failed) {
             // New exceptions, so that the stack trace has the line of the test.
             if (!(failed.getCause() instanceof FaultException refusal)) {

@@ -1,6 +1,7 @@
 package ottla;
 
 import java.time.Duration;
+import java.util.List;
 
 /**
  * Waits for the application under test, in place of a sleep.
@@ -48,6 +49,16 @@ public interface Waits {
 
     // This and the other bodies that throw keep a project's own implementations compiling.
     default void awaitRecordsInThisTest(String topic, long count, Duration timeout) throws InterruptedException {
+        throw new UnsupportedOperationException();
+    }
+
+    /** Returns the records that a consumer with {@code read_committed} would get, ordered by partition and offset, and decoded with the registry. */
+    default List<TopicRecord> records(String topic) throws InterruptedException {
+        return records(RecordQuery.topic(topic));
+    }
+
+    /** Returns those that the query selects. With {@link RecordQuery#count}, it first waits for them. */
+    default List<TopicRecord> records(RecordQuery query) throws InterruptedException {
         throw new UnsupportedOperationException();
     }
 

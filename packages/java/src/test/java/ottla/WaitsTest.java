@@ -63,6 +63,20 @@ class WaitsTest {
         assertThrows(AssertionError.class, () -> OTTLA.awaitRecordsAfter("reused", 2, mark, Duration.ZERO));
     }
 
+    @RepeatedTest(2)
+    void recordsAreFilteredAndAwaited() throws Exception {
+        send(OTTLA.bootstrapServers(), "books");
+        RecordQuery own = RecordQuery.topic("books").inThisTest();
+        List<TopicRecord> records = OTTLA.records(own.search("BOOK").partition(0).count(1));
+        assertEquals(List.of("book"), records.stream().map(TopicRecord::value).toList());
+        assertEquals(4, records.get(0).valueBytes().length);
+        for (RecordQuery query : List.of(own.key(GROUP), own.header("a"), own.where("a"))) {
+            assertEquals(List.of(), OTTLA.records(query));
+            String message = assertThrows(AssertionError.class, () -> OTTLA.records(query.count(1).timeout(Duration.ZERO))).getMessage();
+            assertTrue(message.contains("key null, value book"), message);
+        }
+    }
+
     @Test
     void aResetCanKeepTopics() throws Exception {
         try (var broker = OttlaBroker.builder().start()) {
