@@ -1,17 +1,24 @@
 package ottla.junit;
 
+import java.lang.reflect.Modifier;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.platform.commons.support.AnnotationSupport;
+import org.junit.platform.commons.support.ReflectionSupport;
 import ottla.Faults;
 import ottla.Hint;
 import ottla.OttlaBroker;
+import ottla.RecordQuery;
 import ottla.SaslSsl;
+import ottla.TopicRecord;
 import ottla.Waits;
 
 /**
@@ -19,12 +26,16 @@ import ottla.Waits;
  *
  * <p>Each test begins without recent requests and with all nodes running, and its rules end with it. If it fails, its exception gets
  * what the broker saw. Classes can run in parallel; the tests of one class share their broker, so those that make it fail cannot.
+ *
+ * <p>Spring test classes that inherit the field share one broker, as they share the cached context that has its address.
  */
 public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     private final OttlaBroker.Builder builder = OttlaBroker.builder();
     /** The class, and those that are nested in it and run now. */
     private int classes;
     private OttlaBroker broker;
+    /** A context that Spring has cached has the broker's address, so the broker runs until the JVM ends. */
+    private boolean isKept;
 
     /** One broker. */
     public OttlaExtension() {}
@@ -132,6 +143,11 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
     }
 
     @Override
+    public List<TopicRecord> records(RecordQuery query) throws InterruptedException {
+        return broker().records(query);
+    }
+
+    @Override
     public String mark(String topic) {
         return broker().mark(topic);
     }
@@ -170,19 +186,18 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
     public synchronized void beforeAll(ExtensionContext context) {
         classes++;
         context.getStore(ExtensionContext.Namespace.GLOBAL).put(this, true);
-        if (broker == null) {
-            broker = builder.start();
-        }
+        broker();
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
+        requireBeforeAll();
         broker().beforeTest();
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        broker().afterTest(context.getExecutionException().orElse(null));
+        running().ifPresent(running -> running.afterTest(context.getExecutionException().orElse(null)));
     }
 
     @Override
@@ -192,10 +207,36 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
         if (broker != null) {
             context.getExecutionException().ifPresent(broker::afterTest);
         }
-        if (wasCounted && --classes == 0 && broker != null) {
-            broker.close();
-            broker = null;
+        if (wasCounted && --classes == 0) {
+            Class<?> testClass = context.getRequiredTestClass();
+            isKept |= isInheritedBy(testClass) && CachedContexts.outlive(testClass);
+            if (!isKept) {
+                stop();
+            }
         }
+    }
+
+    private boolean isInheritedBy(Class<?> testClass) {
+        return AnnotationSupport.findAnnotatedFields(testClass, RegisterExtension.class).stream()
+                .filter(field -> field.getDeclaringClass() != testClass && Modifier.isStatic(field.getModifiers()))
+                .anyMatch(field -> ReflectionSupport.tryToReadFieldValue(field, null).toOptional().orElse(null) == this);
+    }
+
+    /** JUnit calls {@link #beforeAll} only for an extension that outlives a test method. Nothing would stop the broker of another. */
+    private synchronized void requireBeforeAll() {
+        if (classes == 0) {
+            stop();
+            throw new IllegalStateException("The broker does not run: register the extension in a static field.");
+        }
+    }
+
+    private synchronized void stop() {
+        running().ifPresent(OttlaBroker::close);
+        broker = null;
+    }
+
+    private synchronized Optional<OttlaBroker> running() {
+        return Optional.ofNullable(broker);
     }
 
     private synchronized OttlaBroker.Builder builder() {
@@ -205,9 +246,10 @@ public final class OttlaExtension implements Faults, Waits, BeforeAllCallback, B
         return builder;
     }
 
+    /** Starts it on first use, because with the life cycle PER_CLASS, JUnit creates the test instance before it calls {@link #beforeAll}. */
     private synchronized OttlaBroker broker() {
         if (broker == null) {
-            throw new IllegalStateException("The broker does not run: register the extension in a static field.");
+            broker = builder.start();
         }
         return broker;
     }
