@@ -95,7 +95,8 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Reports and waits",
         "These routes cover the whole cluster. The control address of `ottla cluster` serves them too. \
-         [Waits and reports](waits-and-reports.md) describes their parameters and responses.",
+         [Wait and reset](../test/wait-and-reset.md#use-waits-and-reports-over-http) and \
+         [Assert on records](../test/assert-on-records.md) describe their parameters and responses.",
         &["crates/http/src/report.rs"],
     ),
     (
