@@ -17,7 +17,7 @@ from rig import add_option, allocated, software, wire
 from rig.broker import Broker, free_ports
 from rig.steps import expect, require, run_steps, select_steps, until
 
-# That of docs/reference/waits-and-reports.md.
+# That of docs/test/wait-and-reset.md.
 BUDGET_MIB = 12
 # Longer than a finished group stays in the charts, and than the time between two of their samples.
 SETTLE_SECONDS = 16
