@@ -6,9 +6,13 @@ use std::sync::{Arc, mpsc};
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::Flags;
 use ottla_config::{Config, ConfigError, keys, seed};
+#[cfg(feature = "records")]
+use ottla_http::TopicRecord;
 use ottla_system::sys::random::Random;
 use ottla_types::uuid_text;
 
+#[cfg(feature = "records")]
+use super::RecordQuery;
 use super::port::fixed_address;
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
@@ -16,8 +20,6 @@ use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
-#[cfg(feature = "records")]
-use crate::{RecordQuery, TopicRecord};
 
 /// Nodes like [`TestBroker`](super::TestBroker) that form a cluster; each is broker and controller.
 ///

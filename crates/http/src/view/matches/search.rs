@@ -239,7 +239,9 @@ impl Search {
                 self.unread.values_mut().for_each(|range| range.start = range.end.max(range.start));
                 break;
             };
-            if !self.take(&fetched?, &mut reader.rows, deadline)? {
+            // After a slow response, the decoder's own time could run out within a record.
+            let is_late = reader.now() + PATIENCE / 2 >= reader.rows.deadline;
+            if is_late || !self.take(&fetched?, &mut reader.rows, deadline)? {
                 break;
             }
         }
