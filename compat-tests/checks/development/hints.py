@@ -42,6 +42,7 @@ class Scenario(NamedTuple):
 FILL = "producer p; send p T 1; send p T 1; "
 EARLIEST = "auto.offset.reset=earliest"
 QUICK = "session.timeout.ms=2000 heartbeat.interval.ms=200 max.poll.interval.ms=2000"
+MANUAL = "enable.auto.commit=false"
 MODERN = "group.protocol=consumer"
 COMMITTED = f"{FILL}consumer a T {EARLIEST} enable.auto.commit=false; read a 2; commit a; close a; "
 OPEN = "producer p transactional.id=T; init p; begin p; send p T 1; "
@@ -73,9 +74,9 @@ SCENARIOS = [
     Scenario("slow", "rebalances", f"consumer a U {QUICK}; assigned a; consumer b U {QUICK}" + "; assigned b; stall b 3" * 3,
              text='"slow/b".*max.poll.interval.ms'),
     Scenario("in-turn", None, "; ".join(["consumer a T; assigned a; close a"] * 4)),
-    Scenario("crashing", "crash-loop", f"{COMMITTED}send p T 1" + "; consumer b T enable.auto.commit=false; read b 1; close b" * 3,
+    Scenario("crashing", "crash-loop", f"{COMMITTED}send p T 1" + "".join(f"; consumer {it} T {MANUAL}; read {it} 1; close {it}" for it in "bcd"),
              text="offset 2 of crashing-0.*--topic crashing:0 --to-offset 3"),
-    Scenario("restarted", None, COMMITTED[:-2] + "; send p T 1; consumer b T enable.auto.commit=false; read b 1; commit b; close b" * 3),
+    Scenario("restarted", None, COMMITTED[:-2] + "".join(f"; send p T 1; consumer {it} T {MANUAL}; read {it} 1; commit {it}; close {it}" for it in "bcd")),
     Scenario("open", "open-transaction", f"{OPEN}consumer a T {EARLIEST} isolation.level=read_committed; assigned a", text='offset 0 .*id "open"'),
     Scenario("open-later", "open-transaction", f"consumer a T isolation.level=read_committed {EARLIEST}; assigned a; {OPEN[:-2]}"),
     Scenario("uncommitted", None, f"{OPEN}consumer a T {EARLIEST} isolation.level=read_uncommitted; read a 1"),
