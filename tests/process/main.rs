@@ -26,6 +26,7 @@ mod export;
 mod filters;
 mod input;
 mod lost_transactions;
+mod matches;
 mod produce_refusals;
 mod records;
 mod registry;

@@ -6,9 +6,13 @@ use std::sync::{Arc, mpsc};
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::Flags;
 use ottla_config::{Config, ConfigError, keys, seed};
+#[cfg(feature = "records")]
+use ottla_http::TopicRecord;
 use ottla_system::sys::random::Random;
 use ottla_types::uuid_text;
 
+#[cfg(feature = "records")]
+use super::RecordQuery;
 use super::port::fixed_address;
 use super::report::Report;
 use super::thread::{NodeThread, print_warnings};
@@ -150,6 +154,18 @@ impl TestCluster {
     /// As [`Self::wait`], but blocks the thread.
     pub fn wait_blocking(&self, wait: Wait) -> Result<(), WaitError> {
         self.reporter().wait_blocking(wait)
+    }
+
+    /// As [`TestBroker::records`](super::TestBroker::records).
+    #[cfg(feature = "records")]
+    pub async fn records(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.reporter().records(query).await
+    }
+
+    /// As [`Self::records`], but blocks the thread.
+    #[cfg(feature = "records")]
+    pub fn records_blocking(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
+        self.reporter().records_blocking(query)
     }
 
     fn reporter(&self) -> Arc<Report> {
