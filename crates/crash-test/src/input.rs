@@ -46,14 +46,14 @@ pub struct Input {
 }
 
 impl Input {
-    /// Adds the records of a file, encoded with the schemas of the seed. Returns the reader's remarks.
+    /// Adds the records of a file, encoded with the schemas of the seed.
     pub fn read(
         &mut self,
         seed: &Folder,
         topic: &str,
         file: &Path,
         target: Target,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<(), Error> {
         let before = self.len();
         let read = seed.read_file(topic, file, target, NO_TIME, &mut |chunk| {
             self.bytes += chunk.batches.len();
@@ -80,7 +80,7 @@ impl Input {
             Ok(_) if self.len() == before => {
                 Err(Error::Usage(format!("{} has no records", file.display())))
             }
-            read => read.map_err(Error::Usage),
+            read => read.map(drop).map_err(Error::Usage),
         }
     }
 

@@ -166,10 +166,25 @@ impl Session<'_> {
             let left = usual * (total - number) + usual.saturating_sub(timer.since(start));
             format!("{} ({number} of {total}), about {} s left", fault.name, left.as_secs() + 1)
         };
-        let judged = self.in_run(fault.id, &progress, &mut |run, guard| {
-            run.with_fault(fault, guard, expectation)
-        });
-        self.profile = profile;
+        let directory = self.directory.join(fault.id);
+        let mut attempt = || {
+            let mut has_fired = false;
+            let judged = self.in_run(fault.id, &progress, &mut |run, guard| {
+                let judged = run.with_fault(fault, guard, expectation);
+                has_fired = run.has_fired;
+                judged
+            });
+            self.profile = profile.clone();
+            (judged, has_fired)
+        };
+        let judged = match attempt() {
+            // On a busy machine a client can hang while it starts. That says nothing about the fault.
+            (Err(Error::Unjudged(_)), false) => {
+                std::fs::remove_dir_all(&directory)?;
+                attempt().0
+            }
+            (judged, _) => judged,
+        };
         let mut finding = match judged {
             Err(Error::Unjudged(reason)) => Finding {
                 evidence: vec![reason],
@@ -179,7 +194,6 @@ impl Session<'_> {
             judged => judged?,
         };
         finding.time = timer.since(start);
-        let directory = self.directory.join(fault.id);
         if finding.outcome.is_fine() {
             std::fs::remove_dir_all(directory)?;
         } else {

@@ -255,7 +255,8 @@ impl Expected {
     /// Returns a number that is equal for results that are equal in the compared fields.
     fn identity(&self, fields: &Fields) -> u64 {
         hash_of(&|hasher| {
-            self.fields.compared.iter().for_each(|path| fields.get(path).hash(hasher))
+            self.fields.compared.iter().for_each(|path| fields.get(path).hash(hasher));
+            self.fields.optional.iter().for_each(|path| fields.contains_key(path).hash(hasher));
         })
     }
 }

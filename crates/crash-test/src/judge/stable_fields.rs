@@ -21,6 +21,8 @@ pub struct Selection {
     pub compared: Vec<String>,
     /// The paths of the fields that differ between runs, or could.
     pub varying: Vec<String>,
+    /// The varying fields whose presence is compared, because it tells kinds of results apart.
+    pub optional: Vec<String>,
 }
 
 /// One field, with a hash of its value in each result of the two runs.
@@ -72,9 +74,22 @@ pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
     }
     let compared = SortedSet::from_iter(best.iter().map(|index| columns[*index].path));
     paths.order();
-    let (compared, varying) =
+    let (compared, varying): (_, Vec<_>) =
         paths.into_iter().map(str::to_owned).partition(|it| compared.contains(&**it));
-    Selection { compared, varying }
+    let mut rows = best.iter().fold(runs.map(|run| vec![0; run.len()]), |rows, index| {
+        joined(&rows, &columns[*index].hashes)
+    });
+    let mut optional = Vec::new();
+    for path in varying.iter().filter(|it| counts[it.as_str()] < 2 * runs[0].len()).take(MAX_FIELDS)
+    {
+        let presence = runs.map(|run| run.iter().map(|it| it.contains_key(path).into()).collect());
+        let wider = joined(&rows, &presence);
+        if agree(&wider) {
+            rows = wider;
+            optional.push(path.clone());
+        }
+    }
+    Selection { compared, varying, optional }
 }
 
 impl<'a> Column<'a> {
@@ -115,9 +130,9 @@ fn agree(rows: &Rows) -> bool {
     first == second
 }
 
-fn joined(rows: &Rows, column: &Column<'_>) -> Rows {
+fn joined(rows: &Rows, column: &Rows) -> Rows {
     [0, 1].map(|run| {
-        let pairs = rows[run].iter().zip(&column.hashes[run]);
+        let pairs = rows[run].iter().zip(&column[run]);
         pairs.map(|pair| hash_of(&|hasher| pair.hash(hasher))).collect()
     })
 }
@@ -127,7 +142,7 @@ fn grow(columns: &[Column<'_>], first: usize) -> Vec<usize> {
     let Some(start) = columns.get(first) else { return Vec::new() };
     let (mut chosen, mut rows) = (vec![first], start.hashes.clone());
     for (index, column) in columns.iter().enumerate().filter(|(index, _)| *index != first) {
-        let wider = joined(&rows, column);
+        let wider = joined(&rows, &column.hashes);
         if agree(&wider) {
             rows = wider;
             chosen.push(index);
@@ -142,7 +157,8 @@ fn drop_serial_numbers(columns: &[Column<'_>], chosen: &mut Vec<usize>) {
     let distinct = |indexes: &[usize]| {
         let Some((first, rest)) = indexes.split_first() else { return 0 };
         let start = columns[*first].hashes.clone();
-        let [rows, _] = rest.iter().fold(start, |rows, index| joined(&rows, &columns[*index]));
+        let [rows, _] =
+            rest.iter().fold(start, |rows, index| joined(&rows, &columns[*index].hashes));
         SortedSet::from_iter(rows).len()
     };
     let all = distinct(chosen);

@@ -158,6 +158,19 @@ fn a_dead_letter_accounts_only_for_its_own_record() {
 }
 
 #[test]
+fn two_events_for_each_record_differ_in_the_fields_that_they_have() {
+    let events = |id| {
+        [json!({"order": id}), json!({"order": id, "sent": "2027-01-31"})].map(|it| record("k", it))
+    };
+    let all = topic("tracking", (1..=8).flat_map(events).collect());
+    let expectation = Expectation::learn([&all, &all], &context(8)).unwrap();
+    let mut found = all.clone();
+    let items = found.values_mut().next().unwrap();
+    items[1] = items[0].clone();
+    assert_eq!(Outcome::of(&expectation.compare(&found, Rules::default())), Outcome::Lost);
+}
+
+#[test]
 fn a_bad_record_may_have_a_result_of_its_own() {
     let (all, more) =
         (topic("out", (1..=8).map(order).collect()), topic("out", (1..=9).map(order).collect()));

@@ -26,6 +26,7 @@ impl Run<'_> {
         let Some(blow) = self.inject(fault.action)? else {
             return Err(Error::Unjudged("The fault did not fire, because the service never sent the request that it waits for. Use an input in which most records have results.".to_owned()));
         };
+        self.has_fired = true;
         let is_reading = |run: &mut Self| {
             run.supervisor.has_finished() && run.caught_up_since().is_some()
                 || run.is_fetched() && run.are_groups_stable()

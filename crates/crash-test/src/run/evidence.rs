@@ -90,7 +90,7 @@ impl Run<'_> {
 
     /// Says what the fault did, and what the service committed meanwhile.
     fn describe(&self, blow: &Blow, outcome: Outcome) -> String {
-        let topics = listed(self.profile.written.iter().cloned().collect());
+        let topics = self.profile.written.join(" or ");
         let early = first_commit(&blow.before, &blow.during);
         let went_on =
             first_commit(&blow.before, &self.watch.commits).filter(|_| outcome == Outcome::Lost);
@@ -102,7 +102,7 @@ impl Run<'_> {
             (Action::Kill(Moment::BeforeFirstCommit), _) => "The service was killed after it had fetched its first records, and before it had committed them.".to_owned(),
             (Action::Kill(_), _) => "The service was killed while it was committing, and the broker never stored the commit.".to_owned(),
             (Action::Stop, Some(commit)) => format!("The service got SIGTERM in the middle of a batch. {commit} before it ended."),
-            (Action::Stop, None) => "The service got SIGTERM in the middle of a batch, and committed nothing more.".to_owned(),
+            (Action::Stop, None) => "The service got SIGTERM in the middle of a batch.".to_owned(),
             (Action::Expel, _) => "The service's session expired in the middle of a batch, as it does after a long pause.".to_owned(),
             (Action::FailWrite { effect: "error", error }, _) => format!("The broker refused a write to {topics} with {error}.{went_on}"),
             (Action::FailWrite { error, .. }, _) => format!("The broker stored a write to {topics}, but answered with {error}."),

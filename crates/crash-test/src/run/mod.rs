@@ -73,6 +73,8 @@ pub struct Run<'s> {
     setting: Setting<'s>,
     /// A run without faults adds to it.
     pub profile: Profile,
+    /// True once the run's fault has fired.
+    pub has_fired: bool,
     supervisor: Supervisor,
     /// It starts the run's processes, and has the service's log.
     pub launcher: Launcher,
@@ -102,6 +104,7 @@ impl<'s> Run<'s> {
         Ok(Self {
             setting,
             profile,
+            has_fired: false,
             supervisor,
             launcher,
             watch,

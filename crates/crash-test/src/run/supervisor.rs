@@ -40,6 +40,8 @@ pub struct Supervisor {
     pub restart: Option<Restart>,
     /// The number of times that the service has exited by itself, and its last status.
     pub exits: Option<(u32, ExitStatus)>,
+    /// The number of records that had been fed by the last start.
+    fed_at_start: usize,
     group: Option<Group>,
     fruitless_exits: u32,
     /// This is set when the service has exited by itself, and not when it was killed.
@@ -80,6 +82,7 @@ impl Run<'_> {
             }
         }
         (supervisor.started_ms, supervisor.restart_at) = (time_ms, None);
+        supervisor.fed_at_start = self.fed;
         supervisor.group = Some(self.launcher.start(&self.setting.options.command)?);
         Ok(())
     }
@@ -106,8 +109,9 @@ impl Run<'_> {
             self.end_sessions()?;
         }
         let commits = !self.committed_topics().is_empty();
-        let is_done =
-            self.fed == 0 || if commits { self.is_committed() } else { self.is_fetched() };
+        // A process that is about to exit can still fetch records that it never looks at.
+        let has_read_all = || self.is_fetched() && self.supervisor.fed_at_start == self.fed;
+        let is_done = self.fed == 0 || if commits { self.is_committed() } else { has_read_all() };
         let is_due = self.supervisor.restart_at.is_some_and(|at| at <= self.now());
         if is_due && !(is_done && self.supervisor.has_finished()) {
             self.start_service()?;
