@@ -117,6 +117,8 @@ fn is_serial(values: Vec<&String>) -> bool {
         let digits = text.len() - text.trim_end_matches(|it: char| it.is_ascii_digit()).len();
         text[text.len() - digits..].parse::<u64>().ok()
     };
+    let has_header = values.first().is_some_and(|it| number(it).is_none());
+    let values = &values[usize::from(has_header)..];
     let numbers = SortedSet::from_iter(values.iter().map_while(number));
     let span = numbers.first().zip(numbers.last()).map_or(0, |(first, last)| last - first);
     numbers.len() == values.len() && span > 0 && span == numbers.len() as u64 - 1
