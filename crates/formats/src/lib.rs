@@ -13,6 +13,7 @@
 //! | read the seed folder that `ottla export` writes | [`folder`] |
 //! | read and write a CSV file of committed offsets | [`offsets_file`] |
 //! | show the records of internal topics, such as `__consumer_offsets`, as JSON | [`internal_records`] |
+//! | read durations and sizes such as `7d` and `1GiB` | [`units`] |
 //! | escape control characters before printing data | [`escape`] |
 //!
 //! Two neighbours have similar jobs. `ottla_records` has Kafka's binary format of record batches,
@@ -30,3 +31,4 @@ pub mod reader;
 mod remote_log_metadata;
 pub mod schemas;
 pub mod timestamps;
+pub mod units;
