@@ -52,10 +52,10 @@ const SIZE: Measure = Measure {
         (1_000_000, &["mb"]),
         (1_000_000_000, &["gb"]),
         (1_000_000_000_000, &["tb"]),
-        (1 << 10, &["kib", "ki"]),
-        (1 << 20, &["mib", "mi"]),
-        (1 << 30, &["gib", "gi"]),
-        (1 << 40, &["tib", "ti"]),
+        (1 << 10, &["kib"]),
+        (1 << 20, &["mib"]),
+        (1 << 30, &["gib"]),
+        (1 << 40, &["tib"]),
     ],
 };
 
@@ -78,6 +78,11 @@ pub fn duration_or_seconds(text: &str) -> Result<Duration, String> {
 /// Reads a [`duration`] for an option in which a bare number counts milliseconds.
 pub fn duration_or_millis(text: &str) -> Result<Duration, String> {
     millis(text, 1).map(Duration::from_millis)
+}
+
+/// Returns a duration as Kafka counts it. Every duration that this module has read fits.
+pub fn whole_millis(duration: Duration) -> i64 {
+    duration.as_millis().try_into().unwrap_or(i64::MAX)
 }
 
 /// Reads a number of bytes, such as `4096`, `500MB` or `1GiB`.
@@ -124,6 +129,8 @@ pub fn setting_value(key: &str, text: &str) -> Result<String, String> {
 }
 
 fn largest_value(key: &str) -> u64 {
+    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    let key = of_listener.map_or(key, |(_, key)| key);
     let definition = table().get(Scope::Topic, key).or_else(|| table().get(Scope::Broker, key));
     match definition.map(|definition| definition.kind) {
         Some(Type::Int) => i32::MAX.unsigned_abs().into(),
