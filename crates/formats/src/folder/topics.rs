@@ -11,6 +11,7 @@ use ottla_types::SortedMap;
 
 use super::{Result, at_line, in_file, read_text};
 use crate::offsets_file::Row;
+use crate::units::setting_value;
 
 /// Their settings can be Kafka's with this in front, which would look like a spelling mistake.
 const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];
@@ -65,6 +66,7 @@ pub(super) fn read(
             return Err(at_line(path, line, format!("line {} has {name} already", other.line)));
         }
         for (key, value) in std::mem::take(&mut definition.settings) {
+            let value = setting_value(&key, &value).map_err(|it| at_line(path, line, it))?;
             if is_known(table, &key, &value).map_err(|reason| at_line(path, line, reason))? {
                 definition.settings.push((key, value));
             } else {
