@@ -147,7 +147,7 @@ fn parse_settings(text: &str) -> Result<Vec<CreatableTopicConfig>, Refusal> {
             return Err(invalid(format!("The setting {line:?} is not of the form KEY=VALUE.")));
         };
         let key = key.trim();
-        if settings.insert(key, value.trim()).is_some() {
+        if settings.insert(key, settings::plain_value(key, value.trim())?).is_some() {
             return Err(invalid(format!("{key} is set twice.")));
         }
     }

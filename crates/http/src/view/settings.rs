@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use ottla_client::{ClientError, check};
 use ottla_config::ignored::of_stored;
 use ottla_config::{Scope, Type};
+use ottla_formats::units::setting_value;
 use ottla_metadata::cluster::ResourceType;
 use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -118,10 +119,16 @@ pub struct Form {
     old: Option<String>,
 }
 
+/// Returns Kafka's number for a value with units, and any other value as it is.
+pub fn plain_value(key: &str, text: &str) -> Result<String, Refusal> {
+    setting_value(key, text).map_err(|it| Refusal::new(StatusCode::BAD_REQUEST, format!("{it}.")))
+}
+
 /// Sets a setting, or removes it if there is no value. Like Kafka, the broker also accepts changes
 /// that have no effect, so those are refused here.
-pub fn set(source: &mut Source<'_>, kind: ResourceType, form: Form) -> Result<(), Refusal> {
+pub fn set(source: &mut Source<'_>, kind: ResourceType, mut form: Form) -> Result<(), Refusal> {
     let key = trimmed(&form.key);
+    form.value = form.value.map(|text| plain_value(key, &text)).transpose()?;
     if let Some(old) = &form.old {
         let now = list(source, kind, &form.name)?.into_iter().find(|it| it.name == key);
         Refusal::unless_current(key, old, &now.and_then(|it| it.value).unwrap_or_default())?;

@@ -42,7 +42,8 @@ function edit(kind, name, { name: key, value: old, secret, own, largest, descrip
     },
     confirm: 'Save',
     send: async values => {
-      const value = newValue(values);
+      const { value: typed = '' } = values;
+      const value = secret ? typed : typed.trim();
       await post(`set-${kind}-setting`, { name, key, value, old });
       return value ? `Saved ${key}.` : `Removed the value of ${key}.`;
     },
@@ -57,8 +58,7 @@ export function settingsTable(kind, name, settings, { filter = '' }) {
     confirm: 'Save',
     send: async values => {
       const key = values.key.trim();
-      const largest = settings.find(one => one.name === key.replace(/^listener\.name\.[^.]+\./, ''))?.largest;
-      await post(`set-${kind}-setting`, { name, key, value: plainValue(key, values.value, largest) });
+      await post(`set-${kind}-setting`, { name, key, value: values.value });
       return `Saved ${key}.`;
     },
   });

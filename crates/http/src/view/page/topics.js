@@ -9,7 +9,7 @@ import { produce } from './produce.js';
 import { oneRecord, records, reloadRecords } from './records.js';
 import { settingsTable } from './settings.js';
 import { list, table } from './tables.js';
-import { plainLines, readable } from './units.js';
+import { readable } from './units.js';
 import { upload } from './upload.js';
 import { count, number, size, sum } from './values.js';
 
@@ -52,7 +52,7 @@ const createTopic = () => dialog('Create a topic', {
   ],
   confirm: 'Create',
   send: async ({ cleanup, retention, settings, ...values }) => {
-    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, plainLines(settings)];
+    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, settings];
     await post('create-topic', { ...values, settings: lines.filter(Boolean).join('\n') });
     return `Created ${values.name}.`;
   },

@@ -1,4 +1,5 @@
-// Durations and sizes in settings, as people write them: "7 days" for 604800000. The broker only gets plain numbers.
+// Durations and sizes in settings, as people write them: "7 days" for 604800000. The server converts what the user types into
+// a setting, so parsing here serves only previews and quotas.
 // All arithmetic uses BigInt, because settings go up to 2^63 - 1.
 
 /** @typedef {{ name: string, factor: bigint, spellings: string[] }} Unit */
@@ -95,7 +96,3 @@ export function editableValue(key, value) {
 // An example for a form, if the setting is a duration or a size.
 /** @type {(key: string) => string | undefined} */
 export const unitExample = key => measureOf(key)?.example;
-
-// Applies `plainValue` to each line of the form KEY=VALUE.
-/** @type {(text: string) => string} */
-export const plainLines = text => text.replace(/^([^=\n]+)=(.*)$/gm, (_, key, value) => `${key}=${plainValue(key.trim(), value)}`);
