@@ -4,7 +4,7 @@ use ottla_client::producer::NewRecord;
 use ottla_schemas::json::Node;
 use ottla_schemas::{Format, Schema};
 
-use super::{Encoder, Part, RegistryClient, SchemaId};
+use super::{Encoder, Part, RegistryClient, RegistryError, SchemaId};
 
 /// Binary data can look like a new id in each record.
 const MAX_QUESTIONS: usize = 10;
@@ -20,6 +20,8 @@ pub struct Encoding<'t> {
     adviser: Option<RegistryClient<'t>>,
     /// The ids that it was asked about; `None` for a part without one.
     asked: Vec<(Part, Option<SchemaId>)>,
+    /// Why the adviser could not say whether a subject exists. The caller may take it.
+    pub adviser_error: Option<RegistryError>,
 }
 
 impl<'t> Encoding<'t> {
@@ -29,7 +31,14 @@ impl<'t> Encoding<'t> {
         topic: &str,
         adviser: Option<RegistryClient<'t>>,
     ) -> Self {
-        Self { encoders, max_bytes, topic: topic.into(), adviser, asked: Vec::new() }
+        Self {
+            encoders,
+            max_bytes,
+            topic: topic.into(),
+            adviser,
+            asked: Vec::new(),
+            adviser_error: None,
+        }
     }
 
     pub fn encodes(&self, part: Part) -> bool {
@@ -120,6 +129,7 @@ impl<'t> Encoding<'t> {
         let subject = format!("{}-{name}", self.topic);
         if let Err(error) = registry.versions(&subject) {
             self.adviser.take_if(|_| error.is_outage());
+            self.adviser_error = Some(error).filter(|it| !it.is_missing());
             return None;
         }
         let Some((id, payload)) = framed else {
