@@ -26,6 +26,8 @@ pub fn owns(path: &str) -> bool {
 #[serde(deny_unknown_fields)]
 pub struct Fields {
     pub since: Option<i64>,
+    /// True if a report is also wanted as numbers.
+    pub details: Option<bool>,
     /// Node ids with commas between them.
     pub without: Option<String>,
     pub timeout_ms: Option<u64>,
@@ -76,7 +78,7 @@ impl Fields {
             field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
         };
         let condition = match path.strip_prefix("/wait").unwrap_or(path) {
-            // GET /report [since] [without]: Returns the report in the field `text`. `without` lists nodes not to wait for, such as `2,3`.
+            // GET /report [since] [without] [details]: Returns the report in the field `text`. `without` lists nodes not to wait for, such as `2,3`. `details=true` adds the fields of `ottla report --json`.
             "/report" if path == "/report" => return Ok(Route::Report),
             // GET /wait/mark [topic] [timeout_ms]: Returns a topic's current end as `mark`. Without `topic`, returns `marks` for all topics that have ever had records.
             "/mark" => {
@@ -136,6 +138,7 @@ pub(super) async fn respond(
         since: fields.since.take_if(|_| !matches!(route, Route::Mark(_))).unwrap_or(0),
         absent: absent.map_err(|_| invalid("The field without has node ids, such as 2,3."))?,
     };
+    let has_details = fields.details.take_if(|_| matches!(route, Route::Report)) == Some(true);
     if fields != Fields::default() {
         return Err(invalid(format!("This route does not take {}.", fields.url(""))));
     }
@@ -163,7 +166,10 @@ pub(super) async fn respond(
                     "A report needs the right Describe on the cluster.",
                 )
             };
-            Ok(json!({ "text": inspector.report(None).await.ok_or_else(forbidden)? }))
+            let (text, mut json) =
+                inspector.report_with(None, has_details).await.ok_or_else(forbidden)?;
+            json["text"] = text.into();
+            Ok(json)
         }
     };
     result.map_err(|failure| {

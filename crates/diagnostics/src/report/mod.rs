@@ -12,6 +12,7 @@
 mod causes;
 mod condition;
 mod counts;
+mod details;
 pub mod groups;
 pub mod local;
 mod order;
@@ -62,6 +63,15 @@ impl Inspector<'_> {
     /// The report, with the group and the topic of `focus` first. `None` without the right to describe
     /// the cluster, which client ids and the reasons of refusals need.
     pub async fn report(&self, focus: Option<&Condition>) -> Option<String> {
+        self.report_with(focus, false).await.map(|(text, _)| text)
+    }
+
+    /// Returns the [report](Self::report), and its numbers as a JSON object if they are wanted.
+    pub async fn report_with(
+        &self,
+        focus: Option<&Condition>,
+        has_details: bool,
+    ) -> Option<(String, serde_json::Value)> {
         if !(self.may_describe)(ResourceType::Cluster, CLUSTER_NAME) {
             return None;
         }
@@ -98,7 +108,7 @@ impl Inspector<'_> {
             since: self.since,
             partitions_of: &partitions_of,
         };
-        Some(facts.lines().join("\n"))
+        Some((facts.lines().join("\n"), has_details.then(|| details::of(&facts)).into()))
     }
 
     /// Removes what the user may not describe.

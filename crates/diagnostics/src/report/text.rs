@@ -49,7 +49,7 @@ pub fn ranges<'a>(
     shown.flat_map(partitions_of).map(|it| (it, 0)).chain(of_groups)
 }
 
-fn topics<'a>(
+pub(super) fn topics<'a>(
     state: &'a State,
     focus: Option<&'a Condition>,
     partitions_of: PartitionsOf<'_>,
@@ -127,10 +127,7 @@ impl Facts<'_> {
 
     /// The latest messages of a kind; equal ones are counted.
     fn messages(&self, kind: MessageKind, label: &str, noun: &str) -> Vec<String> {
-        let mut counts = IndexMap::<&str, u64>::new();
-        for message in self.state.messages.iter().filter(|it| it.kind == kind) {
-            *counts.entry(&message.text).or_default() += message.count;
-        }
+        let counts = self.message_counts(kind);
         let latest = counts.iter().skip(counts.len().saturating_sub(MAX_MESSAGES));
         // A hint is counted each time that the broker looks, which tells a reader nothing.
         let lines = latest.map(|(text, count)| match *count > 1 && kind != MessageKind::Hint {
@@ -140,13 +137,25 @@ impl Facts<'_> {
         lines.chain(more(counts.len(), MAX_MESSAGES, noun)).collect()
     }
 
-    fn clients(&self) -> String {
+    pub(super) fn message_counts(&self, kind: MessageKind) -> IndexMap<&str, u64> {
+        let mut counts = IndexMap::new();
+        for message in self.state.messages.iter().filter(|it| it.kind == kind) {
+            *counts.entry(message.text.as_str()).or_default() += message.count;
+        }
+        counts
+    }
+
+    pub(super) fn presences(&self) -> SortedMap<&str, Presence> {
         let mut clients = SortedMap::<&str, Presence>::new();
         for (id, presence) in &self.state.clients {
             let known = clients.entry(id).or_insert(*presence);
             *known = (*known).min(*presence);
         }
-        let mut clients = Vec::from_iter(clients);
+        clients
+    }
+
+    fn clients(&self) -> String {
+        let mut clients = Vec::from_iter(self.presences());
         clients.order_by_key(|it| it.1);
         let names = list(Vec::from_iter(clients.iter().map(|(id, presence)| match presence {
             Presence::Active => Quoted(id).to_string(),
@@ -207,18 +216,23 @@ impl Facts<'_> {
         format!("Topic {}: {}.", Quoted(name), sentences.join(". "))
     }
 
-    /// What a topic has, if that is known, and not just the records that were `written`.
-    fn contents(&self, partitions: Vec<PartitionName>, written: u64) -> Option<String> {
-        if partitions.is_empty() {
-            return Some("It does not exist".to_owned());
-        }
-        let mut records = 0;
-        let mut aborted = 0;
+    /// The committed and the aborted records of these partitions, if all of them were counted.
+    pub(super) fn record_counts(&self, partitions: Vec<PartitionName>) -> Option<(u64, i64)> {
+        let (mut records, mut aborted) = (0, 0);
         for partition in partitions {
             let count = self.counts.get(&(partition, 0)).filter(|it| it.next >= it.log_end)?;
             records += count.records.unsigned_abs();
             aborted += count.aborted;
         }
+        Some((records, aborted))
+    }
+
+    /// What a topic has, if that is known, and not just the records that were `written`.
+    fn contents(&self, partitions: Vec<PartitionName>, written: u64) -> Option<String> {
+        if partitions.is_empty() {
+            return Some("It does not exist".to_owned());
+        }
+        let (records, aborted) = self.record_counts(partitions)?;
         let has = format!("It has {}", plural(&records, "record"));
         match aborted {
             0 if records == written => None,
@@ -228,12 +242,12 @@ impl Facts<'_> {
         }
     }
 
-    fn count(&self, group: &Group, partition: &PartitionName) -> Option<&Count> {
+    pub(super) fn count(&self, group: &Group, partition: &PartitionName) -> Option<&Count> {
         self.counts.get(&(partition.clone(), group.offset(partition)))
     }
 
     /// The partitions of a group: first those whose lag is unknown, then by lag, and empty ones last.
-    fn lags(&self, group: &Group) -> Vec<(PartitionName, Option<i64>)> {
+    pub(super) fn lags(&self, group: &Group) -> Vec<(PartitionName, Option<i64>)> {
         let mut lags = Vec::new();
         for partition in group.topics().into_iter().flat_map(self.partitions_of) {
             let lag = self.count(group, &partition).map(|it| it.lag(group.commit(&partition)));
