@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use ottla_config::{Config, added_listeners, keys};
 use ottla_logging::ShortLog;
+use ottla_storage::log::file_names::LOCK;
 use ottla_system::sys::clock::within;
-use ottla_system::sys::os::{process, terminal};
+use ottla_system::sys::os::{lock_holder, process, terminal};
 use ottla_system::sys::signals::{Quit, Signals};
 use ottla_system::sys::{descriptors, memory};
 use tokio::runtime::Builder;
@@ -107,6 +108,8 @@ async fn serve(
         warn!("{line}");
     }
     announce(&broker);
+    let lock = broker.config().node().metadata_log_dir.join(LOCK);
+    let mut stop_request = pin!(lock_holder::stop_request(&lock));
     on_ready(&broker);
     let result = loop {
         tokio::select! {
@@ -116,6 +119,10 @@ async fn serve(
                     Some(name) => info!("Terminating process due to signal {name}"),
                     None => info!("Terminating process due to {END_OF_INPUT}"),
                 }
+                break Ok(());
+            }
+            () = &mut stop_request => {
+                info!("Terminating process due to `ottla stop`");
                 break Ok(());
             }
             reason = broker.failed() => {

@@ -18,8 +18,8 @@ const ADVICE: &[(&[&str], &str)] = &[
         "To start a broker, run `ottla` alone, or `ottla server.properties`.",
     ),
     (
-        &["stop", "down", "shutdown", "kill", "restart", "server-stop"],
-        "To stop a broker, press Ctrl-C in its terminal, or run `kill` with its process id.",
+        &["down", "shutdown", "kill", "restart", "server-stop"],
+        "To stop a broker, press Ctrl-C in its terminal, or run `ottla stop`.",
     ),
     (
         &["ui", "web", "dashboard", "open"],

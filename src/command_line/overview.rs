@@ -30,6 +30,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Server commands",
         &[
+            ("stop", "Stop a broker that runs in the background"),
             ("cluster", "Start several nodes on this computer"),
             ("schema-registry", "Run only a schema registry, for any Kafka cluster"),
             ("config", "Explain a setting, or print the effective configuration"),

@@ -12,7 +12,7 @@ use serde_json::json;
 use tracing::Level;
 
 use super::fixture::{self, Fixture};
-use super::{Action, CommandError, RESEED_NEEDS_SEED, Settings};
+use super::{Action, CommandError, RESEED_NEEDS_SEED, Settings, background};
 use crate::node::{Broker, local};
 use crate::server;
 
@@ -24,6 +24,9 @@ pub struct Arguments {
     /// Store data in a temporary directory, and delete it on exit.
     #[arg(long, conflicts_with_all = ["file", "data_dir"])]
     temporary: bool,
+    /// Run in the background, and return when the broker is ready.
+    #[arg(long, conflicts_with_all = ["temporary", "stop_with_stdin", "verbose"])]
+    detach: bool,
     /// Print the full log, which is shortened on a terminal by default.
     #[arg(short, long)]
     verbose: bool,
@@ -41,7 +44,7 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
-    let Arguments { settings, temporary, verbose, fixture, print_usage } = arguments;
+    let Arguments { settings, temporary, detach, verbose, fixture, print_usage } = arguments;
     if !fixture.ignores_variables() {
         refuse_overridden_flags(settings, *temporary)?;
     }
@@ -57,6 +60,9 @@ pub fn run(
     let config = Flags { temporary_dir, is_of_library, web_ui: true, ..flags }.load(&sources)?;
     if settings.reseed && config.get(keys::OTTLA_SEED_DIR).is_none_or(|it| it.is_empty()) {
         return Err(CommandError::Usage(RESEED_NEEDS_SEED.to_owned()));
+    }
+    if *detach {
+        return background::detach(&config, fixture.json, out, err).map(Action::Exit);
     }
     // Scripts wait for Kafka's lines, also where `docker run -t` has given them a terminal.
     let is_for_script = config.has_file() || config.container().is_some() || fixture.json;

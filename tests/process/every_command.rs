@@ -257,8 +257,8 @@ fn a_command_that_waits_for_a_broker_says_so_and_then_fails() {
 #[test]
 fn a_word_that_is_neither_a_command_nor_a_file_gets_advice() {
     for (line, advice) in [
-        ("stop", "Ctrl-C"),
-        ("stop --dev", "Ctrl-C"),
+        ("down", "`ottla stop`"),
+        ("down --dev", "Ctrl-C"),
         ("ui", "http://localhost:9404"),
         ("brokers", "`ottla status`"),
         ("list", "`ottla topics list`"),

@@ -35,7 +35,8 @@ use self::unix as family;
 #[cfg(windows)]
 use self::windows as family;
 pub use family::{
-    children, descriptors, files, foreground, process, resolver, signals, sockets, terminal,
+    children, descriptors, files, foreground, lock_holder, process, resolver, signals, sockets,
+    terminal,
 };
 
 pub const IS_WINDOWS: bool = cfg!(windows);

@@ -4,6 +4,7 @@ pub mod children;
 pub mod descriptors;
 pub mod files;
 pub mod foreground;
+pub mod lock_holder;
 pub mod process;
 pub mod resolver;
 pub mod signals;

@@ -1,0 +1,59 @@
+//! Windows neither names the holder of a lock nor has signals. So a broker listens on a pipe that is
+//! named after its lock file, and no other process can be hit.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use tokio::net::windows::named_pipe::ServerOptions;
+
+use super::files;
+
+#[derive(Debug)]
+pub struct LockHolder {
+    lock: PathBuf,
+}
+
+impl LockHolder {
+    /// This takes a free lock for a moment, for which a broker that starts would wait.
+    pub fn find(lock: &Path) -> io::Result<Option<Self>> {
+        let file = File::open(lock)?;
+        match files::try_lock(&file) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                Ok(Some(Self { lock: lock.to_owned() }))
+            }
+            locked => locked.and_then(|()| files::unlock(&file)).map(|()| None),
+        }
+    }
+
+    pub fn ask_to_stop(&self) -> io::Result<()> {
+        match File::options().write(true).open(pipe_name(&self.lock)?) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(io::Error::other("it is not Ottla, or it is still starting"))
+            }
+            opened => opened.map(drop),
+        }
+    }
+
+    pub fn has_ended(&self) -> io::Result<bool> {
+        match Self::find(&self.lock) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+            holder => Ok(holder?.is_none()),
+        }
+    }
+}
+
+/// The pipe is only for writing, which by default only its owner and administrators may.
+pub async fn stop_request(lock: &Path) {
+    let mut options = ServerOptions::new();
+    options.access_outbound(false).first_pipe_instance(true);
+    match pipe_name(lock).and_then(|name| options.create(name)) {
+        Ok(pipe) if pipe.connect().await.is_ok() => {}
+        _ => std::future::pending().await,
+    }
+}
+
+fn pipe_name(lock: &Path) -> io::Result<String> {
+    let id = files::id_at(lock)?;
+    Ok(format!(r"\\.\pipe\ottla-stop-{:x}-{:x}", id.device, id.inode))
+}
