@@ -9,6 +9,7 @@ use crate::tools::{Finished, Tools, finish, ottla};
 
 /// The value of the `Authorization` header for `app:secret`.
 const APP_CREDENTIALS: &str = "Basic YXBwOnNlY3JldA==";
+const NO_SUBJECT: &str = r#"{"error_code": 40401, "message": "Subject not found."}"#;
 
 /// Runs a command with these settings in the file that `OTTLA_COMMAND_CONFIG` names.
 pub fn with_file(command: &mut Command, settings: &str, input: &str) -> Finished {
@@ -55,7 +56,7 @@ impl MockRegistry {
             r#"{"access_token": "issued", "expires_in": 3600}"#
         } else {
             let _ = authorizations.send(header("authorization: ").unwrap_or("none").to_owned());
-            "[]"
+            if header("GET /subjects/").is_some() { NO_SUBJECT } else { "[]" }
         };
         let length = body.len();
         let status = if header("GET /subjects/").is_some() { "404 Not Found" } else { "200 OK" };

@@ -196,7 +196,6 @@ fn plain_values_for_a_topic_with_a_subject_are_refused() {
         ("produce t", "\0\0\0\0\x01\x08Zoë"),
         ("produce t --json", r#"{"value": null}"#),
         ("produce other", ZOE),
-        (&format!("produce t -X schema.registry.url=http://{}", registry.tools.0.address), ZOE),
     ] {
         let done = registry.run(line, input);
         assert!(done.code == Some(0) && !done.err.contains("Warning"), "{line}: {done:?}");

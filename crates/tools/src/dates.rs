@@ -1,8 +1,8 @@
 //! Dates and durations in the formats of Kafka's tools. `[P]`
 
-use jiff::SpanRelativeTo;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use ottla_formats::units;
 use ottla_types::{Date, Timestamp};
 
 /// Milliseconds since 1970 of `2026-01-31T23:59:59.999`, optionally followed by `Z`, `+02`, `+0200`
@@ -41,23 +41,25 @@ fn offset(zone: &str) -> Option<Offset> {
 
 /// Milliseconds since 1970 of a time as people write it: `2h30m` before `now`, a date and time with
 /// its zone, or that number itself.
-pub fn past_millis(text: &str, now: Timestamp) -> Result<i64, &'static str> {
+pub fn past_millis(text: &str, now: Timestamp) -> Result<i64, String> {
     /// In 1973. A smaller number is more likely seconds, a year, or a duration without its unit.
     const MIN_MILLIS: i64 = 100_000_000_000;
+    const EXPECTED: &str = "expected a duration such as 10m or 7d, a time with its zone such as \
+        2026-01-31T12:00Z, or milliseconds (not seconds) since 1970";
     let millis = if let Ok(millis @ (0 | MIN_MILLIS..)) = text.parse() {
-        Some(millis)
+        millis
     } else if let Ok(time) = text.parse::<jiff::Timestamp>() {
-        Some(time.as_millisecond())
+        time.as_millisecond()
+    } else if text.starts_with(|c: char| c.is_ascii_digit() || c == 'P')
+        && text.ends_with(char::is_alphabetic)
+        && !text.contains('-')
+    {
+        now.0.saturating_sub(units::whole_millis(units::duration(text.trim_end_matches(" ago"))?))
     } else {
-        let span = text.parse::<jiff::Span>().ok();
-        let age = span.and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-        age.and_then(|age| now.0.checked_sub(age.as_millis().abs().try_into().ok()?))
+        return Err(EXPECTED.to_owned());
     };
     // Negative times have other meanings in ListOffsets.
-    millis.map(|millis| millis.max(0)).ok_or(
-        "expected a duration such as 10m or 7d, a time with its zone such as 2026-01-31T12:00Z, or \
-         milliseconds (not seconds) since 1970",
-    )
+    Ok(millis.max(0))
 }
 
 /// A format of Java's SimpleDateFormat: letters and how many of them, or text.

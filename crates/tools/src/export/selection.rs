@@ -64,7 +64,7 @@ pub struct Selection {
 }
 
 /// Checks a time but keeps its text, so that `2d` means two days before each repeated export.
-fn time_as_written(text: &str) -> Result<String, &'static str> {
+fn time_as_written(text: &str) -> Result<String, String> {
     time(text).map(|_| text.to_owned())
 }
 

@@ -150,6 +150,7 @@ impl Tool for Options {
             origin: Origin::StandardInput,
             layout: Layout::RawLines,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
+            pacer: None,
             sender: &mut LineSender { format, schemas },
         };
         write_lines(Producer::new(client, topic, settings)?, input, console).map(drop)

@@ -14,6 +14,7 @@ use ottla_client::consumer::{Consumer, FetchSettings, Loss, Losses, Reset, Sourc
 use ottla_client::groups::committed;
 use ottla_formats::reader::check_partition;
 use ottla_formats::schemas::{Decoder, Part, SchemaFile};
+use ottla_formats::units::duration;
 use ottla_schemas::Notation;
 use ottla_system::sys::clock::wall_now;
 use ottla_system::sys::thread::{Priority, spawn};
@@ -24,19 +25,20 @@ use super::decoding::{Decoding, Policy};
 use super::filtering::FilterOptions;
 use super::printer::Printer;
 use super::range::{Offsets, Plan, Selection, Window};
+use super::sorter::Sorter;
 use super::text_format::{TextFormat, template};
+use super::time_limit::{STOP_GRACE, TimeLimit};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption};
+use crate::target::services::expects_registry;
 use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.
 pub const MAX_LAST: i64 = 1_000_000;
-/// After a signal, the time to finish a write, to commit and to leave the group.
-const STOP_GRACE: Duration = Duration::from_secs(3);
 const SIGNAL_POLL: Duration = Duration::from_millis(100);
 
 /// Print the records of topics from the beginning, and wait for new records.
@@ -44,6 +46,8 @@ const SIGNAL_POLL: Duration = Duration::from_millis(100);
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
   ottla consume orders --key alice --where 'total>100'
+  ottla consume --include '.*' --stop-at-end --search A-1234 --sort time
+  ottla consume orders --max-records 1 --timeout 10s
   ottla consume orders --decode
   ottla consume orders --schema-file order.proto
   ottla consume orders payments --format '%t %o %k %s\\n'
@@ -90,6 +94,14 @@ pub struct Options {
     /// Stop after N records.
     #[arg(short = 'n', long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     max_records: Option<i64>,
+    /// Stop after this time, such as 10s or 2m. The exit code is 1 unless -n or -e was satisfied, or
+    /// neither is given.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+    /// Print the records in the order of their timestamps. Needs an end, such as --stop-at-end, and
+    /// holds up to 256 MiB in memory.
+    #[arg(long, value_name = "ORDER", value_parser = ["time"])]
+    sort: Option<String>,
     /// Read only these partitions.
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -143,7 +155,7 @@ fn offset(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub fn time(text: &str) -> Result<i64, &'static str> {
+pub fn time(text: &str) -> Result<i64, String> {
     past_millis(text, wall_now())
 }
 
@@ -157,6 +169,24 @@ impl Tool for Options {
         }
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
+        let mut limit = None;
+        let done = self.print_records(&mut limit, console);
+        match (done, limit.and_then(|it| it.expiry())) {
+            (Err(failure @ (Failure::Client(_) | Failure::Message(_))), Some(expiry)) => {
+                Err(Failure::Message(format!("Error: {expiry}. {failure}")))
+            }
+            (done, _) => done,
+        }
+    }
+}
+
+impl Options {
+    /// Does the command's work. It starts the time limit as soon as there is a client to stop.
+    fn print_records(
+        &self,
+        limit: &mut Option<TimeLimit>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
         let filtering = self.filters.parse()?;
         let mut config = ClientConfig::new(&self.properties()?);
         let files = self.files.read(console)?;
@@ -165,7 +195,8 @@ impl Tool for Options {
         let is_terminal = self.output().is_none() && io::stdout().is_terminal();
         let format = self.output_format(is_terminal);
         self.check_decoding(&format, &files, decodes)?;
-        let (mut consumer, gaps_at_end) = self.consumer(config, console)?;
+        let registry_config = decodes.then(|| config.clone());
+        let (mut consumer, gaps_at_end) = self.consumer(config, limit, console)?;
         // A mistake in the other options must not empty the file.
         let mut file = self.output().map(create).transpose()?;
         let out: &mut dyn io::Write = match &mut file {
@@ -175,7 +206,10 @@ impl Tool for Options {
         let (spelling, has_failed) = (console.spelling, console.has_failed);
         let own = &mut Console { out, err: console.err, spelling, has_failed };
         let _watch = end_soon_after_signal(consumer.client())?;
-        let mut printer = Printer::new(format, self.max_records, false);
+        // The earliest records are known only when all have been read.
+        let mut printer =
+            Printer::new(format, self.max_records.filter(|_| self.sort.is_none()), false);
+        printer.sorter = self.sort.is_some().then(Sorter::default);
         let clock = Arc::clone(consumer.client().clock());
         let decoder = registry.map(|it| Decoder::new(it, "", clock));
         let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
@@ -186,11 +220,14 @@ impl Tool for Options {
         };
         printer.decoding =
             (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation, policy));
+        if let Some((decoding, config)) = printer.decoding.as_mut().zip(registry_config) {
+            decoding.expects_registry = expects_registry(consumer.client(), &config);
+        }
         // A group ends at offsets instead, because it must not commit records that it has skipped.
         printer.window = Window::new(self.selection()).filter(|_| !consumer.is_in_group());
         printer.filtering = filtering;
         printer.suggests_decoding = is_terminal && printer.decoding.is_none();
-        let done = self.consume(&mut consumer, &mut printer, own);
+        let done = self.consume(&mut consumer, &mut printer, limit.as_ref(), own);
         let closed = consumer.commit_and_leave();
         done?;
         self.finish(consumer.losses(), printer, &gaps_at_end, own)?;
@@ -324,28 +361,39 @@ impl Options {
         Ok(all)
     }
 
+    /// Refuses what a group cannot do, and a sort that would never end.
+    fn check_combinations(&self, is_in_group: bool) -> Result<(), Failure> {
+        if is_in_group {
+            self.filters.refuse_in_group()?;
+        }
+        let reason = if is_in_group && (self.selection().seeks() || !self.partition.is_empty()) {
+            "a group (--group or group.id) has its own partitions and offsets, so it cannot be used \
+             with --partition, --since, --last or --offset N. `ottla consumer-groups \
+             --reset-offsets` moves it"
+        } else if is_in_group && self.sort.is_some() {
+            "--sort cannot be used with a group (--group or group.id), because the group would commit \
+             records before they are printed"
+        } else if self.sort.is_some() && !self.stop_at_end {
+            "--sort must read all records first, so it needs --stop-at-end, --until or --until-offset"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Usage(reason.into()))
+    }
+
     /// Returns a consumer that knows where to begin and to end, and the [`Plan::gaps_at_end`].
     fn consumer(
         &self,
         mut config: ClientConfig,
+        limit: &mut Option<TimeLimit>,
         console: &mut Console<'_>,
     ) -> Result<(Consumer, Vec<String>), Failure> {
         let usual =
             FetchSettings { reset: Reset::Earliest, creates_topics: false, ..Default::default() };
         let group = config.group()?;
-        if group.is_some() {
-            self.filters.refuse_in_group()?;
-        }
         let seeks = self.selection().seeks();
         let settings = config.fetching(&usual)?;
-        if group.is_some() && (seeks || !self.partition.is_empty()) {
-            return Err(Failure::Usage(
-                "a group (--group or group.id) has its own partitions and offsets, so it cannot be \
-                 used with --partition, --since, --last or --offset N. `ottla consumer-groups \
-                 --reset-offsets` moves it"
-                    .into(),
-            ));
-        }
+        self.check_combinations(group.is_some())?;
         self.selection().check(group.is_none() && !seeks && settings.reset == Reset::Latest)?;
         let mut source = match self.names.clone() {
             _ if !self.partition.is_empty() => self.ranges(),
@@ -358,6 +406,7 @@ impl Options {
         let matches_internal =
             pattern.is_some() && config.flag("exclude.internal.topics")? == Some(false);
         let mut client = self.cluster.client(config, "ottla-consume")?;
+        *limit = self.timeout.map(|time| TimeLimit::start(&client, time)).transpose()?;
         let mut topics = SortedSet::from_iter(self.names.clone());
         if let Some(pattern) = pattern {
             let all = client.topics()?;
@@ -501,6 +550,7 @@ impl Options {
         &self,
         consumer: &mut Consumer,
         printer: &mut Printer,
+        limit: Option<&TimeLimit>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let clock = Arc::clone(consumer.client().clock());
@@ -516,6 +566,13 @@ impl Options {
                 None => progress.show(format_args!("{count} records")),
             }
             if consumer.client().is_stopping() {
+                if let Some(expiry) = limit.and_then(TimeLimit::expiry) {
+                    drop(progress);
+                    if let Some(lack) = self.unfinished(count, consumer) {
+                        console.gap(&format!("{expiry}, {lack}."));
+                    }
+                    return Ok(());
+                }
                 // A script must not take a part of the topic for all of it.
                 return match self.stop_at_end {
                     true => Err(Failure::message("Stopped before the end of the topic.")),
@@ -547,6 +604,17 @@ impl Options {
                 last_fetched = clock.monotonic();
             }
         }
-        Ok(())
+        drop(progress);
+        Ok(printer.print_sorted(self.max_records, console.out)?)
+    }
+
+    /// Says what is left to do after `count` records. It is `None` if the command only watches.
+    fn unfinished(&self, count: i64, consumer: &Consumer) -> Option<String> {
+        match self.max_records {
+            _ if consumer.is_joining() => Some("while joining the group".into()),
+            _ if self.stop_at_end => Some("before the end of the topic".into()),
+            Some(wanted) => Some(format!("with {count} of {wanted} records")),
+            None => None,
+        }
     }
 }

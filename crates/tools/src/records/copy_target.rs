@@ -33,6 +33,8 @@ pub struct CopyTarget {
     timestamps: Timestamps,
     /// The broker gives a new topic this many partitions. It is looked up on demand.
     default_count: Option<i32>,
+    /// It is looked up on demand.
+    is_compacted: Option<bool>,
     is_open: bool,
     /// Records come with their own times.
     is_copy: bool,
@@ -98,6 +100,20 @@ impl CopyTarget {
             entry.and_then(|entry| entry.value.as_deref())
         };
         self.timestamps = Timestamps::from_configs(&setting);
+    }
+
+    /// Returns true if the topic is known to be compacted.
+    pub fn is_compacted(&mut self, client: &Client) -> bool {
+        *self.is_compacted.get_or_insert_with(|| {
+            let topic = Resource::Topic(self.topic.as_str().into());
+            !self.is_new
+                && describe(&mut client.fork(), vec![topic], false).iter().flatten().flatten().any(
+                    |entry| {
+                        &*entry.name == "cleanup.policy"
+                            && entry.value.as_deref().is_some_and(|it| it.contains("compact"))
+                    },
+                )
+        })
     }
 
     /// Fails if the topic would replace this timestamp of the input, or delete its record at once. A new

@@ -65,6 +65,8 @@ pub struct Decoding {
     left_out: u64,
     /// Why a schema that may well exist was not available.
     registry_error: Option<RegistryError>,
+    /// False if nobody has named or announced a registry, so that there may be none.
+    pub expects_registry: bool,
 }
 
 impl Decoding {
@@ -78,7 +80,16 @@ impl Decoding {
             decoder.iter_mut().for_each(Decoder::reject_unknown_fields);
         }
         let usages = Default::default();
-        Self { decoder, files, notation, policy, usages, left_out: 0, registry_error: None }
+        Self {
+            decoder,
+            files,
+            notation,
+            policy,
+            usages,
+            left_out: 0,
+            registry_error: None,
+            expects_registry: true,
+        }
     }
 
     /// Decodes a part for the output.
@@ -176,7 +187,10 @@ impl Decoding {
         if let Some(usage) = usages.get(&*name.topic) {
             return Ok(matches!(usage, Usage::Encoded));
         }
-        let has_subject = decoder.has_subject(part)?;
+        let has_subject = match decoder.has_subject(part) {
+            Err(RegistryError::Unavailable(_)) if !self.expects_registry => false,
+            answer => answer?,
+        };
         let plain = Usage::Plain { partition: name.partition, offset: record.offset.0 };
         usages.insert(name.topic.to_string(), if has_subject { Usage::Encoded } else { plain });
         Ok(has_subject)

@@ -1,6 +1,7 @@
-//! `ottla consume --key`, `--header` and `--where`: chooses records with the web UI's filters.
+//! `ottla consume --key`, `--header`, `--where` and `--search`: chooses records with the web UI's filters.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use ottla_formats::escape::visible;
 use ottla_formats::filter::numbers::guess_integer;
 use ottla_formats::filter::{Filter, FilterQuery};
@@ -25,6 +26,10 @@ pub struct FilterOptions {
     /// 'customer.city=Oslo and total>100'; may be repeated. Add --decode for records with a schema.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
+    /// Print only records that contain this text in their key, value or headers, in any case. Add
+    /// --decode for records with a schema.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
 }
 
 impl FilterOptions {
@@ -35,19 +40,23 @@ impl FilterOptions {
             return Ok(());
         }
         Err(Failure::Usage(
-            "--key, --header and --where cannot be used with a group (--group or group.id), because \
-             the group would skip the records that do not match"
+            "--key, --header, --where and --search cannot be used with a group (--group or group.id), \
+             because the group would skip the records that do not match"
                 .into(),
         ))
     }
 
     fn is_given(&self) -> bool {
-        self.key.is_some() || !self.header.is_empty() || !self.conditions.is_empty()
+        self.key.is_some()
+            || self.search.is_some()
+            || !self.header.is_empty()
+            || !self.conditions.is_empty()
     }
 
     /// Returns true if a filter looks at this part of a record.
     pub fn reads(&self, part: Part) -> bool {
-        if part == Part::Key { self.key.is_some() } else { !self.conditions.is_empty() }
+        self.search.is_some()
+            || if part == Part::Key { self.key.is_some() } else { !self.conditions.is_empty() }
     }
 
     /// Parses the filters. Returns `None` if there are none.
@@ -72,6 +81,10 @@ impl FilterOptions {
             let query = FilterQuery { field: Some(text.clone()), ..FilterQuery::default() };
             filtering.conditions.push(filter("--where", query)?);
         }
+        if let Some(text) = self.search.clone() {
+            filtering.search =
+                Some(filter("--search", FilterQuery { text, ..FilterQuery::default() })?);
+        }
         Ok(Some(filtering))
     }
 }
@@ -82,6 +95,7 @@ pub struct Filtering {
     key: Option<Filter>,
     headers: Vec<Filter>,
     conditions: Vec<Filter>,
+    search: Option<Filter>,
     /// The number of values that `--where` has looked at.
     searched: u64,
     /// The number of records that were skipped because they have a schema and were not decoded.
@@ -89,8 +103,52 @@ pub struct Filtering {
 }
 
 impl Filtering {
-    /// True if the record passes all filters. The value is decoded last, because that is slowest.
+    /// True if the record passes all filters.
     pub fn accepts(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        mut decoding: Option<&mut Decoding>,
+        console: &mut Console<'_>,
+    ) -> Result<bool, Undecodable> {
+        Ok(self.has_fields(name, record, decoding.as_deref_mut(), console)?
+            && self.has_text(name, record, decoding, console)?)
+    }
+
+    /// True if the record has the text of `--search`, as it is stored or as the web UI shows it.
+    fn has_text(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        mut decoding: Option<&mut Decoding>,
+        console: &mut Console<'_>,
+    ) -> Result<bool, Undecodable> {
+        let Some(filter) = &mut self.search else { return Ok(true) };
+        let mut shown = |part, stored: Option<&[u8]>| {
+            let decoded = decoding.as_mut().map(|it| it.for_filter(name, record, part, console));
+            let json = decoded.transpose()?.flatten().map(|it| it.json);
+            Ok(json.or_else(|| Some(guess_integer(stored?)?.1)))
+        };
+        let texts = [shown(Part::Key, record.key)?, shown(Part::Value, record.value)?];
+        if filter.matches(
+            record,
+            texts.each_ref().map(|it| it.as_deref().map(str::as_bytes)),
+            false,
+        ) {
+            return Ok(true);
+        }
+        if !decoding.is_some_and(|it| it.has_registry()) {
+            for (part, text) in [Part::Key, Part::Value].into_iter().zip(texts) {
+                if text.is_none() && self.count_if_encoded("--search", record, part, console) {
+                    break;
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// True if the record passes the other filters. The value is decoded last, because that is slowest.
+    fn has_fields(
         &mut self,
         name: &TopicPartition,
         record: &Record<'_>,
@@ -110,7 +168,7 @@ impl Filtering {
             let text = decode(Part::Key, console)?.map(|it| it.json).or_else(integer);
             if !filter.matches(record, [text.as_deref().map(str::as_bytes), None], false) {
                 if text.is_none() && !has_registry {
-                    self.count_if_encoded(record, Part::Key, console);
+                    self.count_if_encoded("--key", record, Part::Key, console);
                 }
                 return Ok(false);
             }
@@ -119,7 +177,10 @@ impl Filtering {
             return Ok(true);
         }
         let value = decode(Part::Value, console)?;
-        if value.is_none() && !has_registry && self.count_if_encoded(record, Part::Value, console) {
+        if value.is_none()
+            && !has_registry
+            && self.count_if_encoded("--where", record, Part::Value, console)
+        {
             return Ok(false);
         }
         self.searched += u64::from(record.value.is_some());
@@ -137,6 +198,7 @@ impl Filtering {
     /// reported at once, because the command may run until Ctrl-C.
     fn count_if_encoded(
         &mut self,
+        option: &str,
         record: &Record<'_>,
         part: Part,
         console: &mut Console<'_>,
@@ -146,7 +208,6 @@ impl Filtering {
         }
         self.undecoded += 1;
         if self.undecoded == 1 {
-            let option = if part == Part::Key { "--key" } else { "--where" };
             console.gap(&format!(
                 "{option} skips records whose {} is encoded with a schema. Add --decode to search them.",
                 part.name()

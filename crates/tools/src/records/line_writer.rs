@@ -16,6 +16,7 @@ use ottla_system::sys::os::terminal;
 use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::Timestamp;
 
+use super::pacer::Pacer;
 use crate::progress::Progress;
 use crate::{Console, Failure, Spelling, end_if_signalled, stop_on_signals};
 
@@ -100,6 +101,8 @@ pub enum Origin<'o> {
     Input(&'o File),
     /// Each is one item.
     Files(&'o [PathBuf]),
+    /// Nothing is read, because the options describe the only record.
+    EmptyLine,
 }
 
 impl Origin<'_> {
@@ -116,6 +119,8 @@ pub struct LineInput<'i> {
     pub origin: Origin<'i>,
     pub layout: Layout,
     pub on_refusal: OnRefusal,
+    /// Without it, records are sent as fast as they are read.
+    pub pacer: Option<Pacer>,
     pub sender: &'i mut dyn ItemSender,
 }
 
@@ -146,7 +151,9 @@ pub fn write_lines(
     stop_on_signals(producer.client())?;
     let stop = producer.client().stop_flag();
     let (last, spelling) = (Place::default(), console.spelling);
-    let done = LineWriter { producer, input, last, delivered: 0, undelivered: 0, console }.run();
+    let progress = Progress::new(!input.origin.is_terminal());
+    let done =
+        LineWriter { producer, input, progress, last, delivered: 0, undelivered: 0, console }.run();
     // The input was not read to its end, which the exit status must show.
     end_if_signalled(&stop)?;
     done.map_err(|failure| match failure {
@@ -173,6 +180,7 @@ fn explained(error: &ClientError, spelling: Spelling) -> String {
 struct LineWriter<'i, 'w, 'c> {
     producer: Producer<usize>,
     input: LineInput<'i>,
+    progress: Progress,
     last: Place,
     delivered: usize,
     /// Lines that make the tool fail.
@@ -182,11 +190,14 @@ struct LineWriter<'i, 'w, 'c> {
 
 impl LineWriter<'_, '_, '_> {
     fn run(&mut self) -> Result<usize, Failure> {
-        let mut progress = Progress::new(!self.input.origin.is_terminal());
         let read = match self.input.origin {
             Origin::Files(paths) => paths.iter().try_for_each(|path| self.read_file(path)),
-            Origin::Input(file) => self.read_input(Some(file.try_clone()?), &mut progress),
-            Origin::StandardInput => self.read_input(terminal::input_file()?, &mut progress),
+            Origin::Input(file) => self.read_input(Some(file.try_clone()?)),
+            Origin::StandardInput => self.read_input(terminal::input_file()?),
+            Origin::EmptyLine => {
+                let item = Item { place: Place::of_line(1), text: Ok(&[]), schema: None };
+                self.write(item, self.producer.client().clock().wall())
+            }
         };
         // The lines before an invalid one are still produced.
         if !matches!(read, Err(Failure::Client(_))) {
@@ -248,11 +259,7 @@ impl LineWriter<'_, '_, '_> {
         Reader::new(self.input.layout, self.input.max_len)
     }
 
-    fn read_input(
-        &mut self,
-        mut file: Option<File>,
-        progress: &mut Progress,
-    ) -> Result<(), Failure> {
+    fn read_input(&mut self, mut file: Option<File>) -> Result<(), Failure> {
         let is_file = file.as_ref().is_some_and(|it| it.metadata().is_ok_and(|it| it.is_file()));
         let mut previewer = self.input.sender.wants_preview().then(|| self.reader());
         if let Some(file) = &mut file
@@ -291,7 +298,7 @@ impl LineWriter<'_, '_, '_> {
                 }
             }
             self.report_outcomes()?;
-            progress.show(format_args!("{} records written", self.delivered));
+            self.progress.show(format_args!("{} records written", self.delivered));
         }
         Ok(())
     }
@@ -308,6 +315,7 @@ impl LineWriter<'_, '_, '_> {
         Item { place, text, schema }: Item<'_>,
         now: Timestamp,
     ) -> Result<(), Failure> {
+        let now = self.await_turn()?.unwrap_or(now);
         // With `--sync`, the rest of a piece of input can take minutes.
         if self.producer.client().is_stopping() {
             return Ok(());
@@ -326,6 +334,23 @@ impl LineWriter<'_, '_, '_> {
             self.report_outcomes()?;
         }
         Ok(())
+    }
+
+    /// Waits until the next record is due, and returns the time then. It returns `None` without a rate.
+    fn await_turn(&mut self) -> Result<Option<Timestamp>, Failure> {
+        let Some(pacer) = &mut self.input.pacer else { return Ok(None) };
+        let turn = pacer.next_turn(self.producer.client().clock().monotonic());
+        loop {
+            let client = self.producer.client();
+            let left = turn.saturating_sub(client.clock().monotonic()).min(INPUT_WAIT);
+            // A poll would create the topic, so nothing waits before the first record.
+            if left.is_zero() || client.is_stopping() || self.producer.partition_count() == 0 {
+                return Ok(Some(client.clock().wall()));
+            }
+            self.producer.poll(left)?;
+            self.report_outcomes()?;
+            self.progress.show(format_args!("{} records written", self.delivered));
+        }
     }
 
     /// Returns the error for an item with `len` bytes, which the reader has not kept.

@@ -14,6 +14,7 @@ use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
 use super::decoding::{Decoding, Undecodable, suggest_decoding};
 use super::filtering::Filtering;
 use super::range::Window;
+use super::sorter::Sorter;
 use crate::{Console, Failure};
 
 /// Prints and counts records.
@@ -22,6 +23,8 @@ pub struct Printer {
     pub window: Option<Window>,
     pub decoding: Option<Decoding>,
     pub filtering: Option<Filtering>,
+    /// If there is one, it gets the output, until [`Self::print_sorted`].
+    pub sorter: Option<Sorter>,
     /// True until the user has been told about `--decode`, if a person is reading raw records.
     pub suggests_decoding: bool,
     skips_errors: bool,
@@ -39,6 +42,7 @@ impl Printer {
             window: None,
             decoding: None,
             filtering: None,
+            sorter: None,
             suggests_decoding: false,
             skips_errors,
             count: 0,
@@ -124,7 +128,11 @@ impl Printer {
                 // The cause may be a registry that has timed out.
                 is_paused = pauses();
             }
-            if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
+            if let Some(sorter) = &mut self.sorter {
+                let added = sorter.add(&name, record.timestamp, &self.buffer);
+                self.buffer.clear();
+                added.map_err(Failure::Message)?;
+            } else if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
                 self.flush(console.out)?;
                 is_paused = pauses();
             }
@@ -156,6 +164,19 @@ impl Printer {
         };
         let key = json(Part::Key, self.format.omits_keys())?;
         Ok(Some([key, json(Part::Value, self.format.omits_values())?]))
+    }
+
+    /// Prints the earliest records that were held back, or all of them without a `max_count`.
+    pub fn print_sorted(&mut self, max_count: Option<i64>, out: &mut dyn Write) -> io::Result<()> {
+        let Some(mut sorter) = self.sorter.take() else { return Ok(()) };
+        let count = max_count.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX);
+        for text in sorter.sorted().take(count) {
+            self.buffer.extend_from_slice(text);
+            if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
+                self.flush(out)?;
+            }
+        }
+        self.flush(out)
     }
 
     fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Parser, value_parser};
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
+use ottla_formats::escape::visible;
 use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
 use ottla_formats::schemas::{Encoder, Encoding, Part};
 use ottla_schemas::{Format, Notation};
@@ -18,12 +19,14 @@ use super::copy_source::Destination;
 use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
+use super::pacer::Pacer;
 use super::record_checks::RecordChecks;
 use super::record_sender::{RecordSender, SenderProgress};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Source;
 use crate::schemas::options::{EncodingOptions, adviser_of_broker};
+use crate::target::REGISTRY_SETTING;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, lookup, set};
 
 /// Brokers do not tell whether they are creating a topic, so only time does.
@@ -33,6 +36,8 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   echo hello | ottla produce orders --key alice --header source=shop
+  ottla produce prices --key book --tombstone
+  ottla produce orders --input orders.txt --rate 50
   ottla produce orders --documents --input order.json
   ottla produce orders --subject orders-value --input orders.avro
   ottla consume orders -b old:9092 -e --json |
@@ -56,6 +61,9 @@ pub struct Options {
     #[arg(short = 'z', long, value_name = "CODEC")]
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
+    /// Write at most this many records per second, evenly spaced.
+    #[arg(long, value_name = "N", value_parser = Pacer::parse)]
+    rate: Option<Pacer>,
     #[command(flatten)]
     encoding: EncodingOptions,
     /// Read the input in Avro's JSON encoding, in which decimals are written as bytes.
@@ -81,6 +89,10 @@ pub struct RecordOptions {
     /// Write each line as one record, and treat a lone carriage return as a line ending too.
     #[arg(long, group = "framing", conflicts_with = "json")]
     pub cr_lines: bool,
+    /// Write a null value, which deletes its key from a compacted topic. Without --key, each line of
+    /// the input is a key.
+    #[arg(long, conflicts_with_all = ["documents", "array", "file", "json", "key_separator", "value_schema"])]
+    pub tombstone: bool,
     /// Use this key for all records.
     #[arg(short, long)]
     pub key: Option<String>,
@@ -123,8 +135,15 @@ impl Tool for Options {
             // Opening a named pipe twice would lose its contents.
             path.metadata().map_err(|error| unreadable(path, &error))?;
         }
+        let is_one_tombstone = options.tombstone && options.key.is_some();
+        if is_one_tombstone && self.input.is_some() {
+            return Err(Failure::Usage(
+                "--tombstone takes its keys from --key or from --input".into(),
+            ));
+        }
         let file = self.open_input()?;
         let origin = match (&file, &options.file[..]) {
+            _ if is_one_tombstone => Origin::EmptyLine,
             (Some(file), _) => Origin::Input(file),
             (None, []) => Origin::StandardInput,
             (None, paths) => Origin::Files(paths),
@@ -140,6 +159,7 @@ impl Tool for Options {
             origin,
             layout: options.layout(),
             on_refusal: OnRefusal::FailAtEnd,
+            pacer: self.rate,
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console)?;
@@ -147,6 +167,12 @@ impl Tool for Options {
         if sender.checks.leaves_partitions_unused(partitions) {
             console.note(&format!(
                 "Each record has kept its partition. --repartition uses all {partitions} partitions."
+            ));
+        }
+        if let Some(error) = &sender.checks.registry_refusal {
+            let error = visible(&error.to_string());
+            console.note(&format!(
+                "The records were not compared with the subjects of {topic}: {error}"
             ));
         }
         if io::stderr().is_terminal() {
@@ -177,8 +203,8 @@ impl Options {
         console: &mut Console<'_>,
     ) -> Result<Vec<Encoder>, Failure> {
         let encoders = self.encoding.encoders(self.topic(), config, console)?;
-        let RecordOptions { key, key_separator, json, .. } = &self.records;
-        let has_keys = key.is_some() || key_separator.is_some() || *json;
+        let RecordOptions { key, key_separator, json, tombstone, .. } = &self.records;
+        let has_keys = key.is_some() || key_separator.is_some() || *json || *tombstone;
         if !has_keys && encoders.iter().any(|encoder| encoder.part() == Part::Key) {
             return Err(Failure::Usage(
                 "a schema for keys needs --key, --key-separator or --json".into(),
@@ -240,7 +266,9 @@ impl Options {
         let registry_config = config.clone();
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
-        let adviser = adviser.or_else(|| adviser_of_broker(&mut client, registry_config));
+        let is_named = registry_config.text(REGISTRY_SETTING).is_some();
+        let own = if is_named { None } else { adviser_of_broker(&mut client, registry_config) };
+        let has_registry = is_named || own.is_some();
         if !cluster.is_default() {
             console.note(&format!("Writing to {topic} at {cluster}."));
         }
@@ -259,9 +287,9 @@ impl Options {
             producer.use_known_leaders();
             target.open(&mut producer, console)?;
         }
-        let encoding = Encoding::new(encoders, max_bytes, topic, adviser);
+        let encoding = Encoding::new(encoders, max_bytes, topic, own.or(adviser));
         let (names_registry, allowed) = (self.encoding.names_registry(), &options.allow[..]);
-        let sender = RecordSender {
+        let mut sender = RecordSender {
             options,
             has_encoders,
             line_doubts: LineDoubts { has_schema: encoding.encodes(Part::Value), is_in_xml: false },
@@ -273,6 +301,7 @@ impl Options {
             checks: RecordChecks::new(options, topic, self.encoding.raw_parts(), &producer),
             progress: SenderProgress::default(),
         };
+        sender.checks.has_registry = has_registry;
         let expansion =
             if options.json || options.array || has_encoders { MAX_EXPANSION } else { 1 };
         Ok((producer, sender, max_bytes.saturating_mul(expansion)))

@@ -6,7 +6,7 @@ use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{NewRecord, Partitioner, Producer};
 use ottla_formats::placement::Placement;
 use ottla_formats::reader::{DECODING_DOUBTS, JsonRecord, LIKELY_SECONDS, REVERSED};
-use ottla_formats::schemas::{Encoding, Part, SchemaId};
+use ottla_formats::schemas::{Encoding, Part, RegistryError, SchemaId};
 use ottla_types::SortedSet;
 
 use super::allowed::Allow;
@@ -43,6 +43,10 @@ pub struct RecordChecks<'c> {
     known_ids: SortedSet<(Part, SchemaId)>,
     has_new_key_ids: bool,
     has_keyless_copies: bool,
+    /// The user has named a registry, or the broker has its own, so its silence is no answer.
+    pub has_registry: bool,
+    /// The registry has refused to show the topic's subjects to this user, with this error.
+    pub registry_refusal: Option<RegistryError>,
 }
 
 impl<'c> RecordChecks<'c> {
@@ -68,6 +72,8 @@ impl<'c> RecordChecks<'c> {
             known_ids: SortedSet::new(),
             has_new_key_ids: false,
             has_keyless_copies: false,
+            has_registry: false,
+            registry_refusal: None,
         }
     }
 
@@ -134,6 +140,9 @@ impl<'c> RecordChecks<'c> {
                 }
                 Allow::MixedSchemas.require(&self.options.allow, &|| advice.clone())?;
             }
+            if let Some(error) = encoding.adviser_error.take().filter(|_| self.has_registry) {
+                self.judge_registry_error(error)?;
+            }
             let (Some(id), Some(json)) = (encoding.kept_id(part, record), json) else { continue };
             if matches!(self.origin_count, Some(Some(_))) || self.known_ids.contains(&(part, id)) {
                 continue;
@@ -150,6 +159,21 @@ impl<'c> RecordChecks<'c> {
             if self.known_ids.len() < MAX_KNOWN_IDS {
                 self.known_ids.insert((part, id));
             }
+        }
+        Ok(())
+    }
+
+    /// A user who may not see subjects can still write, but an outage must not turn the check off.
+    fn judge_registry_error(&mut self, error: RegistryError) -> Verdict {
+        if !error.is_outage() || matches!(error, RegistryError::Refused { status: 401, .. }) {
+            self.registry_refusal = Some(error);
+        } else if !self.options.allow.contains(&Allow::MixedSchemas) {
+            return Err(format!(
+                "the schema registry cannot say whether {} uses a schema: {}. To write without this \
+                 check, add --raw key,value",
+                self.topic,
+                error.to_string().trim_end_matches('.')
+            ));
         }
         Ok(())
     }

@@ -313,6 +313,10 @@ impl RecordSender<'_> {
         let is_blank = text.trim_ascii().is_empty();
         // With a separator such as a tab, a line of blanks can be a record.
         match (separator, parts) {
+            _ if options.tombstone => {
+                let record = NewRecord { key: Some(text), ..NewRecord::default() };
+                Ok((options.key.is_some() || !is_blank).then_some(record))
+            }
             _ if is_blank && self.has_encoders => Ok(None),
             (None, _) => Ok(Some(of_value(text))),
             (_, Some((key, value))) => Ok(Some(NewRecord { key: Some(key), ..of_value(value) })),
@@ -338,6 +342,9 @@ impl RecordSender<'_> {
             NewRecord { key: options.key.as_deref().map(str::as_bytes).or(record.key), ..record };
         let headers = options.header.iter().filter_map(|text| text.split_once('='));
         record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        if step.checks && json.is_none() && place.unit != Unit::File {
+            self.check_null_text(producer, &record).map_err(step.refuse())?;
+        }
         if step.checks && self.has_encoders {
             self.check_messages(&record).map_err(step.refuse())?;
         }
@@ -377,6 +384,23 @@ impl RecordSender<'_> {
             producer.send_to(partition, &record, timestamp.unwrap_or(now), place.number)?;
         }
         Ok(())
+    }
+
+    /// Fails if the value is the text `null` and the topic is compacted, because the key would stay.
+    fn check_null_text(
+        &mut self,
+        producer: &Producer<usize>,
+        record: &NewRecord<'_>,
+    ) -> Result<(), String> {
+        let is_null = record.value.is_some_and(|value| value.trim_ascii() == b"null");
+        if !is_null || !self.target.is_compacted(producer.client()) {
+            return Ok(());
+        }
+        Allow::OddValues.require(&self.options.allow, &|| {
+            "the value would be the text \"null\", which does not delete its key. --tombstone writes a \
+             real null"
+                .into()
+        })
     }
 
     /// Fails if the first record does not show which message of a Protobuf schema is meant.

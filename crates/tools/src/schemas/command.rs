@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Parser, Subcommand, value_parser};
+use clap::{Args, Parser, Subcommand};
 use ottla_formats::escape::{append_json, visible};
 use ottla_formats::schemas::client::{SchemaReference, malformed, segment};
 use ottla_formats::schemas::listing::{Listing, Versions};
@@ -13,8 +13,9 @@ use ottla_schemas::Format;
 use serde::Deserialize as _;
 
 use super::deletion::Deletion;
-use super::options::{ImportOption, RegistryOption};
+use super::options::{ImportOption, RegistryOption, Version, version};
 use crate::client_config::ClientConfig;
+use crate::json_output::object;
 use crate::records::topic_options::SettingOptions;
 use crate::table::{self, Column};
 use crate::{Console, Failure, Given, Syntax, Tool};
@@ -71,9 +72,9 @@ enum Action {
         /// The subject, such as orders-value.
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
-        /// Show this version instead of the latest.
-        #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
-        version: Option<i32>,
+        /// Show this version: a number, or latest, which is the default.
+        #[arg(long, value_name = "N", value_parser = version)]
+        version: Option<Version>,
         /// Look up the schema by its id or GUID instead of by subject.
         #[arg(long, conflicts_with_all = ["subject", "version"], value_parser = schema_id)]
         id: Option<SchemaId>,
@@ -101,6 +102,9 @@ Example:
         /// Succeed even if the subject has no versions yet.
         #[arg(long)]
         new_subject: bool,
+        /// Print a JSON object with the result and its reasons.
+        #[arg(long)]
+        json: bool,
     },
     /// Print a subject's compatibility level, or set it.
     #[command(after_help = "Examples:
@@ -292,7 +296,8 @@ impl Tool for Options {
             Action::Show { subject, version, id, json, .. } => {
                 let found = match id {
                     Some(id) => registry.by_id(id, None)?,
-                    None => registry.version(&subject.unwrap_or_default(), version)?,
+                    None => registry
+                        .version(&subject.unwrap_or_default(), version.and_then(|it| it.0))?,
                 };
                 if json { print_json(&found, console) } else { print_text(&found.schema, console) }
             }
@@ -300,8 +305,12 @@ impl Tool for Options {
                 let id = new.read(&registry, console)?.register(&registry)?;
                 Ok(writeln!(console.out, "{id}")?)
             }
-            Action::Check { schema, new_subject } => {
-                check(&registry, &schema, new_subject, console)
+            Action::Check { schema, new_subject, json } => {
+                let reasons = schema.read(&registry, console)?.incompatibilities(&registry)?;
+                if reasons.is_none() && !new_subject {
+                    require_subject(&registry, &schema.subject)?;
+                }
+                print_verdict(&schema.subject, reasons, json, console)
             }
             Action::Delete(deletion) => deletion.run(&registry, console),
             Action::Compatibility { subject, level, new_subject, .. } => {
@@ -357,21 +366,27 @@ fn list(
     Ok(versions)
 }
 
-fn check(
-    registry: &RegistryClient<'_>,
-    new: &NewSchema,
-    may_be_new: bool,
+/// `reasons` is `None` if the schema is compatible.
+fn print_verdict(
+    subject: &str,
+    reasons: Option<Vec<String>>,
+    as_json: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let subject = &new.subject;
-    if let Some(reasons) = new.read(registry, console)?.incompatibilities(registry)? {
+    if as_json {
+        console.has_failed |= reasons.is_some();
+        let verdict = object(vec![
+            ("subject", subject.into()),
+            ("compatible", reasons.is_none().into()),
+            ("reasons", reasons.unwrap_or_default().into()),
+        ]);
+        return print_json(&verdict, console);
+    }
+    if let Some(reasons) = reasons {
         let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
         return Err(Failure::Message(format!(
             "The schema is not compatible with {subject}:{lines}"
         )));
-    }
-    if !may_be_new {
-        require_subject(registry, subject)?;
     }
     Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, value_parser};
+use clap::Args;
 use ottla_client::Client;
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
@@ -17,10 +17,23 @@ use crate::{Console, Failure};
 
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// For a look-up that the user has not asked for.
+/// For a look-up that the user has not asked for, in a registry that may not exist.
 const ADVISER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub type Registry = RegistryClient<'static>;
+
+/// A version of a subject, as an option names it. It has no number if it is the latest.
+#[derive(Clone, Copy, Debug)]
+pub struct Version(pub Option<i32>);
+
+/// Reads a version's number, or `latest`.
+pub fn version(text: &str) -> Result<Version, &'static str> {
+    match text.parse() {
+        Ok(number @ 1..) => Ok(Version(Some(number))),
+        _ if text == "latest" => Ok(Version(None)),
+        _ => Err("expected a number from 1 on, or latest"),
+    }
+}
 
 #[derive(Debug, Default, Args)]
 pub struct RegistryOption {
@@ -67,10 +80,10 @@ pub fn registry_of_target(
     }
 }
 
-/// Returns the broker's own registry, for a command that has no other [adviser](EncodingOptions::adviser).
+/// Returns the broker's own registry, for a command whose user has named none.
 pub fn adviser_of_broker(client: &mut Client, mut config: ClientConfig) -> Option<Registry> {
     let url = services::own_registry(client, &config, ADVISER_TIMEOUT)?;
-    Some(Registry::remote(remote_registry(&url, &mut config).ok()?, ADVISER_TIMEOUT))
+    Some(Registry::remote(remote_registry(&url, &mut config).ok()?, TIMEOUT))
 }
 
 impl From<RegistryError> for Failure {
@@ -155,8 +168,8 @@ pub struct EncodingOptions {
     subject: Option<String>,
     /// Use this version of the value's subject instead of the latest.
     #[arg(long, requires = "subject", conflicts_with = "schema_file", value_name = "N")]
-    #[arg(value_parser = value_parser!(i32).range(1..))]
-    schema_version: Option<i32>,
+    #[arg(value_parser = version)]
+    schema_version: Option<Version>,
     /// Read keys as JSON, and encode them with this subject's latest schema.
     #[arg(long, group = "key_schema", value_name = "SUBJECT")]
     key_subject: Option<String>,
@@ -190,12 +203,14 @@ impl EncodingOptions {
     /// The registry to ask whether plain values are a mistake. That of this machine says nothing
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
-        if !is_local && self.registry.urls(config).is_none() {
-            return None;
-        }
+        let timeout = match self.registry.urls(config) {
+            Some(_) => TIMEOUT,
+            None if is_local => ADVISER_TIMEOUT,
+            None => return None,
+        };
         // The user has not asked for this look-up, so warnings about it would only confuse.
         let earlier_warnings = config.warnings.len();
-        let registry = self.registry.client_within(config, ADVISER_TIMEOUT);
+        let registry = self.registry.client_within(config, timeout);
         config.warnings.truncate(earlier_warnings);
         registry.ok()
     }
@@ -260,7 +275,7 @@ impl EncodingOptions {
         let registry = self.registry.client(config)?;
         for (part, subject, version, message) in [
             (Part::Key, &self.key_subject, None, &self.files.key_message),
-            (Part::Value, subject, self.schema_version, &self.files.message),
+            (Part::Value, subject, self.schema_version.and_then(|it| it.0), &self.files.message),
         ] {
             if let Some(subject) = subject {
                 let (name, prefix) = (part.name(), if part == Part::Key { "key-" } else { "" });

@@ -150,6 +150,17 @@ pub(crate) fn own_registry(
     Some(format!("{}://{}", announced.scheme(), HostPort(&host, port)))
 }
 
+/// Returns true if the user has named a registry, or the client's broker says that it serves one.
+pub(crate) fn expects_registry(client: &Client, config: &ClientConfig) -> bool {
+    let is_announced = |settings| match ask_with(&mut client.fork(), &settings) {
+        Answer::Broker(_, announcement) => announcement.is_some_and(|it| it.registry.is_some()),
+        Answer::Failed(_) => true,
+    };
+    config.text(REGISTRY_SETTING).is_some()
+        || config.withheld(REGISTRY_SETTING).is_some()
+        || config.connection(CLIENT_ID).is_ok_and(is_announced)
+}
+
 fn is_refused(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { source, .. } if source.kind() == std::io::ErrorKind::ConnectionRefused)
 }
