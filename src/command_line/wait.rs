@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
+use ottla_formats::escape::append_json;
+use ottla_formats::units::{duration_or_seconds, whole_millis};
 use ottla_http::report::Fields;
 use ottla_system::sys::clock::wall_now;
+use serde_json::{Value, json};
 
 use super::faults::client::{CallError, Client, Connect};
 use super::faults::{Failure, output, run_async};
@@ -22,6 +25,9 @@ const REPORT_TIME: Duration = Duration::from_secs(10);
 pub struct WaitArguments {
     #[command(subcommand)]
     condition: Condition,
+    /// Print a JSON object, which has the report if the time is up.
+    #[arg(long, global = true, help_heading = "Common options")]
+    json: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -68,9 +74,12 @@ enum Condition {
 
 #[derive(Debug, Args)]
 pub struct ReportArguments {
-    /// Show only what happened within this many seconds before now.
-    #[arg(long, value_name = "SECONDS")]
-    last: Option<u32>,
+    /// Show only what happened within this time before now, such as 5m. A bare number counts seconds.
+    #[arg(long, value_name = "DURATION", value_parser = duration_or_seconds)]
+    last: Option<Duration>,
+    /// Print a JSON object with the report's numbers.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -93,29 +102,45 @@ pub fn wait(arguments: WaitArguments, out: &mut dyn Write, err: &mut dyn Write) 
     let mut report = None;
     let call = async {
         let mut client = Client::new(&arguments.connect)?;
-        fields.timeout_ms = Some(client.timeout.as_secs() * 1000);
+        fields.timeout_ms = client.timeout.as_millis().try_into().ok();
         client.timeout += REPORT_TIME;
         match client.call_route(Method::GET, &fields.url(path), None).await {
             Err(CallError::Refused(StatusCode::GATEWAY_TIMEOUT, text)) => report = Some(text),
+            other if arguments.json => {
+                print_json(&json!({"done": true, "mark": other?["mark"]}), out)?
+            }
             other => print(other?["mark"].as_str().unwrap_or_default(), out)?,
         }
         Ok(())
     };
     let code = run_async(Box::pin(call), err);
     let Some(report) = report else { return code };
-    let _ = print(&report, err);
+    let _ = match arguments.json {
+        true => print_json(&json!({"done": false, "report": report}), out),
+        false => print(&report, err),
+    };
     1
 }
 
 /// Returns the exit code.
 pub fn report(arguments: &ReportArguments, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    let since = arguments.last.map(|seconds| wall_now().0 - i64::from(seconds) * 1000);
-    let url = Fields { since, ..Fields::default() }.url("/report");
+    let since = arguments.last.map(|time| wall_now().0.saturating_sub(whole_millis(time)).max(0));
+    let url = Fields { since, details: arguments.json.then_some(true), ..Fields::default() }
+        .url("/report");
     let call = async {
         let response = Client::new(&arguments.connect)?.call_route(Method::GET, &url, None).await?;
+        if arguments.json {
+            return print_json(&response, out);
+        }
         print(response["text"].as_str().unwrap_or_default(), out)
     };
     run_async(Box::pin(call), err)
+}
+
+fn print_json(value: &Value, to: &mut dyn Write) -> Result<(), Failure> {
+    let mut text = Vec::new();
+    append_json(&format!("{value:#}\n"), &mut text);
+    Ok(to.write_all(&text)?)
 }
 
 fn print(report: &str, to: &mut dyn Write) -> Result<(), Failure> {

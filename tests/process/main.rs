@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ottla_network::test_client as client;
 use tempfile::TempDir;
 
+mod background;
 mod client_settings;
 #[cfg(unix)]
 mod cluster;
@@ -31,6 +32,7 @@ mod registry;
 mod run_seed;
 mod schema_projects;
 mod schemas;
+mod scripting;
 #[cfg(unix)]
 mod signals;
 mod single_node;

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode, Uri};
+use ottla_formats::units::duration_or_seconds;
 use ottla_network::{HttpClient, HttpError};
 use ottla_security::tls::ClientTls;
 use ottla_system::sys::clock::within;
@@ -41,9 +42,10 @@ pub struct Connect {
     /// properties file. Defaults to `$OTTLA_COMMAND_CONFIG`, unless the URL is given.
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Give up after this many seconds.
-    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 60)]
-    timeout: u16,
+    /// Give up after this time, such as 500ms or 2m. A bare number counts seconds.
+    #[arg(long, global = true, value_name = "DURATION", default_value = "60s")]
+    #[arg(value_parser = duration_or_seconds)]
+    timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +101,7 @@ fn parse_url(text: &str) -> Option<(bool, String, u16)> {
 impl Client {
     pub fn new(connect: &Connect) -> Result<Self, CallError> {
         let usage = |text: &str| CallError::Usage(text.to_owned());
-        let timeout = Duration::from_secs(connect.timeout.into());
+        let timeout = connect.timeout;
         let arguments = Arguments {
             service: Service::Http,
             servers: connect.bootstrap_server.clone(),

@@ -21,6 +21,7 @@ use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 use ottla_config::listeners::{Endpoint, SecurityProtocol};
 use ottla_config::{Config, keys};
+use ottla_formats::units::duration_or_seconds;
 use ottla_network::client::{
     CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
 };
@@ -53,9 +54,10 @@ pub struct Arguments {
     /// ottla.http.listener.
     #[arg(long, conflicts_with_all = ["bootstrap_server", "command_config", "command_property"])]
     in_sync: bool,
-    /// Report the broker as unhealthy if it does not respond within this many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3)]
-    timeout: u16,
+    /// Report the broker as unhealthy if it does not respond within this time. A bare number counts
+    /// seconds.
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration_or_seconds)]
+    timeout: Duration,
     /// Read the client settings for TLS and SASL from this properties file.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
@@ -146,7 +148,7 @@ fn check_for(arguments: Arguments, wait: Wait) -> Result<String, CommandError> {
 async fn check_once(
     (address, probe): Check,
     of_login: Option<Check>,
-    seconds: u16,
+    timeout: Duration,
 ) -> Result<String, CommandError> {
     let check = async {
         let Healthy { details, is_alone } = probe.run(&address).await?;
@@ -157,10 +159,10 @@ async fn check_once(
         Ok::<_, Failure>(details)
     };
     let shown = HostPort(&address.0, address.1);
-    let failure = match within(Duration::from_secs(seconds.into()), check).await {
+    let failure = match within(timeout, check).await {
         Some(Ok(details)) => return Ok(format!("serving at {shown} {details}")),
         Some(Err(failure)) => failure.to_string(),
-        None => format!("no answer within {seconds} s"),
+        None => format!("no answer within {} s", timeout.as_secs_f64()),
     };
     Err(CommandError::Refused(format!("not serving at {shown}: {failure}")))
 }

@@ -146,6 +146,7 @@ impl Options {
                 options,
                 relative,
                 allowed: Allowed::AS_IN_KAFKA,
+                as_json: false,
             };
             reset_offsets(client, reset, console)
         } else if options.delete_offsets {
@@ -287,7 +288,7 @@ pub fn list(
     };
     groups.retain(|group| fits(&states, &group.group_state) && fits(&kinds, &group.group_type));
     if options.json {
-        return json_output::list(&groups, console);
+        return json_output::list(client, &groups, console);
     }
     if console.is_interactive() {
         return overview::print(client, &groups, console);

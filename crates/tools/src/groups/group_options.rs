@@ -307,7 +307,7 @@ pub fn print_list(
     let mut groups = groups_of(client, kind)?;
     groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
     if options.json {
-        return json_output::list(&groups, console);
+        return json_output::list(client, &groups, console);
     }
     if console.is_interactive() {
         return overview::print(client, &groups, console);

@@ -21,6 +21,7 @@ pub fn of_topics(
     if console.spelling == Spelling::Ottla {
         let names = groups_reset::all_partitions(client, topics, console.spelling)?;
         groups_reset::check_existence(client, &names)?;
+        require_offsets(client, group, &names)?;
         return of_partitions(client, group, names.into_iter().collect(), results, console);
     }
     for topic in topics {
@@ -33,6 +34,24 @@ pub fn of_topics(
         }
     }
     of_partitions(client, group, partitions, results, console)
+}
+
+/// Returns an error if the group has no offset in one of the topics. A broker reports a success then, so
+/// a mistyped name would go unnoticed.
+fn require_offsets(
+    client: &mut Client,
+    group: &str,
+    names: &[TopicPartition],
+) -> Result<(), Failure> {
+    let committed = groups_reset::committed_offsets(client, group)?;
+    let found = names.iter().filter(|name| committed.contains_key(*name));
+    let found = SortedSet::from_iter(found.map(|name| &*name.topic));
+    match names.iter().map(|name| &*name.topic).find(|topic| !found.contains(topic)) {
+        Some(topic) => Err(Failure::Message(format!(
+            "Group '{group}' has no offsets in {topic}, so nothing was deleted."
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Deletes the offsets of partitions. Their results are printed together with the given ones.

@@ -9,12 +9,14 @@ use ottla_client::offsets::{EARLIEST, LATEST};
 use ottla_client::{Client, ClientError};
 use ottla_config::group::duration_millis;
 use ottla_formats::offsets_file::{self, export};
+use ottla_formats::units::{duration, whole_millis};
 use ottla_protocol::ErrorCode;
-use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+use ottla_types::{Sort as _, SortedMap, SortedSet, Timestamp, TopicPartition};
 
 use super::group_options::{Selection, print_error};
+use super::json_output;
 use super::shared_lookups::SharedLookups;
-use crate::dates::timestamp_millis;
+use crate::dates::{past_millis, timestamp_millis};
 use crate::table::{self, Column};
 use crate::text_file::read_text;
 use crate::{Console, Failure, Spelling};
@@ -90,6 +92,8 @@ pub struct Reset<'r> {
     pub options: &'r ResetOptions,
     pub relative: &'r RelativeOptions,
     pub allowed: Allowed,
+    /// True if the new offsets are printed as JSON.
+    pub as_json: bool,
 }
 
 /// What a reset does only on request, because it more often follows from a typing error.
@@ -192,6 +196,9 @@ impl Reset<'_> {
                 console.note("No offset was changed, because not all groups can be reset.");
             }
             return Ok(());
+        }
+        if self.as_json {
+            return json_output::new_offsets(plans, console);
         }
         let rows = plans.iter().flat_map(|(group, offsets)| {
             offsets.iter().map(|(name, offset)| {
@@ -413,31 +420,16 @@ fn new_offsets(
         () if options.to_current => current_or_latest(plan, client, names, console),
         () if options.to_datetime.is_some() => {
             let text = options.to_datetime.as_deref().unwrap_or_default();
-            let time = timestamp_millis(text).ok_or_else(|| {
-                // Kafka's message has the zone that was assumed.
-                let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
-                let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
-                match console.spelling {
-                    Spelling::Kafka => {
-                        unparseable(format!("Unparseable date: \"{text}{zone}\"")).into()
-                    }
-                    Spelling::Ottla => Failure::Usage(format!(
-                        "Unparseable date: \"{text}\". Write it with milliseconds, as in \
-                         2026-01-31T12:00:00.000."
-                    )),
-                }
-            })?;
+            let time = parse_time(text, lookups.reset_time(client), console.spelling)?;
             from_time(plan, client, names, time, console)
         }
         () if relative.by_duration.is_some() => {
             let text = relative.by_duration.as_deref().unwrap_or_default();
-            let length = duration_millis(text).ok_or_else(|| match console.spelling {
-                Spelling::Kafka => unparseable("Text cannot be parsed to a Duration".into()).into(),
-                Spelling::Ottla => Failure::Usage(format!(
-                    "'{text}' is no duration. Write PT10M for ten minutes, PT1H for an hour or P2D \
-                     for two days."
-                )),
-            })?;
+            let length = match console.spelling {
+                Spelling::Kafka => duration_millis(text)
+                    .ok_or_else(|| unparseable("Text cannot be parsed to a Duration".into()))?,
+                Spelling::Ottla => whole_millis(duration(text).map_err(Failure::Usage)?),
+            };
             let time = lookups.reset_time(client).0.saturating_sub(length);
             from_time(plan, client, names, time, console)
         }
@@ -448,6 +440,22 @@ fn new_offsets(
                 .into(),
         )),
     }
+}
+
+/// Reads `--to-datetime`. The verbs take the times of `ottla consume --since`, and Kafka's format too.
+fn parse_time(text: &str, now: Timestamp, spelling: Spelling) -> Result<i64, Failure> {
+    if spelling == Spelling::Ottla {
+        return past_millis(text, now).or_else(|reason| {
+            let invalid = || Failure::Usage(format!("invalid --to-datetime: {reason}"));
+            timestamp_millis(text).ok_or_else(invalid)
+        });
+    }
+    timestamp_millis(text).ok_or_else(|| {
+        // Kafka's message has the zone that was assumed.
+        let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
+        let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
+        unparseable(format!("Unparseable date: \"{text}{zone}\"")).into()
+    })
 }
 
 /// The offsets of `--to-current`. Where a group has none, Kafka's tools skip all waiting records.

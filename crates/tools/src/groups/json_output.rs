@@ -1,4 +1,4 @@
-//! `--json` for lists and descriptions, with the same fields for all types of group.
+//! `--json` for lists, descriptions and resets, with the same fields for all types of group.
 
 use ottla_client::groups::{GroupMember, GroupType, describe_as, describe_each};
 use ottla_client::share_groups::start_offsets;
@@ -10,25 +10,53 @@ use serde_json::Value;
 
 use super::group_options::View;
 use super::groups_describe::{Row, rows_of_each};
+use super::groups_reset::Plans;
+use super::overview::known_lags;
 use crate::json_output::{object, print};
 use crate::progress::Progress;
-use crate::{Console, Failure};
+use crate::{Console, Failure, Spelling};
 
 /// Brokers send an empty text for what they do not know.
 fn known(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { text.into() }
 }
 
-pub fn list(groups: &[ListedGroup], console: &mut Console<'_>) -> Result<(), Failure> {
+/// The verbs add the lag, which their table on a terminal has too.
+pub fn list(
+    client: &Client,
+    groups: &[ListedGroup],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let lags = (console.spelling == Spelling::Ottla).then(|| known_lags(client, groups, console));
     let entry = |group: &ListedGroup| {
-        object(vec![
+        let mut fields = vec![
             ("name", group.group_id.as_str().into()),
             ("type", GroupType::parse(&group.group_type).map(GroupType::name).into()),
             ("state", known(&group.group_state)),
             ("protocol", known(&group.protocol_type)),
-        ])
+        ];
+        if let Some(lags) = &lags {
+            let lag = lags.get(&*group.group_id);
+            fields.push(("lag", lag.filter(|it| it.is_exact).map(|it| it.offsets).into()));
+            fields.push(("max_lag", lag.map(|it| it.offsets).into()));
+        }
+        object(fields)
     };
     print(groups.iter().map(entry).collect(), console)
+}
+
+/// Prints the result of a reset, with an object for each partition of each group.
+pub fn new_offsets(plans: &Plans<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    let mut all = Vec::new();
+    for (group, offsets) in plans {
+        for (name, offset) in offsets {
+            let mut fields = vec![("group", (*group).into())];
+            fields.extend(partition_fields(name));
+            fields.push(("offset", (*offset).into()));
+            all.push(object(fields));
+        }
+    }
+    print(all, console)
 }
 
 /// Prints nothing unless all groups can be described.

@@ -104,7 +104,7 @@ pub fn list(
     };
     groups.retain(|it| fits(type_name(&it.group_type).unwrap_or(""), &it.protocol_type));
     if options.json {
-        return json_output::list(&groups, console);
+        return json_output::list(client, &groups, console);
     }
     if console.is_interactive() {
         return overview::print(client, &groups, console);

@@ -20,13 +20,7 @@ pub fn print(
     if groups.is_empty() {
         return Ok(writeln!(console.err, "No groups found.")?);
     }
-    let lags = match lags(&mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT), groups) {
-        Ok(lags) => lags,
-        Err(error) => {
-            console.gap(&format!("The lag is unknown. {error}"));
-            SortedMap::new()
-        }
-    };
+    let lags = known_lags(client, groups, console);
     let mut rows = vec![titles(&["GROUP", "TYPE", "STATE", "LAG", "PROTOCOL"])];
     for group in groups {
         // The type implies the usual protocols. Others, such as `connect`, say who owns the group.
@@ -44,6 +38,18 @@ pub fn print(
         ]);
     }
     Ok(table::print_aligned(&rows, console.out)?)
+}
+
+/// Returns the [`lags`], or reports a gap and returns none.
+pub(super) fn known_lags<'g>(
+    client: &Client,
+    groups: &'g [ListedGroup],
+    console: &mut Console<'_>,
+) -> SortedMap<&'g str, TotalLag> {
+    lags(&mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT), groups).unwrap_or_else(|error| {
+        console.gap(&format!("The lag is unknown. {error}"));
+        SortedMap::new()
+    })
 }
 
 /// Returns the lag of each group, summed over the topics that it reads. A group is left out if no such

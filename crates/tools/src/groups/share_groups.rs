@@ -123,6 +123,7 @@ impl Options {
                 options,
                 relative,
                 allowed: Allowed::AS_IN_KAFKA,
+                as_json: false,
             };
             reset_offsets(client, reset, console)
         } else if options.delete_offsets {

@@ -144,6 +144,7 @@ impl Options {
                 options: &self.reset,
                 relative: &self.relative,
                 allowed: Allowed::AS_IN_KAFKA,
+                as_json: false,
             };
             let deleted = InternalTopics { all: deletes_all, named: &self.delete_internal_topic };
             reset_offsets(client, reset, deleted, console)

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::tables;
 use crate::cluster::configs::{self, Resource};
 use crate::json_output::{self, object};
-use crate::{Console, Failure, joined};
+use crate::{Console, Failure, Spelling, joined};
 
 /// `config_source` of defaults.
 const DEFAULT_CONFIG: i8 = 5;
@@ -103,7 +103,8 @@ pub fn print(
 ) -> Result<(), Failure> {
     let described = describe(client, topics, filter, limit)?;
     if as_json {
-        return json_output::print(described.iter().map(topic_json).collect(), console);
+        let entries = described.iter().map(|it| (it.topic, topic_json(it)));
+        return print_json(client, entries.collect(), console);
     }
     if console.is_interactive() {
         return tables::print_descriptions(client, &described, filter, console);
@@ -179,6 +180,20 @@ fn describe<'t>(
     Ok(described)
 }
 
+/// Prints the JSON of topics. The verbs add the offsets and sizes, which their tables have too.
+pub(super) fn print_json(
+    client: &Client,
+    mut entries: Vec<(&MetadataResponseTopic, Value)>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if console.spelling == Spelling::Ottla {
+        let topics = Vec::from_iter(entries.iter().map(|(topic, _)| *topic));
+        let contents = tables::Contents::look_up(client, &topics, console);
+        entries.iter_mut().for_each(|(topic, json)| contents.add_to_json(topic, json));
+    }
+    json_output::print(entries.into_iter().map(|(_, json)| json).collect(), console)
+}
+
 fn topic_json(description: &Description<'_>) -> Value {
     let settings = description.settings.iter();
     let configs = settings.map(|entry| (entry.name.as_str(), entry.value.as_deref().into()));
@@ -196,6 +211,7 @@ pub fn summary(topic: &MetadataResponseTopic) -> Value {
         ("id", (!topic.topic_id.is_nil()).then(|| uuid_text(topic.topic_id)).into()),
         ("internal", topic.is_internal.into()),
         ("partition_count", topic.partitions.len().into()),
+        ("replication_factor", tables::replica_count(topic).into()),
     ])
 }
 

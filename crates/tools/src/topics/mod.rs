@@ -3,6 +3,7 @@
 pub mod delete_records;
 pub mod describe;
 pub mod empty;
+mod existing;
 pub mod get_offsets;
 pub mod leader_election;
 pub mod manage;

@@ -19,9 +19,9 @@ use ottla_types::{SortedSet, parse_uuid};
 
 use super::names::{TopicPattern, is_internal};
 use super::visibility::{wait_for_creation, wait_for_deletion};
-use super::{describe, tables};
+use super::{describe, existing, tables};
 use crate::pattern::Pattern;
-use crate::{Console, Failure, Spelling, json_output};
+use crate::{Console, Failure, Spelling};
 
 /// How long the broker may take for a change.
 const TIMEOUT_MS: i32 = 30_000;
@@ -169,7 +169,8 @@ pub fn list(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if as_json {
-        json_output::print(topics.iter().map(describe::summary).collect(), console)
+        let entries = topics.iter().map(|topic| (topic, describe::summary(topic)));
+        describe::print_json(client, entries.collect(), console)
     } else if console.is_interactive() {
         tables::print_list(client, topics, console)
     } else {
@@ -240,7 +241,12 @@ pub fn create(
         first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
     });
     match created {
-        Err(error) if new.may_exist && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+        Err(error) if new.may_exist && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            if console.spelling == Spelling::Ottla {
+                wait_for_creation(client, &[name], 1);
+                return request.topics.iter().try_for_each(|it| existing::check_same(client, it));
+            }
+        }
         Err(error) => return Err(error.into()),
         Ok(()) => writeln!(console.out, "Created topic {name}.")?,
     }

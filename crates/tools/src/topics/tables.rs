@@ -8,6 +8,7 @@ use ottla_client::offsets::{LogOffsets, log_offsets};
 use ottla_client::sizes::partition_sizes;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{SortedMap, SortedSet, TopicPartition, uuid_text};
+use serde_json::Value;
 
 use super::describe::{Description, Filter, Partition};
 use crate::groups::group_options::cell;
@@ -16,7 +17,7 @@ use crate::{Console, Failure, OPTIONAL_LOOKUP_TIMEOUT, joined};
 
 /// The offsets and sizes of the partitions whose leaders have reported them.
 #[derive(Default)]
-struct Contents {
+pub(super) struct Contents {
     offsets: Results<LogOffsets>,
     sizes: SortedMap<TopicPartition, i64>,
 }
@@ -24,7 +25,7 @@ struct Contents {
 impl Contents {
     /// Asks the leaders of these topics. A failure only leaves cells of the table unknown, because
     /// people list topics most urgently when a cluster is in trouble.
-    fn look_up(
+    pub(super) fn look_up(
         client: &Client,
         topics: &[&MetadataResponseTopic],
         console: &mut Console<'_>,
@@ -50,23 +51,47 @@ impl Contents {
         self.offsets.get(name)?.as_ref().ok().copied()
     }
 
-    /// Returns the cells with the total number of offsets and the total size of these partitions.
+    /// Returns the total number of offsets and the total size of these partitions.
     /// A total is unknown if one of its parts is. The offsets are no count of records, because
     /// compaction and transactions leave some without one.
-    fn totals(&self, names: &[TopicPartition]) -> [String; 2] {
+    fn totals(&self, names: &[TopicPartition]) -> [Option<i64>; 2] {
         let (mut span, mut size) = (Some(0_i64), Some(0_i64));
         for name in names {
             let count = self.offsets(name).map(|log| log.end.saturating_sub(log.start));
             span = span.zip(count).map(|(sum, count)| sum.saturating_add(count));
             size = size.zip(self.sizes.get(name)).map(|(sum, size)| sum.saturating_add(*size));
         }
-        [cell(span), cell(size.map(size_text))]
+        [span, size]
     }
 
-    fn totals_of_topic(&self, topic: &MetadataResponseTopic) -> [String; 2] {
+    fn totals_of_topic(&self, topic: &MetadataResponseTopic) -> [Option<i64>; 2] {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         self.totals(&Vec::from_iter(indexes.map(|index| partition_name(topic, index))))
     }
+
+    /// Adds the numbers of the tables to a topic's JSON, and to the partitions that it lists.
+    pub(super) fn add_to_json(&self, topic: &MetadataResponseTopic, json: &mut Value) {
+        [json["offset_count"], json["size_bytes"]] = self.totals_of_topic(topic).map(Value::from);
+        for partition in
+            json.get_mut("partitions").and_then(Value::as_array_mut).into_iter().flatten()
+        {
+            let index = partition["partition"].as_i64().and_then(|it| it.try_into().ok());
+            let name = partition_name(topic, index.unwrap_or(-1));
+            partition["start_offset"] = self.offsets(&name).map(|log| log.start).into();
+            partition["end_offset"] = self.offsets(&name).map(|log| log.end).into();
+            [partition["offset_count"], partition["size_bytes"]] =
+                self.totals(&[name]).map(Value::from);
+        }
+    }
+}
+
+fn cells([span, size]: [Option<i64>; 2]) -> [String; 2] {
+    [cell(span), cell(size.map(size_text))]
+}
+
+/// Returns the smallest number of replicas that a partition has.
+pub(super) fn replica_count(topic: &MetadataResponseTopic) -> Option<usize> {
+    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min()
 }
 
 fn partition_name(topic: &MetadataResponseTopic, index: i32) -> TopicPartition {
@@ -102,8 +127,8 @@ pub fn print_list(
     let mut rows = vec![titles(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "SIZE"])];
     for topic in topics {
         let name = console.name(topic.name.as_deref().unwrap_or_default());
-        let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
-        let [span, size] = contents.totals_of_topic(topic);
+        let replicas = replica_count(topic);
+        let [span, size] = cells(contents.totals_of_topic(topic));
         rows.push(vec![name, topic.partitions.len().to_string(), cell(replicas), span, size]);
     }
     Ok(table::print_aligned(&rows, console.out)?)
@@ -153,7 +178,7 @@ fn print_summary(
     console: &mut Console<'_>,
 ) -> io::Result<()> {
     let topic = description.topic;
-    let [span, size] = contents.totals_of_topic(topic);
+    let [span, size] = cells(contents.totals_of_topic(topic));
     let mut facts = vec![
         ("Topic", topic.name.as_deref().unwrap_or_default().to_owned()),
         ("ID", cell((!topic.topic_id.is_nil()).then(|| uuid_text(topic.topic_id)))),
@@ -194,7 +219,7 @@ fn partition_row(
 ) -> Vec<String> {
     let name = partition_name(topic, partition.index);
     let offsets = contents.offsets(&name);
-    let [span, size] = contents.totals(&[name]);
+    let [span, size] = cells(contents.totals(&[name]));
     let moving = partition.moving.clone().unwrap_or_default();
     vec![
         shown_topic.to_owned(),
@@ -239,7 +264,7 @@ mod tests {
             offsets: names.iter().map(|name| (name.clone(), log())).collect(),
             sizes: SortedMap::from([(names[0].clone(), 100)]),
         };
-        assert_eq!(contents.totals(&names[..1]), ["7", "100 B"]);
-        assert_eq!(contents.totals(&names), ["14", "-"]);
+        assert_eq!(cells(contents.totals(&names[..1])), ["7", "100 B"]);
+        assert_eq!(cells(contents.totals(&names)), ["14", "-"]);
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use ottla_client::Client;
+use ottla_formats::units::setting_value;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::SortedMap;
 
@@ -56,7 +57,7 @@ In a pipe, it prints only the names, including those of internal topics.")]
     Create(Create),
     /// Change a topic's settings, or add partitions to it.
     #[command(after_help = "Examples:
-  ottla topics alter orders -c retention.ms=3600000
+  ottla topics alter orders -c retention.ms=7d -c retention.bytes=1GiB
   ottla topics alter orders --delete-config retention.ms
   ottla topics alter orders -p 6")]
     Alter(Alter),
@@ -180,13 +181,13 @@ struct Create {
     /// The number of copies of each partition; by default the broker's.
     #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
     replication_factor: Option<i32>,
-    /// A setting of the topic; may be repeated.
-    #[arg(short, long, value_name = "NAME=VALUE")]
-    config: Vec<String>,
+    /// A setting of the topic, such as retention.ms=7d; may be repeated.
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = name_and_value)]
+    config: Vec<(String, String)>,
     /// The brokers of each partition, such as 1:2,2:3.
     #[arg(long, value_name = "LIST", conflicts_with_all = ["partitions", "replication_factor"])]
     replica_assignment: Option<String>,
-    /// Succeed even if the topic exists already.
+    /// Succeed if the topic exists already, and has these partitions and settings.
     #[arg(long)]
     if_not_exists: bool,
 }
@@ -209,12 +210,12 @@ struct Alter {
     replica_assignment: Option<String>,
 }
 
-fn name_and_value(text: &str) -> Result<(String, String), &'static str> {
+fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
-            Ok((name.trim().into(), value.trim().into()))
+            Ok((name.trim().into(), setting_value(name.trim(), value.trim())?))
         }
-        _ => Err("expected NAME=VALUE, such as retention.ms=3600000"),
+        _ => Err("expected NAME=VALUE, such as retention.ms=7d".into()),
     }
 }
 
@@ -244,14 +245,14 @@ impl Tool for Topics {
             }
             Verb::Describe(describe) => describe.run(client, console),
             Verb::Create(create) => {
-                let settings = create.config.iter().filter_map(|it| it.split_once('='));
-                check_distinct(settings.map(|(name, _)| name.trim()))?;
+                check_distinct(create.config.iter().map(|(name, _)| name.as_str()))?;
+                let configs = create.config.iter().map(|(name, value)| format!("{name}={value}"));
                 let topic = NewTopic {
                     name: &create.name,
                     partitions: create.partitions,
                     replication_factor: create.replication_factor,
                     replica_assignment: create.replica_assignment.as_deref(),
-                    configs: &create.config,
+                    configs: &Vec::from_iter(configs),
                     may_exist: create.if_not_exists,
                 };
                 operations::create(client, &topic, console)

@@ -4,7 +4,8 @@ use clap::{ArgGroup, Parser, Subcommand};
 use ottla_client::Client;
 
 use super::{
-    Connection, DeleteOptions, GroupName, GroupNames, ResetTopics, check_reset, note_preview,
+    Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, ResetTopics, check_reset,
+    note_preview,
 };
 use crate::groups::group_options::{ListOptions, View};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
@@ -112,6 +113,8 @@ Without --execute, it only shows a preview.")]
         relative: RelativeOptions,
         #[command(flatten)]
         allowed: Allowed,
+        #[command(flatten)]
+        formats: ResetFormats,
     },
     /// Delete the offsets that a group has committed in a topic.
     #[command(after_help = "Examples:
@@ -162,7 +165,7 @@ impl Verb {
             Self::Describe { groups, view } => {
                 consumer_groups::describe(client, &groups.selection(), *view, console)
             }
-            Self::ResetOffsets { groups, topics, options, relative, allowed } => {
+            Self::ResetOffsets { groups, topics, options, relative, allowed, formats } => {
                 let (groups, all_topics) = (&groups.selection(), topics.all_topics);
                 let reset = Reset {
                     groups,
@@ -171,6 +174,7 @@ impl Verb {
                     options,
                     relative,
                     allowed: *allowed,
+                    as_json: formats.json,
                 };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
                 consumer_groups::reset_offsets(client, reset, console)?;

@@ -7,8 +7,11 @@ pub mod consumer;
 pub mod share;
 pub mod streams;
 
-use clap::Args;
+use std::time::Duration;
+
+use clap::{Arg, Args};
 use ottla_client::Client;
+use ottla_formats::units::{duration_or_millis, whole_millis};
 use ottla_types::SortedSet;
 
 use super::group_options::{Selection, usage};
@@ -20,14 +23,14 @@ use crate::{Console, Failure};
 struct Connection {
     #[command(flatten)]
     cluster: ClusterOptions,
-    /// How long a request may take, with its retries.
-    #[arg(long, value_name = "MILLISECONDS", help_heading = "Connection")]
-    timeout: Option<i64>,
+    /// How long a request may take, such as 10s. A bare number counts milliseconds.
+    #[arg(long, value_name = "DURATION", value_parser = duration_or_millis, help_heading = "Connection")]
+    timeout: Option<Duration>,
 }
 
 impl Connection {
     fn client(&self) -> Result<Client, Failure> {
-        self.cluster.admin_client(self.timeout)
+        self.cluster.admin_client(self.timeout.map(whole_millis))
     }
 }
 
@@ -94,6 +97,24 @@ struct ResetTopics {
     /// Use all topics in which the group has offsets.
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
+}
+
+/// What the verbs add to the options of Kafka's tools. It must be flattened after those.
+#[derive(Debug, Args)]
+#[command(mut_args(with_units))]
+struct ResetFormats {
+    /// Print the new offsets as a JSON array.
+    #[arg(long, conflicts_with = "export")]
+    json: bool,
+}
+
+/// The verbs read times as `ottla consume` does, and Kafka's tools do not.
+fn with_units(option: Arg) -> Arg {
+    match option.get_id().as_str() {
+        "to_datetime" => option.help("Move to this time, such as 2026-01-31T12:00Z, or 10m ago"),
+        "by_duration" => option.help("Move to this long ago, such as 10m, 2h30m or 7d"),
+        _ => option,
+    }
 }
 
 /// Returns an error unless a reset says what to move and where to. `topic_options` names the options

@@ -3,8 +3,8 @@
 use clap::{ArgGroup, Parser, Subcommand};
 
 use super::{
-    Connection, DeleteOptions, GroupName, GroupNames, ResetTopics, check_reset, note_preview,
-    require_mode,
+    Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, ResetTopics, check_reset,
+    note_preview, require_mode,
 };
 use crate::groups::group_options::{ListOptions, Selection, View};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
@@ -57,6 +57,8 @@ In a pipe, it prints only the names, unless you add --state.")]
         options: ResetOptions,
         #[command(flatten)]
         allowed: Allowed,
+        #[command(flatten)]
+        formats: ResetFormats,
     },
     /// Delete the start offsets that a group has in a topic.
     #[command(after_help = "Examples:
@@ -84,7 +86,7 @@ impl Tool for ShareGroups {
             Verb::Describe { groups, view } => {
                 share_groups::describe(client, &groups.selection(), *view, console)
             }
-            Verb::ResetOffsets { group, topics, options, allowed } => {
+            Verb::ResetOffsets { group, topics, options, allowed, formats } => {
                 let reset = Reset {
                     groups: &Selection::Named(vec![group.name.clone()]),
                     topics: &topics.topic,
@@ -92,6 +94,7 @@ impl Tool for ShareGroups {
                     options,
                     relative: &RelativeOptions::default(),
                     allowed: *allowed,
+                    as_json: formats.json,
                 };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
                 require_mode(&reset)?;

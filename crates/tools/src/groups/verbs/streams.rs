@@ -3,7 +3,8 @@
 use clap::{ArgGroup, Args, Parser, Subcommand};
 
 use super::{
-    Connection, DeleteOptions, GroupName, GroupNames, check_reset, note_preview, require_mode,
+    Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, check_reset, note_preview,
+    require_mode,
 };
 use crate::groups::group_options::{ListOptions, View};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
@@ -94,6 +95,8 @@ struct ResetOffsets {
     relative: RelativeOptions,
     #[command(flatten)]
     allowed: Allowed,
+    #[command(flatten)]
+    formats: ResetFormats,
     /// Then delete this internal topic; may be repeated.
     #[arg(long, value_name = "TOPIC", conflicts_with = "dry_run")]
     delete_internal_topic: Vec<String>,
@@ -120,6 +123,7 @@ impl Tool for StreamsGroups {
                     options: &verb.options,
                     relative: &verb.relative,
                     allowed: verb.allowed,
+                    as_json: verb.formats.json,
                 };
                 check_reset(&reset, "--input-topic TOPIC or --all-input-topics")?;
                 require_mode(&reset)?;
