@@ -120,7 +120,11 @@ fn a_mistake_names_its_file_and_line() {
             &[(TOPICS, "a retention=1")],
             "line 1: there is no setting retention; did you mean retention.ms?",
         ),
-        (&[(TOPICS, "a retention.ms=1d")], "line 1: Invalid value 1d"),
+        (&[(TOPICS, "a retention.ms=soon")], "line 1: Invalid value soon"),
+        (
+            &[(TOPICS, "a retention.ms=1d retention.bytes=1G")],
+            "line 1: retention.bytes: '1G' could be",
+        ),
         (&[(TOPICS, "a partitions=3")], "line 1: there is no setting partitions"),
         (&[(SUBJECTS, r#"{"subject": "s", "message": "A"}"#)], "line 1: there is no subject s"),
         (&[("records/u.jsonl", "")], "u.jsonl: topics.txt has no topic"),
