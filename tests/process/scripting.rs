@@ -1,5 +1,6 @@
 //! The options that spare scripts a pipeline: searches, time limits, tombstones, units and JSON.
 
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
@@ -7,8 +8,8 @@ use serde_json::{Value, json};
 use crate::schemas::{AVRO, Registry, ZOE};
 use crate::tools::{Tools, finish, ottla};
 
-/// Returns a listener that accepts connections and never answers, and its address.
-fn silent_server() -> (TcpListener, String) {
+/// Returns a listener on a free port, and its address.
+fn local_server() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
@@ -42,7 +43,7 @@ fn a_timeout_is_a_failure_only_if_something_is_missing() {
     assert_eq!(tools.out("consume t -n 1 --timeout 5m"), "one\n");
     tools.run("consume t -n 1 --search two --timeout 200ms", "").fails(1, "Timed out after 200ms");
     tools.run("consume t --timeout 10", "").fails(2, "10s or 10ms");
-    let (_listener, silent) = silent_server();
+    let (_listener, silent) = local_server();
     let line = format!("consume t -e -b {silent} --timeout 100ms -X request.timeout.ms=600000");
     finish(&mut ottla(&line), "").fails(1, "Timed out after 100ms");
 }
@@ -153,4 +154,20 @@ fn plain_records_need_an_answer_only_from_a_registry_that_is_known() {
     run("produce t").fails(1, "--raw key,value");
     run("consume t -e --decode").fails(1, "cannot say");
     run("produce t --raw key,value").ok();
+}
+
+#[test]
+fn a_user_who_may_not_see_subjects_can_write_and_is_told_so() {
+    let tools = Tools::start(&[]);
+    let (listener, address) = local_server();
+    std::thread::spawn(move || {
+        let body = r#"{"error_code": 40301, "message": "Denied"}"#;
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let head = format!("connection: close\r\ncontent-length: {}", body.len());
+            let _ = write!(stream, "HTTP/1.1 403 Forbidden\r\n{head}\r\n\r\n{body}");
+        }
+    });
+    let done = tools.run(&format!("produce t -X schema.registry.url=http://{address}"), "plain");
+    assert!(done.code == Some(0) && done.err.contains("not compared"), "{done:?}");
 }

@@ -14,10 +14,10 @@ use crate::cluster::configs::{Resource, describe};
 pub fn check_same(client: &mut Client, wanted: &CreatableTopic) -> Result<(), Failure> {
     let name = &*wanted.name;
     let mut differences = Vec::new();
-    let assigned =
-        wanted.assignments.first().map(|it| (wanted.assignments.len(), it.broker_ids.len()));
-    let partitions = wanted.num_partitions.try_into().ok().or(assigned.map(|it| it.0));
-    let replicas = wanted.replication_factor.try_into().ok().or(assigned.map(|it| it.1));
+    let (partitions, replicas) = match wanted.assignments.first() {
+        Some(first) => (Some(wanted.assignments.len()), Some(first.broker_ids.len())),
+        None => (wanted.num_partitions.try_into().ok(), wanted.replication_factor.try_into().ok()),
+    };
     if partitions.or(replicas).is_some() {
         for topic in (Selection { name: Some(name), ..Selection::default() }).existing(client)? {
             let (count, factor) = (topic.partitions.len(), replica_count(&topic).unwrap_or(0));
