@@ -47,7 +47,8 @@ impl Run<'_> {
         self.supervisor.is_faultless = true;
         // The offsets of the first run's groups mean nothing if the service now has other groups.
         let earlier = self.profile.clone();
-        (self.profile.member_of, self.profile.committed) = Default::default();
+        (self.profile.member_of, self.profile.committed, self.watch.committers) =
+            Default::default();
         self.begin(guard, Duration::from_millis(500))?;
         let records = self.setting.input.interleaved();
         let (singles, rest) = records.split_at(records.len().min(SINGLE_RECORDS));
