@@ -4,6 +4,7 @@
 //! A topic is `NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]]`, the notation of
 //! `KAFKA_CREATE_TOPICS` in images for Kafka. Settings of the form `KEY=VALUE` can follow,
 //! separated by spaces. Topics are separated by lines in the file, where values can contain commas.
+//! In the file, the two numbers can also be columns, as in `orders 3 1`, and `#` begins a comment.
 //! In the key, a comma separates topics too, unless it continues a list such as `compact,delete`.
 //!
 //! wurstmeister's image pastes each topic into a shell command for `kafka-topics`. So files for it have
@@ -14,6 +15,10 @@ use ottla_types::SortedMap;
 use ottla_types::text_file::decode_with_comments;
 
 use crate::seed;
+
+/// What a user is told who has a YAML file of topics.
+pub const NOT_YAML: &str = "YAML is not read. Write one topic on each line, such as `orders 3` for \
+                            three partitions, or `customers 1 cleanup.policy=compact`";
 
 /// A topic to create, unless it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +92,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     decode_with_comments(bytes, &parse_lines)
 }
 
-/// Reads the content of a file; lines that begin with `#` are comments.
+/// Reads the content of a file. A word that begins with `#` starts a comment.
 pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
     let topics = parse_lines(text).map_err(at_line)?;
     Ok(topics.into_iter().map(|(_, topic)| topic).collect())
@@ -96,9 +101,46 @@ pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
 /// The same, with the line of each topic or of the error.
 #[doc(hidden)]
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, TopicAtStart)>, (usize, String)> {
-    let lines = (1..).zip(natural_lines(text).into_iter().map(str::trim));
-    let topics = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    topics.map(|(number, line)| Ok((number, parse(line).map_err(|it| (number, it))?))).collect()
+    let lines = (1..).zip(natural_lines(text).into_iter().map(without_comment));
+    let lines = Vec::from_iter(lines.filter(|(_, line)| !line.is_empty()));
+    // Many lines of YAML, such as `partitions: 3`, would pass as topics.
+    if let Some((number, _)) = lines.iter().find(|(_, line)| looks_like_yaml(line)) {
+        return Err((*number, NOT_YAML.to_owned()));
+    }
+    let parse_line = |line: &str| parse(&with_colons_for_columns(line));
+    lines
+        .iter()
+        .map(|(number, line)| Ok((*number, parse_line(line).map_err(|it| (*number, it))?)))
+        .collect()
+}
+
+fn without_comment(line: &str) -> &str {
+    let starts_word = |at: &usize| line[..*at].chars().next_back().is_none_or(char::is_whitespace);
+    let comment = line.match_indices('#').map(|(at, _)| at).find(starts_word);
+    line[..comment.unwrap_or(line.len())].trim()
+}
+
+/// Turns `orders 3 1 …` into `orders:3:1 …`.
+fn with_colons_for_columns(line: &str) -> String {
+    let mut words = line.split_whitespace().peekable();
+    let mut text = words.next().unwrap_or_default().to_owned();
+    if text.contains(':') {
+        return line.to_owned();
+    }
+    for _ in 0..2 {
+        if let Some(count) = words.next_if(|it| it.bytes().all(|it| it.is_ascii_digit())) {
+            text.extend([":", count]);
+        }
+    }
+    words.for_each(|word| text.extend([" ", word]));
+    text
+}
+
+fn looks_like_yaml(line: &str) -> bool {
+    let key = line.split_once(": ").map(|(key, _)| key);
+    matches!(line, "---" | "topics:")
+        || line.starts_with("- ")
+        || matches!(key, Some("apiVersion" | "partitions"))
 }
 
 fn parse(text: &str) -> Result<TopicAtStart, String> {
@@ -176,6 +218,53 @@ mod tests {
         let settings = [("retention.ms", "1000"), ("cleanup.policy", "compact,delete")];
         assert_eq!(parse_file(text), Ok(vec![topic("orders", 3, -1, &settings)]));
         assert!(parse_file("# shop\norders:none").unwrap_err().starts_with("line 2: "));
+    }
+
+    #[test]
+    fn a_file_can_have_columns_and_comments_after_a_topic() {
+        let text = "a 3\nb\t3  2 retention.ms=6 # ten: 1\n7 1 #\nc:2 x.y=a#b #z\nd # 3";
+        let expected = vec![
+            topic("a", 3, -1, &[]),
+            topic("b", 3, 2, &[("retention.ms", "6")]),
+            topic("7", 1, -1, &[]),
+            topic("c", 2, -1, &[("x.y", "a#b")]),
+            topic("d", -1, -1, &[]),
+        ];
+        assert_eq!(parse_file(text), Ok(expected));
+        for text in ["a 0", "a 1 1 1", "a:1 1", "a 1 compact", "a x.y=1 3", "a -1", "a 99999"] {
+            assert!(parse_file(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn each_way_to_write_a_line_gives_the_same_topic() {
+        let random = ottla_system::sys::random::Random::from_seed(1);
+        let pick = |all: &[&'static str]| all[random.below(all.len() as u64) as usize];
+        for _ in 0..500 {
+            let counts = pick(&["", ":3", ":3:2"]);
+            let (name, settings) = (pick(&["a", "12", "a.b-c"]), pick(&["", " x.y=1", " x.y=#"]));
+            let columns = counts.replace(':', pick(&[" ", "\t", "   ", ":"]));
+            let (indent, comment) = (pick(&["", " "]), pick(&["", " ", " #", "\t# - ä: 1 k=v"]));
+            let line = format!("{indent}{name}{columns}{settings}{comment}");
+            assert_eq!(
+                parse_file(&line),
+                parse_list(&format!("{name}{counts}{settings}")),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn yaml_is_refused_with_an_example_of_the_format() {
+        for text in [
+            "topics:\n  a: 3",
+            "- name: a",
+            "orders:\n  partitions: 3",
+            "apiVersion: v1",
+            "---\na:1",
+        ] {
+            assert!(parse_file(text).unwrap_err().ends_with(NOT_YAML), "{text}");
+        }
     }
 
     #[test]
