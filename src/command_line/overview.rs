@@ -15,6 +15,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("schemas", "List, show, register, check and delete schemas"),
             ("status", "Show a cluster's brokers, topics, groups and health"),
             ("export", "Export a cluster to a seed folder, for --seed"),
+            ("apply", "Bring a cluster up to a seed folder, deleting nothing"),
         ],
     ),
     (

@@ -29,6 +29,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("produce", "t"),
     ("consume", "t"),
     ("export", "folder"),
+    ("apply", "seed"),
     ("acls", "--list"),
     ("client-metrics", "--list"),
     ("cluster unregister", "--id 1"),
@@ -54,8 +55,9 @@ const ARGUMENTS: &[(&str, &str)] = &[
 ];
 
 /// The files that those arguments name, and the standard input of the commands.
-const FILES: [(&str, &str); 5] = [
+const FILES: [(&str, &str); 6] = [
     ("empty", ""),
+    ("seed/topics.txt", "t"),
     ("input", "{}\n"),
     ("a.avsc", r#"{"type": "record", "name": "A", "fields": []}"#),
     ("a.proto", "syntax = \"proto3\"; message A {}"),
@@ -219,6 +221,7 @@ fn check_without_broker(command: &Listed, closed: &str) {
 /// Most commands would go on to retry for a minute.
 fn errors_until(command: &mut Command, is_complete: &dyn Fn(&str) -> bool) -> String {
     let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("seed")).unwrap();
     for (name, text) in FILES {
         std::fs::write(directory.path().join(name), text).unwrap();
     }

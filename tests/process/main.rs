@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ottla_network::test_client as client;
 use tempfile::TempDir;
 
+mod apply;
 mod client_settings;
 #[cfg(unix)]
 mod cluster;

@@ -8,7 +8,7 @@ fn start(project: &Project, line: &str) -> Finished {
 }
 
 #[track_caller]
-fn refuses(project: &Project, flags: &str, reason: &str) {
+pub fn refuses(project: &Project, flags: &str, reason: &str) {
     start(project, &format!("run --port=0 {flags} -- echo ran")).fails(125, reason);
 }
 
@@ -30,6 +30,11 @@ fn a_used_data_directory_must_have_the_seed() {
     project.run("--data-dir=data", "$o topics create b; $o faults reset --keep-topics");
     refuses(&project, flags, "deleted or emptied: a.");
     project.run("--data-dir=data", "$o topics delete a; echo other | $o produce a");
+    refuses(&project, flags, "deleted or emptied: a.");
+
+    let flags = "--data-dir=emptied --seed=seed";
+    project.run(flags, "$o faults reset --keep-topics; echo other | $o produce a");
+    project.run(flags, "$o topics empty a; echo other | $o produce a");
     refuses(&project, flags, "deleted or emptied: a.");
 
     project.run("--data-dir=other", "$o topics create own");

@@ -11,6 +11,7 @@
 //! | write records as lines of JSON, as `ottla consume --json` does | [`json_lines`] |
 //! | check that copied records suit their new topic | [`placement`], [`timestamps`], [`origin`] |
 //! | read the seed folder that `ottla export` writes | [`folder`] |
+//! | plan the steps that bring a cluster up to a seed folder | [`apply`] |
 //! | read and write a CSV file of committed offsets | [`offsets_file`] |
 //! | show the records of internal topics, such as `__consumer_offsets`, as JSON | [`internal_records`] |
 //! | escape control characters before printing data | [`escape`] |
@@ -18,6 +19,7 @@
 //! Two neighbours have similar jobs. `ottla_records` has Kafka's binary format of record batches,
 //! and `ottla_schemas` has the schema languages themselves.
 
+pub mod apply;
 pub mod escape;
 pub mod filter;
 pub mod folder;

@@ -1,13 +1,19 @@
 //! A registry in memory, without a topic: what a seed folder says that a registry is to have.
 
 use bytes::Bytes;
+use ottla_client::ClientError;
+use ottla_client::fetch::Fetched;
 use ottla_types::{SortedMap, SortedSet};
 use parking_lot::Mutex;
+use serde_json::Value;
+use uuid::Uuid;
 
 use crate::error::{Code, Error};
 use crate::record::{Config, Entry, Record, decode_entry};
+use crate::rules::settings::inherited;
 use crate::rules::{Call, Stop};
 use crate::state::{State, Version};
+use crate::store::replica::Replica;
 use crate::subject::{DEFAULT_CONTEXT, context_of, is_context, is_valid_scope, qualify};
 use crate::tasks::Results;
 use crate::{Defaults, HighestIds, Level, Request, Response, Right, Rights, run_task};
@@ -25,6 +31,31 @@ pub struct Draft {
     pinned: Mutex<SortedSet<(String, i32)>>,
 }
 
+impl Clone for Draft {
+    fn clone(&self) -> Self {
+        Self { state: self.state.lock().clone().into(), pinned: self.pinned.lock().clone().into() }
+    }
+}
+
+/// A version of a draft, with what is needed to register it in another registry.
+#[derive(Debug)]
+pub struct DraftVersion {
+    pub subject: String,
+    pub number: i32,
+    pub id: i32,
+    pub guid: Uuid,
+    pub is_deleted: bool,
+    /// True if the version was added with its id.
+    pub is_pinned: bool,
+    /// The full subject and the version of each reference, in the order of `request`.
+    pub references: Vec<(String, i32)>,
+    /// The body of a request that registers the schema.
+    pub request: Value,
+}
+
+/// A function that gets the next batches of a topic, and returns whether it wants more.
+pub type TakeBatches<'t> = &'t mut dyn FnMut(&mut Fetched) -> Result<bool, ClientError>;
+
 struct AllRights;
 
 impl Rights for AllRights {
@@ -34,6 +65,49 @@ impl Rights for AllRights {
 }
 
 impl Draft {
+    /// Returns what a registry would make of its topic. `read` passes all batches to its argument.
+    pub fn replay(read: &dyn Fn(TakeBatches<'_>) -> Result<(), String>) -> Result<Self, String> {
+        let mut replica = Replica::default();
+        read(&mut |batches| replica.apply(batches).map(|_| true))?;
+        Ok(Self { state: replica.state.into(), ..Self::default() })
+    }
+
+    /// Returns all versions, including the soft-deleted ones.
+    pub fn versions(&self) -> Vec<DraftVersion> {
+        let state = self.state.lock();
+        let pinned = self.pinned.lock();
+        let describe = |version: &Version| {
+            let stored = version.record(Some(version.entry.clone())).value().unwrap_or_default();
+            let mut request: Config = serde_json::from_slice(&stored).unwrap_or_default();
+            request.retain(|name, _| !["subject", "version", "id", "deleted"].contains(&&**name));
+            let references = version.content.references.iter();
+            let references =
+                references.map(|it| (qualify(version.context(), &it.subject), it.version));
+            DraftVersion {
+                subject: version.subject.to_string(),
+                number: version.number,
+                id: version.id,
+                guid: version.content.guid,
+                is_deleted: version.is_deleted,
+                is_pinned: pinned.contains(&(version.context().to_owned(), version.id)),
+                references: references.collect(),
+                request: request.into(),
+            }
+        };
+        versions(&state).map(describe).collect()
+    }
+
+    /// Returns the number of a subject's latest version that is not deleted.
+    pub fn latest_number(&self, subject: &str) -> Option<i32> {
+        self.state.lock().latest(subject).map(|it| it.number)
+    }
+
+    /// Returns the compatibility level of a subject, unless that is only the registry's default.
+    pub fn given_level(&self, subject: &str) -> Option<String> {
+        let state = self.state.lock();
+        Some(inherited(&state.configs, subject)?.get("compatibilityLevel")?.as_str()?.to_owned())
+    }
+
     /// Adds a version as JSON, as another registry has returned it. That registry has judged it, so neither
     /// its text nor its compatibility is checked.
     pub fn add_version(&self, subject: &str, number: i32, fields: &[u8]) -> Result<(), String> {
@@ -213,7 +287,17 @@ impl Draft {
 
     /// The keys and values for a new topic.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> + use<> {
-        missing(&self.state.lock(), &State::default()).into_iter().map(|it| (it.key(), it.value()))
+        self.records_after(&Self::default())
+    }
+
+    /// Returns the keys and values that a topic with the contents of another draft lacks.
+    pub fn records_after(
+        &self,
+        earlier: &Self,
+    ) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> + use<> {
+        missing(&self.state.lock(), &earlier.state.lock())
+            .into_iter()
+            .map(|it| (it.key(), it.value()))
     }
 
     /// The next batch that leads from `present` to this draft; see `Registry::restore`.
@@ -228,7 +312,7 @@ impl Draft {
             versions(&wanted).find(|it| other_owner(present, &it.subject, it).is_some())
         {
             return Err(Code::NotPermitted.because(format!(
-                "the registry has given the id {} of {} to another schema. Start the broker with a new data directory",
+                "the registry has given the id {} of {} to another schema. Start the broker with --reseed, or with a new data directory",
                 it.id, it.subject
             )));
         }

@@ -34,7 +34,7 @@ use ottla_client::ClientSettings;
 use ottla_system::sys::clock::Clock;
 use ottla_system::sys::thread::{Priority, run_with_stack};
 
-pub use self::draft::Draft;
+pub use self::draft::{Draft, DraftVersion, TakeBatches};
 use self::error::{Code, Error};
 pub use self::highest_ids::HighestIds;
 pub use self::request::{Request, Response, Right, Rights};

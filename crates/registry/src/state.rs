@@ -53,7 +53,7 @@ struct HighestId {
     kept: i32,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct State {
     pub cluster_id: String,
     /// Each has at least one version, and they are sorted.

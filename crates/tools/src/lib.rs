@@ -7,6 +7,7 @@
 //! Ottla's own. So are the verbs of `ottla topics` and `ottla groups`, which call the same functions
 //! as Kafka's tools; see `everyday`.
 
+mod apply;
 mod client_config;
 mod cluster;
 mod console;
@@ -96,6 +97,7 @@ const TOOLS: &[Entry] = &[
 
 /// Kafka has no such tools, so they have no names with `kafka-`.
 const NATIVE_TOOLS: &[Entry] = &[
+    entry::<apply::Options>("apply"),
     entry::<records::consume::Options>("consume"),
     entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),

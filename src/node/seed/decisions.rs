@@ -13,6 +13,8 @@ use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::controller::seed::{data_topics, stored_setting, vote};
 use ottla_types::BrokerId;
 
+use super::marks::MERGED;
+
 /// The facts about this broker and its seed folder that the decisions need.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalSeed<'d> {
@@ -66,7 +68,8 @@ pub enum StartAction {
     NoData,
     /// The cluster was loaded from this same folder, and keeps its data.
     Unchanged,
-    /// The folder has changed since it was loaded. The broker keeps the data and warns.
+    /// The folder has changed since it was loaded. The broker keeps the data, adds what is new, and
+    /// warns of the rest.
     WarnOfChange,
     /// The data is not from a seed, or is from a release that stored no digest. The broker keeps
     /// the data and warns.
@@ -83,8 +86,10 @@ pub fn start_action(image: &ClusterImage, local: LocalSeed<'_>) -> StartAction {
     let has_data = stored_setting(image, LOADING).is_none() && data_topics(image).next().is_some();
     // A reset that has not finished has left only a part of the folder.
     let needs_repair = local.may_reload && stored_setting(image, RESETTING).is_some();
-    let is_same =
-        stored_setting(image, DIGEST).map(|digest| digest == local.digest && !needs_repair);
+    let is_same = stored_setting(image, DIGEST).map(|digest| {
+        let digest = if local.may_reload { digest } else { digest.trim_start_matches(MERGED) };
+        digest == local.digest && !needs_repair
+    });
     match (has_data, is_same, local.may_reload) {
         (false, _, _) => StartAction::NoData,
         (true, Some(true), _) => StartAction::Unchanged,
@@ -202,6 +207,7 @@ mod tests {
             (&["t"], (LOADING, NEW), NoData, NoData),
             (&["t"], (DIGEST, NEW), Unchanged, Unchanged),
             (&["t"], (DIGEST, "old"), WarnOfChange, Vote),
+            (&["t"], (DIGEST, "merged:00000000000000aa"), Unchanged, Vote),
             (&["t"], (SUSPENDED_RETENTION, "1"), WarnOfOtherData, Refuse),
         ] {
             let image = image(topics, &[setting]);

@@ -11,7 +11,7 @@ use ottla_config::topic::{Overrides, get, log_config};
 use ottla_config::{Config, keys};
 use ottla_formats::folder::{Chunk, Folder, Target, summary};
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
-use ottla_types::{SortedMap, Timestamp, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, Timestamp, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::{metadata, on_thread, schemas};
@@ -40,6 +40,8 @@ pub struct LoadSummary {
 pub struct LoadPlan {
     /// The topics that still have their records. Only their committed offsets are written again.
     pub spared: LoadedTopics,
+    /// The topics that have the user's data, and that the load must not touch.
+    pub kept: SortedSet<String>,
     /// A hash of the files behind each topic; see [`Folder::sources`].
     pub sources: SortedMap<String, u64>,
     /// True if the topics that are not spared were just created.
@@ -52,8 +54,8 @@ pub struct LoadPlan {
 /// Fills newly created topics with the whole folder, at startup.
 pub async fn fill(parts: &BrokerParts, folder: &Arc<Folder>) -> StepResult<LoadSummary> {
     let sources = sources(parts, folder).await;
-    let plan =
-        LoadPlan { spared: LoadedTopics::new(), sources, are_new: true, writes_schemas: true };
+    let (spared, kept) = Default::default();
+    let plan = LoadPlan { spared, kept, sources, are_new: true, writes_schemas: true };
     fill_as_planned(parts, folder, &plan).await
 }
 
@@ -77,7 +79,10 @@ pub async fn fill_as_planned(
     metadata::create(parts, folder, metadata::offsets_topic(folder, parts).as_slice()).await?;
     let writer = SeedWriter::new(parts).await;
     let config = parts.config.current();
-    let names = folder.topics.keys().filter(|name| !plan.spared.contains_key(*name));
+    let names = folder
+        .topics
+        .keys()
+        .filter(|name| !plan.spared.contains_key(*name) && !plan.kept.contains(*name));
     let targets = names.map(|name| Some((name.clone(), target(&writer.image, &config, name)?)));
     let targets: SortedMap<_, _> = targets.collect::<Option<_>>().ok_or(StepError::Retry)?;
     let mut written =

@@ -24,6 +24,10 @@ const MAX_PIECES: usize = 32;
 /// folder's digest.
 const MIXTURE: &str = "mixture";
 
+/// A cluster that has kept its data while the folder changed stores this in front of its digest. It can
+/// match that version of the folder, but it was not loaded from it, so `--reseed` still loads it.
+pub const MERGED: &str = "merged:";
+
 /// New values for settings that change together. `None` removes a setting.
 pub type Changes = SortedMap<String, Option<String>>;
 
@@ -51,16 +55,26 @@ pub fn finish_load(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     let mut changes = Changes::new();
     let digest = fingerprint.digest();
     if stored_setting(image, DIGEST) != Some(&digest) {
-        changes = forget_folder(image);
-        changes.insert(DIGEST.to_owned(), Some(digest));
-        let text = fingerprint.to_text(MAX_PIECES * PIECE_BYTES);
-        debug_assert!(text.is_ascii(), "the pieces must not split a character");
-        for (index, piece) in text.as_bytes().chunks(PIECE_BYTES).enumerate() {
-            let piece = String::from_utf8_lossy(piece).into_owned();
-            changes.insert(format!("{CONTENTS_PREFIX}{index}"), Some(piece));
-        }
+        changes = remember_folder(image, digest, fingerprint);
     }
     changes.insert(LOADING.to_owned(), None);
+    changes
+}
+
+/// Returns the changes that store which parts of a changed folder the cluster has now.
+pub fn finish_merge(image: &ClusterImage, merged: &Fingerprint) -> Changes {
+    remember_folder(image, format!("{MERGED}{}", merged.digest()), merged)
+}
+
+fn remember_folder(image: &ClusterImage, digest: String, fingerprint: &Fingerprint) -> Changes {
+    let mut changes = forget_folder(image);
+    changes.insert(DIGEST.to_owned(), Some(digest));
+    let text = fingerprint.to_text(MAX_PIECES * PIECE_BYTES);
+    debug_assert!(text.is_ascii(), "the pieces must not split a character");
+    for (index, piece) in text.as_bytes().chunks(PIECE_BYTES).enumerate() {
+        let piece = String::from_utf8_lossy(piece).into_owned();
+        changes.insert(format!("{CONTENTS_PREFIX}{index}"), Some(piece));
+    }
     changes
 }
 
@@ -71,7 +85,9 @@ pub fn finish_load(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
 /// does not get one, so `--reseed` still refuses to delete its data.
 pub fn begin_reset(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     let mut changes = Changes::from_iter([(RESETTING.to_owned(), Some("true".to_owned()))]);
-    if stored_setting(image, DIGEST).is_some_and(|digest| digest != fingerprint.digest()) {
+    if stored_setting(image, DIGEST)
+        .is_some_and(|it| it.trim_start_matches(MERGED) != fingerprint.digest())
+    {
         changes.insert(DIGEST.to_owned(), Some(MIXTURE.to_owned()));
     }
     changes
@@ -84,11 +100,23 @@ fn forget_folder(image: &ClusterImage) -> Changes {
     keys.filter(|key| describes_folder(key)).map(|key| (key.to_string(), None)).collect()
 }
 
+fn stored_contents(image: &ClusterImage) -> String {
+    (0..).map_while(|index| stored_setting(image, &format!("{CONTENTS_PREFIX}{index}"))).collect()
+}
+
+/// Returns the fingerprint of what the cluster has of its folder, unless a reset has made that unknown.
+pub fn stored_fingerprint(image: &ClusterImage) -> Option<Fingerprint> {
+    let is_known =
+        stored_setting(image, DIGEST)? != MIXTURE && stored_setting(image, RESETTING).is_none();
+    Fingerprint::parse(&stored_contents(image)).filter(|_| is_known)
+}
+
 /// Describes how the folder differs from the one that the cluster has loaded.
 pub fn differences(image: &ClusterImage, fingerprint: &Fingerprint) -> String {
-    let pieces =
-        (0..).map_while(|index| stored_setting(image, &format!("{CONTENTS_PREFIX}{index}")));
-    match fingerprint.differences(&pieces.collect::<String>()).as_slice() {
+    match fingerprint.differences(&stored_contents(image)).as_slice() {
+        [] if stored_setting(image, DIGEST).is_some_and(|it| it.starts_with(MERGED)) => {
+            "only its additions were loaded".to_owned()
+        }
         [] => "a reset loaded another version of it, or did not finish".to_owned(),
         phrases => phrases.join("; "),
     }

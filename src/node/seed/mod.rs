@@ -4,6 +4,7 @@
 //! ```text
 //! first start    ─▶ choose the loader ─▶ set the mark ─▶ create topics ─▶ fill ─▶ remove the mark
 //! changed folder ─▶ rehearse ─▶ vote ─▶ set the mark ─▶ delete all topics ─▶ continue as above
+//!  or, without --reseed ─▶ plan ─▶ add the new schemas and topics
 //! reset          ─▶ restore schemas ─▶ the usual reset ─▶ fill
 //! ```
 //!
@@ -11,6 +12,7 @@
 //! running or was killed. The change that removes the mark also stores the folder's fingerprint. At
 //! later startups, a broker compares its folder with that fingerprint.
 
+mod additions;
 mod decisions;
 mod fill;
 mod marks;
@@ -20,6 +22,7 @@ mod reset;
 mod schema_ids;
 mod schemas;
 mod start;
+mod stored_records;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
@@ -30,7 +33,7 @@ use ottla_broker::reset::ResetKind;
 use ottla_broker::seed::{PendingReset, Seed};
 use ottla_broker::steps::applied;
 use ottla_config::{Config, keys, seed};
-use ottla_formats::folder::{Fingerprint, Folder};
+use ottla_formats::folder::{Fingerprint, Folder, SubjectCache};
 use ottla_http::Started;
 use ottla_network::Dispatcher;
 use ottla_node::topics_at_start;
@@ -63,6 +66,7 @@ struct PendingLoad {
 #[derive(Debug)]
 struct NodeSeed {
     path: PathBuf,
+    subjects: Arc<parking_lot::Mutex<SubjectCache>>,
     is_open: watch::Receiver<bool>,
     /// The running node. The reference is weak because the node owns this struct.
     started: OnceLock<Weak<Started>>,
@@ -102,6 +106,7 @@ impl Seeding {
         let (opener, is_open) = watch::channel(false);
         let seed = Arc::new(NodeSeed {
             path,
+            subjects: Arc::default(),
             is_open,
             started: OnceLock::new(),
             resetting: Mutex::default(),
@@ -140,7 +145,7 @@ impl Seeding {
         let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &fingerprint)).await;
         let mut report = loaded.map_err(start_error)?;
         if report.mismatches.is_empty() {
-            report.mismatches.extend(start::deleted_data(parts, &seed.path, &folder));
+            report.mismatches.extend(start::deleted_data(parts, &seed.path, &folder).await);
         }
         report.mismatches.extend_from_slice(&folder.unread_data);
         report.warnings.iter().for_each(|it| warn!("{it}"));
@@ -187,7 +192,9 @@ impl NodeSeed {
     async fn read(&self, config: &Config) -> Result<Arc<Folder>, String> {
         let path = self.path.clone();
         let table = config.table();
-        let folder = on_thread(move || Folder::open(&path, table)).await?;
+        let subjects = Arc::clone(&self.subjects);
+        let folder =
+            on_thread(move || Folder::open_with(&path, table, &mut subjects.lock())).await?;
         metadata::check_names(&folder, config)?;
         Ok(Arc::new(folder))
     }

@@ -82,7 +82,7 @@ async fn all_hold_clients(parts: &BrokerParts) -> StepResult {
 }
 
 /// Runs the load without writing anything, to find every mistake that would make it fail.
-async fn rehearse(
+pub async fn rehearse(
     parts: &BrokerParts,
     folder: &Arc<Folder>,
     topics: &[TopicAtStart],

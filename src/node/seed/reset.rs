@@ -135,7 +135,13 @@ async fn plan(parts: &BrokerParts, folder: &Arc<Folder>, kind: ResetKind) -> Loa
     // Without the registry's topic no registry is running, so the load must write any schemas itself.
     let topic = parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let writes_schemas = parts.controller.image().topic(&topic).is_none();
-    LoadPlan { spared, sources, are_new: kind == ResetKind::Full, writes_schemas }
+    LoadPlan {
+        spared,
+        kept: SortedSet::new(),
+        sources,
+        are_new: kind == ResetKind::Full,
+        writes_schemas,
+    }
 }
 
 /// Runs the usual reset. A topic stays in `spared` only if it is unchanged both before and after

@@ -16,12 +16,22 @@ pub async fn write(parts: &BrokerParts, folder: &Folder) -> StepResult {
         return Ok(());
     };
     metadata::create(parts, folder, std::slice::from_ref(&topic)).await?;
+    append(parts, &topic.name, folder.subjects.registry.records().collect()).await
+}
+
+/// Appends keys and values to the registry's topic.
+pub async fn append(
+    parts: &BrokerParts,
+    topic: &str,
+    records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+) -> StepResult {
     let mut chunks = Vec::new();
     let sink = &mut |chunk| {
         chunks.push(chunk);
         Ok(())
     };
-    folder.read_schemas(&topic.name, parts.clock.wall(), sink).map_err(StepError::Failed)?;
+    Folder::chunks_of_registry(&mut records.into_iter(), topic, parts.clock.wall(), sink)
+        .map_err(StepError::Failed)?;
     let writer = SeedWriter::new(parts).await;
     for chunk in chunks {
         writer.append(&chunk.name, chunk.batches).await?;

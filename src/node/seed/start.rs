@@ -19,7 +19,7 @@ use tracing::{error, info};
 use super::decisions::{LoadRole, LocalSeed, StartAction, load_role, start_action, topics_at_risk};
 use super::fill::{self, LoadSummary};
 use super::reload::{self, Decision};
-use super::{marks, metadata, schema_ids};
+use super::{additions, marks, metadata, schema_ids, stored_records};
 use crate::node::SeedReport;
 
 /// The logger whose lines also appear in the short log on a terminal.
@@ -68,19 +68,12 @@ pub async fn load_or_wait(
             if let Decision::Keep(reason) = reload::decide(parts, folder, &all, local).await? {
                 return Ok(report_on_data(&image, path, folder, fingerprint, local, Some(&reason)));
             }
-            let differences = marks::differences(&image, fingerprint);
-            info!(
-                name: ROUTINE,
-                target: LOGGER,
-                "Discarding the data, because the seed folder '{shown}' has changed: {differences}"
-            );
-            // `ottla run` and `ottla cluster` show only warnings.
-            discarded.push(format!(
-                "--reseed deleted the old data and loaded '{shown}' again ({differences}). Restart \
-                 running clients, because their cached offsets and schema ids are no longer valid"
-            ));
+            discarded.push(announce_reload(path, &marks::differences(&image, fingerprint)));
         }
-        StartAction::Unchanged | StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
+        StartAction::WarnOfChange => {
+            return Ok(add_to_data(parts, path, folder, fingerprint, local).await);
+        }
+        StartAction::Unchanged | StartAction::WarnOfOtherData => {
             return Ok(report_on_data(&image, path, folder, fingerprint, local, None));
         }
     }
@@ -105,6 +98,38 @@ pub async fn load_or_wait(
     info!(target: LOGGER, "Loaded {summary} from '{shown}'");
     let warnings = [&discarded[..], &folder.warnings, &warnings].concat();
     Ok(SeedReport { warnings, mismatches: Vec::new() })
+}
+
+/// Adds what is new in a changed folder, and reports the differences that remain. A failure does not
+/// keep the broker from starting on its data.
+async fn add_to_data(
+    parts: &BrokerParts,
+    path: &Path,
+    folder: &Arc<Folder>,
+    fingerprint: &Fingerprint,
+    local: LocalSeed<'_>,
+) -> SeedReport {
+    let added = additions::add(parts, path, folder, fingerprint).await;
+    let obstacle = added.as_ref().err().map(|it| it.trim_end_matches('.'));
+    let mut report =
+        report_on_data(&parts.controller.image(), path, folder, fingerprint, local, obstacle);
+    report.warnings.extend(added.unwrap_or_default());
+    report
+}
+
+/// Logs that the data is discarded, and returns a warning, because `ottla run` and `ottla cluster` show
+/// only warnings.
+fn announce_reload(path: &Path, differences: &str) -> String {
+    let shown = path.display();
+    info!(
+        name: ROUTINE,
+        target: LOGGER,
+        "Discarding the data, because the seed folder '{shown}' has changed: {differences}"
+    );
+    format!(
+        "--reseed deleted the old data and loaded '{shown}' again ({differences}). Restart running \
+         clients, because their cached offsets and schema ids are no longer valid"
+    )
 }
 
 /// The short log on a terminal leaves this line out for a reload, which has already announced itself.
@@ -138,7 +163,7 @@ fn check_unfinished_load(
 }
 
 /// Returns the report of a broker that serves the cluster's existing data instead of loading its
-/// folder. `obstacle` is the reason why a reload did not happen.
+/// folder. `obstacle` is the reason why a reload or the additions did not happen.
 fn report_on_data(
     image: &ClusterImage,
     path: &Path,
@@ -174,8 +199,10 @@ fn report_on_data(
         }
         StartAction::Unchanged | StartAction::NoData => None,
         StartAction::WarnOfChange => Some(changed(&format!(
-            "The broker keeps its current data. To delete all of it and load the folder again, start \
-             with {RESEED_OPTION}"
+            "{}The broker keeps its current data. To add topics, partitions, configs and schemas \
+             to it, run `ottla apply {shown}`. To delete all of it and load the folder again, start with \
+             {RESEED_OPTION}",
+            obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default()
         ))),
         StartAction::Vote => Some(changed(&format!(
             "It was not loaded again, because {}. Stop all brokers, and start them with the same \
@@ -184,7 +211,8 @@ fn report_on_data(
         ))),
         StartAction::WarnOfOtherData | StartAction::Refuse => Some(format!(
             "The seed folder '{shown}' was not loaded, because the cluster already has \
-             topics.{missing_note} To load it, use --temporary or an empty data directory"
+             topics.{missing_note} To load it, use --temporary or an empty data directory. To add \
+             what is missing, run `ottla apply {shown}`"
         )),
     };
     let mut all = Vec::from_iter(warning);
@@ -199,22 +227,21 @@ fn report_on_data(
 
 /// Names the topics of the folder that clients have deleted or emptied since the load. That is no warning,
 /// because whoever does it on their own broker means it. Only this broker's replicas are looked at.
-pub fn deleted_data(parts: &BrokerParts, path: &Path, folder: &Folder) -> Option<String> {
+pub async fn deleted_data(
+    parts: &BrokerParts,
+    path: &Path,
+    folder: &Arc<Folder>,
+) -> Option<String> {
     let image = parts.controller.image();
-    let is_empty = |name: &str, partition| {
-        let offsets = parts.partitions.get(name, partition).map(|it| it.offsets());
-        offsets.is_ok_and(|it| it.log_start == it.log_end)
-    };
     let mut names = Vec::new();
     for (name, seeded) in &folder.topics {
-        let is_gone = image.topic(name).is_none_or(|topic| {
-            let mut partitions = (0..).take(topic.partitions.len());
-            // Only the loader can give a topic this setting.
-            let settings = image.settings(&ConfigResource::topic(name.as_str()));
-            let is_new = !settings.is_some_and(|it| it.contains_key(SUSPENDED_RETENTION));
-            (is_new || partitions.all(|it| is_empty(name, it))) && seeded.has_nonempty_file()
-        });
-        if is_gone {
+        // Only the loader can give a topic this setting.
+        let settings = image.settings(&ConfigResource::topic(name.as_str()));
+        let is_from_load = settings.is_some_and(|it| it.contains_key(SUSPENDED_RETENTION));
+        if image.topic(name).is_none()
+            || seeded.has_nonempty_file()
+                && stored_records::are_gone(parts, folder, name, is_from_load).await
+        {
             names.push(name.as_str());
         }
     }

@@ -22,7 +22,7 @@ use ottla_types::{Offset, Timestamp, TopicId};
 use parking_lot::Mutex;
 
 pub use self::orders::{GroupOffset, SEED_TAG, respond};
-pub use self::replica::read_replica;
+pub use self::replica::{read_batches, read_replica};
 pub use self::writer::SeedWriter;
 use crate::BrokerParts;
 use crate::on_demand::ActionError;

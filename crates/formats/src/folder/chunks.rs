@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ottla_client::producer::{Batch, NewRecord};
 use ottla_records::batch::batches;
 use ottla_records::compression::{Codec, Compression};
+use ottla_records::record::Record;
 use ottla_types::{Sort as _, Timestamp, TopicPartition};
 
 use crate::offsets_file::Row;
@@ -27,6 +28,18 @@ pub struct Target {
     pub max_plain_bytes: usize,
 }
 
+impl Target {
+    /// Returns a target whose chunks are not stored as they are, but read with [`Chunk::read`].
+    pub fn for_reading(partitions: i32) -> Self {
+        Self {
+            partitions,
+            is_compacted: false,
+            has_append_time: false,
+            max_plain_bytes: usize::MAX,
+        }
+    }
+}
+
 /// The next records of a partition.
 #[derive(Debug)]
 pub struct Chunk {
@@ -40,6 +53,18 @@ pub struct Chunk {
 }
 
 impl Chunk {
+    /// Passes each record to `take`. The chunk's target must allow plain batches of any size.
+    pub fn read(
+        &self,
+        take: &mut dyn FnMut(&Record<'_>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for batch in batches(&self.batches).flatten() {
+            let mut records = batch.records().map_err(|error| error.to_string())?;
+            records.try_for_each(|record| take(&record.map_err(|error| error.to_string())?))?;
+        }
+        Ok(())
+    }
+
     /// In bytes.
     pub fn largest_batch(&self) -> usize {
         batches(&self.batches).flatten().map(|batch| batch.bytes().len()).max().unwrap_or(0)

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use crc_fast::{CrcAlgorithm, Digest};
 use ottla_config::seed::listed;
-use ottla_types::{Sort as _, SortedMap};
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -28,8 +28,21 @@ const ALL_SUBJECTS: &str = "(all subjects)";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// The checksums of a folder's topics, records, schemas and offsets. Each of the four maps is keyed by name.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fingerprint([SortedMap<String, u64>; 4]);
+
+/// One of the four maps of a fingerprint.
+#[derive(Clone, Copy, Debug)]
+pub enum Section {
+    /// The lines of `topics.txt`, by topic.
+    Topics,
+    /// The record files, by topic.
+    Records,
+    /// The versions and settings, by subject.
+    Schemas,
+    /// The committed offsets, by group.
+    Offsets,
+}
 
 impl Folder {
     /// Computes the fingerprint, which reads all record files. Call it before the records are loaded, so that
@@ -50,18 +63,27 @@ impl Folder {
                 records
                     .insert(name.clone(), checksum_of_file(path).map_err(|it| in_file(path, it))?);
             }
+        }
+        schemas.clone_from(self.schema_checksums());
+        *offsets = self.offset_checksums(&|_| true);
+        Ok(print)
+    }
+
+    /// Returns the checksum of each group's offsets in the topics that `includes` accepts.
+    pub fn offset_checksums(&self, includes: &dyn Fn(&str) -> bool) -> SortedMap<String, u64> {
+        let mut offsets = SortedMap::new();
+        for (name, topic) in self.topics.iter().filter(|(name, _)| includes(name)) {
             let rows = topic.offsets.iter().map(|row| (&row.group, row.name.partition, row.offset));
             let mut rows = Vec::from_iter(rows);
             rows.order();
             for (group, partition, offset) in rows {
-                add(offsets, group, format!("{name},{partition},{offset}").as_bytes());
+                add(&mut offsets, group, format!("{name},{partition},{offset}").as_bytes());
             }
             for ((group, partition), text) in &topic.offset_metadata {
-                add(offsets, group, format!("{name},{partition}:{text}").as_bytes());
+                add(&mut offsets, group, format!("{name},{partition}:{text}").as_bytes());
             }
         }
-        schemas.clone_from(self.schema_checksums());
-        Ok(print)
+        offsets
     }
 
     /// Returns the checksum of each subject. The first call computes them, so that they can be fixed before
@@ -131,7 +153,44 @@ fn digest_of(text: &str) -> String {
     format!("{:016x}", checksum(&[text.as_bytes()]))
 }
 
+fn stored_part<'t>(text: &'t str, part: &str) -> Option<&'t str> {
+    text.split(';').find_map(|it| it.strip_prefix(part)?.strip_prefix(':'))
+}
+
+/// Reads one part's checksums from a stored text, unless they did not fit into it.
+fn stored_sums(text: &str, part: &str) -> Option<SortedMap<String, u64>> {
+    let (_, entries) = stored_part(text, part)?.split_once(':')?;
+    let pairs = entries.split(',').filter_map(|entry| entry.split_once('='));
+    pairs
+        .map(|(name, sum)| Some((names::decoded(name), u64::from_str_radix(sum, 16).ok()?)))
+        .collect()
+}
+
 impl Fingerprint {
+    /// Reads a result of [`Self::to_text`]. Returns `None` if that has left entries out.
+    pub fn parse(text: &str) -> Option<Self> {
+        let [topics, records, schemas, offsets] = PARTS.map(|(part, _)| stored_sums(text, part));
+        Some(Self([topics?, records?, schemas?, offsets?]))
+    }
+
+    /// Returns the checksum of one name.
+    pub fn get(&self, section: Section, name: &str) -> Option<u64> {
+        self.0[section as usize].get(name).copied()
+    }
+
+    /// Returns the names whose checksums differ in another fingerprint, or that only one of the two has.
+    pub fn changed_names(&self, other: &Self, section: Section) -> SortedSet<String> {
+        let names = self.0[section as usize].keys().chain(other.0[section as usize].keys());
+        names.filter(|it| self.get(section, it) != other.get(section, it)).cloned().collect()
+    }
+
+    /// Takes the checksum of one name from another fingerprint, or removes it if the other has none.
+    pub fn adopt(&mut self, other: &Self, section: Section, name: &str) {
+        let sums = &mut self.0[section as usize];
+        sums.remove(name);
+        sums.extend(other.get(section, name).map(|sum| (name.to_owned(), sum)));
+    }
+
     /// Returns a checksum of the whole folder, as sixteen hexadecimal digits.
     pub fn digest(&self) -> String {
         digest_of(&self.0.each_ref().map(entries).join(";"))
@@ -160,23 +219,18 @@ impl Fingerprint {
     pub fn differences(&self, earlier: &str) -> Vec<String> {
         let mut phrases = Vec::new();
         for ((part, label), sums) in PARTS.iter().zip(&self.0) {
-            let stored = earlier.split(';').find_map(|it| it.strip_prefix(part)?.strip_prefix(':'));
-            let Some((_, stored_entries)) = stored.and_then(|it| it.split_once(':')) else {
-                if stored != Some(&digest_of(&entries(sums))) {
+            let Some(before) = stored_sums(earlier, part) else {
+                if stored_part(earlier, part) != Some(&digest_of(&entries(sums))) {
                     phrases.push(format!("changed {part}, of which there are too many to name"));
                 }
                 continue;
             };
-            let pairs = stored_entries.split(',').filter_map(|entry| entry.split_once('='));
-            let before: SortedMap<_, _> = pairs
-                .map(|(name, sum)| (names::decoded(name), u64::from_str_radix(sum, 16).ok()))
-                .collect();
             let mut new = Vec::new();
             let mut changed = Vec::new();
             for (name, sum) in sums {
                 match before.get(name) {
                     None => new.push(name.as_str()),
-                    Some(old) if *old != Some(*sum) => changed.push(name.as_str()),
+                    Some(old) if old != sum => changed.push(name.as_str()),
                     Some(_) => {}
                 }
             }

@@ -10,6 +10,8 @@ mod fingerprint;
 pub mod names;
 pub mod offset_metadata;
 mod records;
+mod schema_ids;
+mod subject_cache;
 pub mod subjects;
 #[cfg(test)]
 mod tests;
@@ -20,19 +22,22 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use ottla_config::definition::Table;
 use ottla_config::nearest::nearest;
 use ottla_config::seed::{SCHEMAS, SUBJECTS};
+use ottla_config::topics_at_start::NOT_YAML;
 use ottla_schemas::json::Node;
 use ottla_types::{Sort as _, SortedMap, SortedSet, text_file};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 pub use self::chunks::{Chunk, Target};
-pub use self::fingerprint::{Fingerprint, checksum_of_file, checksum_of_text};
+pub use self::fingerprint::{Fingerprint, Section, checksum_of_file, checksum_of_text};
 pub use self::records::Sink;
+pub use self::schema_ids::SchemaIds;
+pub use self::subject_cache::SubjectCache;
 pub use self::subjects::Subjects;
 pub use self::topics::Topic;
 use self::used_ids::UsedIds;
@@ -72,6 +77,8 @@ pub struct Folder {
     pub unread_data: Vec<String>,
     /// In the records that were read so far.
     used_ids: Mutex<UsedIds>,
+    /// See [`Self::use_schema_ids`].
+    schema_ids: Mutex<Arc<SchemaIds>>,
     /// See [`Self::schema_checksums`].
     schema_checksums: OnceLock<SortedMap<String, u64>>,
 }
@@ -79,8 +86,15 @@ pub struct Folder {
 impl Folder {
     /// `table` has the settings that topics can have.
     pub fn open(path: &Path, table: &Table) -> Result<Self> {
+        Self::open_with(path, table, &mut SubjectCache::default())
+    }
+
+    /// Opens a folder, and takes its subjects from `cache` if their files have not changed. A cache is
+    /// for one path.
+    pub fn open_with(path: &Path, table: &Table, cache: &mut SubjectCache) -> Result<Self> {
         let mut warnings = Vec::new();
         let mut others = Vec::new();
+        refuse_yaml(path)?;
         fs::read_dir(path).map_err(|error| in_file(path, error))?;
         for (name, other) in entries(path)? {
             if name == INCOMPLETE {
@@ -94,18 +108,26 @@ impl Folder {
             }
         }
         let topics = topics::read(&path.join(TOPICS), table, &mut warnings)?;
-        let subjects = Subjects::read(path, 0, &mut warnings)?;
-        let (used_ids, schema_checksums) = Default::default();
+        let subjects = cache.read(path, 0, &mut warnings)?;
+        let (used_ids, schema_ids, schema_checksums) = Default::default();
         let path = path.to_owned();
         let unread_data = subjects.unread_files.clone();
-        let mut folder =
-            Self { path, topics, subjects, warnings, unread_data, used_ids, schema_checksums };
+        let mut folder = Self {
+            path,
+            topics,
+            subjects,
+            warnings,
+            unread_data,
+            used_ids,
+            schema_ids,
+            schema_checksums,
+        };
         folder.find_records()?;
         others.retain(|(name, _)| folder.is_misplaced(name));
         folder.unread_data.extend(others.into_iter().map(|(_, warning)| warning));
         folder.read_offsets()?;
         folder.read_offset_metadata()?;
-        folder.move_added_schemas()?;
+        folder.move_added_schemas(cache)?;
         Ok(folder)
     }
 
@@ -202,6 +224,25 @@ impl Folder {
     }
 }
 
+/// Fails if the path is a YAML file, or a folder that has one for its topics instead of `topics.txt`.
+fn refuse_yaml(path: &Path) -> Result<()> {
+    let mut files = vec![path.to_owned()];
+    if path.is_dir() && !path.join(TOPICS).exists() {
+        files.extend(entries(path)?.into_iter().map(|(_, path)| path));
+    }
+    files.retain(|it| it.is_file() && has_yaml_ending(it));
+    // Compose files lie in many folders, so a file whose name mentions topics comes first.
+    files.order_by_key(|it| {
+        !it.file_name().is_some_and(|name| name.to_string_lossy().contains("topic"))
+    });
+    files.first().map_or(Ok(()), |file| {
+        Err(in_file(
+            file,
+            format!("{NOT_YAML}. A seed is a folder with such lines in the file {TOPICS}"),
+        ))
+    })
+}
+
 /// What a folder has, for a message.
 pub fn summary(topics: usize, subjects: usize, records: usize, groups: usize) -> String {
     let [topics, subjects, records, groups] =
@@ -243,6 +284,11 @@ fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     }
     all.order();
     Ok(all)
+}
+
+fn has_yaml_ending(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("yaml") || it.eq_ignore_ascii_case("yml"))
 }
 
 fn is_leftover(name: &str) -> bool {

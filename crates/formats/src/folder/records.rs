@@ -10,13 +10,16 @@
 //! | other JSON, or an object in a web UI's string | yes | yes |
 
 use std::path::Path;
+use std::sync::Arc;
 
 use ottla_client::partitioner::partition_of;
 use ottla_client::producer::NewRecord;
 use ottla_types::Timestamp;
 
 use super::chunks::{Chunk, Chunker, Target};
-use super::{Folder, OFFSETS, Result, Subjects, Topic, at_line, read_objects};
+use super::{
+    Folder, OFFSETS, Result, SchemaIds, Subjects, Topic, at_line, read_objects, schema_ids,
+};
 use crate::reader::{Form, JsonRecord, LIKELY_SECONDS, OrderCheck, check_partition};
 use crate::schemas::{Encoder, Part, SchemasById};
 
@@ -27,6 +30,11 @@ const GOES_BACK: &str = "the offset is below an earlier one of its partition, so
 pub type Sink<'s> = &'s mut dyn FnMut(Chunk) -> Result<()>;
 
 impl Folder {
+    /// Makes [`Self::read_records`] write these ids, for a registry that was not loaded from this folder.
+    pub fn use_schema_ids(&self, ids: SchemaIds) {
+        *self.schema_ids.lock() = Arc::new(ids);
+    }
+
     /// Records without a timestamp get `now`. Returns warnings.
     pub fn read_records(
         &self,
@@ -53,11 +61,13 @@ impl Folder {
             format!("the value stays JSON. To encode it with a schema such as {subject}, name its file {name}-value")
         });
         let mut order = OrderCheck::default();
+        let ids = Arc::clone(&self.schema_ids.lock());
         read_objects(path, &mut |text, line| {
             let mut json = JsonRecord::parse_in_folder(text, line)?;
             order.check(&mut json);
             by_id.encode(&mut json)?.iter().for_each(|it| warnings.add(line, it));
             let mut buffers: [Buffers; 2] = Default::default();
+            let mut id_buffers = Default::default();
             let mut record = json.record();
             if checks_bytes && let Some(mismatch) = mismatch(&mut by_id, &json, &record) {
                 warnings.add(line, &mismatch);
@@ -70,10 +80,7 @@ impl Folder {
                     doubts.iter().for_each(|it| warnings.add(line, it));
                 }
             }
-            if json.topic.as_ref().is_some_and(|it| it != name) {
-                warnings
-                    .add(line, "the record names another topic, but the name of the file decides");
-            }
+            warnings.check_topic_and_time(line, &json, name);
             if json.forms[1] == Form::Json
                 && schemas[1].is_none()
                 && let Some(text) = &unused_schema
@@ -82,14 +89,14 @@ impl Folder {
             }
             json.doubts.iter().for_each(|it| warnings.add(line, it));
             self.used_ids.lock().add(&record);
+            if !ids.is_empty() {
+                let has_schema = &mut |part, it: &NewRecord<'_>| {
+                    !is_as_written(&json, part) || by_id.fits(part, it)
+                };
+                schema_ids::replace(&ids, &mut record, has_schema, &mut id_buffers)?;
+            }
             let partition = partition_for(&json, record.key, target)?;
             let time = json.timestamp.map_or(now, Timestamp);
-            if json.offset.is_none() && LIKELY_SECONDS.contains(&time.0) {
-                warnings.add(
-                    line,
-                    "the timestamp is in 1970. Timestamps count milliseconds, not seconds",
-                );
-            }
             if json.offset.is_some_and(|offset| chunker.confuses_groups(partition, offset)) {
                 warnings.add(line, GOES_BACK);
             }
@@ -101,6 +108,16 @@ impl Folder {
 
     /// The records of the registry's topic.
     pub fn read_schemas(&self, topic: &str, now: Timestamp, sink: Sink<'_>) -> Result<()> {
+        Self::chunks_of_registry(&mut self.subjects.registry.records(), topic, now, sink)
+    }
+
+    /// Passes these keys and values to `sink` as chunks for the registry's topic.
+    pub fn chunks_of_registry(
+        records: &mut dyn Iterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
+        topic: &str,
+        now: Timestamp,
+        sink: Sink<'_>,
+    ) -> Result<()> {
         let target = Target {
             partitions: 1,
             is_compacted: true,
@@ -108,7 +125,7 @@ impl Folder {
             max_plain_bytes: usize::MAX,
         };
         let mut chunker = Chunker::new(topic, target, &[]);
-        for (key, value) in self.subjects.registry.records() {
+        for (key, value) in records {
             let record =
                 NewRecord { key: Some(&key), value: value.as_deref(), headers: Vec::new() };
             chunker.push(0, None, &record, now).into_iter().try_for_each(&mut *sink)?;
@@ -129,10 +146,12 @@ fn mismatch(
     json: &JsonRecord,
     record: &NewRecord<'_>,
 ) -> Option<String> {
-    let is_as_written = |part: &Part| {
-        json.forms[*part as usize] != Form::Json && json.schemas[*part as usize].is_none()
-    };
-    Part::BOTH.into_iter().filter(is_as_written).find_map(|part| by_id.mismatch(part, record))
+    let mut parts = Part::BOTH.into_iter().filter(|part| is_as_written(json, *part));
+    parts.find_map(|part| by_id.mismatch(part, record))
+}
+
+fn is_as_written(json: &JsonRecord, part: Part) -> bool {
+    json.forms[part as usize] != Form::Json && json.schemas[part as usize].is_none()
 }
 
 /// Records without partition and key stay in their order, in partition 0.
@@ -158,6 +177,15 @@ impl Warnings<'_> {
     fn add(&mut self, line: usize, text: &str) {
         if self.given.iter().all(|it| it.1 != text) {
             self.given.push((line, text.to_owned()));
+        }
+    }
+
+    fn check_topic_and_time(&mut self, line: usize, json: &JsonRecord, topic: &str) {
+        if json.topic.as_ref().is_some_and(|it| it != topic) {
+            self.add(line, "the record names another topic, but the name of the file decides");
+        }
+        if json.offset.is_none() && json.timestamp.is_some_and(|it| LIKELY_SECONDS.contains(&it)) {
+            self.add(line, "the timestamp is in 1970. Timestamps count milliseconds, not seconds");
         }
     }
 

@@ -4,6 +4,7 @@
 //! register` does, and get the next ids.
 
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use ottla_registry::Draft;
 use ottla_schemas::Format;
@@ -15,11 +16,11 @@ use serde_json::{Map, Value};
 
 use super::{
     Result, SCHEMAS, SUBJECTS, at_line, check_reachable, entries, in_file, names, parse_object,
-    read_objects, read_text,
+    read_objects,
 };
 use crate::reader::{indented, without_blanks};
 use crate::schemas::client::SchemaReference;
-use crate::schemas::loader::text_of;
+use crate::schemas::loader::{Disk, text_of};
 use crate::schemas::{Encoder, Loader, OUTERMOST, Part, Registration, RegistryClient};
 
 const ENDINGS: [(&str, Format); 3] =
@@ -131,7 +132,7 @@ fn is_of_topic(subject: &str) -> bool {
     subject.ends_with("-value") || subject.ends_with("-key")
 }
 
-#[derive(Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Subjects {
     pub registry: Draft,
     pub(super) messages: SortedMap<String, String>,
@@ -146,13 +147,25 @@ pub struct Subjects {
 impl Subjects {
     /// Versions without an id get one above `reserved`.
     pub fn read(folder: &Path, reserved: i32, warnings: &mut Vec<String>) -> Result<Self> {
+        Self::read_from(&Rc::default(), folder, reserved, warnings)
+    }
+
+    /// Does the same, and lets `disk` observe everything in the file system that the result depends on.
+    pub(super) fn read_from(
+        disk: &Rc<Disk>,
+        folder: &Path,
+        reserved: i32,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self> {
         let path = &folder.join(SUBJECTS);
+        disk.observe_file(path);
+        disk.observe_names(&folder.join(SCHEMAS));
         let mut subjects = Self::default();
         let mut lines = Vec::new();
         if path.exists() {
             read_objects(path, &mut |text, number| {
                 let mut line = Line::parse(text, number)?;
-                subjects.add(folder, &mut line)?;
+                subjects.add(disk, folder, &mut line)?;
                 lines.push((number, line));
                 Ok(())
             })?;
@@ -161,7 +174,7 @@ impl Subjects {
         subjects.registry.reserve_ids(reserved);
         for (number, line) in &lines {
             if let (None, Some(file)) = (line.id, &line.file) {
-                let registered = subjects.register(folder, line, &folder.join(file));
+                let registered = subjects.register(disk, folder, line, &folder.join(file));
                 warnings.extend(registered.map_err(|reason| at_line(path, *number, reason))?);
             }
             // Registries can have such schemas, so it is no error.
@@ -180,7 +193,7 @@ impl Subjects {
         let files = lines
             .iter()
             .filter_map(|(_, line)| Some((folder.join(line.file.as_ref()?), line.id.is_some())));
-        subjects.add_other_files(folder, &files.collect(), warnings)?;
+        subjects.add_other_files(disk, folder, &files.collect(), warnings)?;
         for (number, line) in &lines {
             if line.message.is_some() && !subjects.registry.has_subject(&line.subject) {
                 return Err(at_line(
@@ -194,7 +207,7 @@ impl Subjects {
     }
 
     /// Takes the settings of a line, and its version if that has an id.
-    fn add(&mut self, folder: &Path, line: &mut Line) -> Result<()> {
+    fn add(&mut self, disk: &Disk, folder: &Path, line: &mut Line) -> Result<()> {
         if let Some(config) = line.config.take() {
             self.registry.set_config(&line.subject, config)?;
         }
@@ -202,7 +215,8 @@ impl Subjects {
         let Some(number) = line.version else { return Ok(()) };
         if let Some(path) = line.file.as_ref().map(|it| folder.join(it)) {
             let format = line.format(&path)?;
-            let text = read_text(&path, &|bytes| text_of(format, bytes))?;
+            let text = disk.read(&path, u64::MAX).and_then(|bytes| text_of(format, &bytes));
+            let text = text.map_err(|it| in_file(&path, it))?;
             line.schema = Some(stored_text(format, &text).map_err(|it| in_file(&path, it))?);
             line.schema_type = Some(format.name().into());
         }
@@ -214,6 +228,7 @@ impl Subjects {
     /// Each file directly in `schemas/` is a subject. `named` says of the lines' files whether they have ids.
     fn add_other_files(
         &mut self,
+        disk: &Rc<Disk>,
         folder: &Path,
         named: &SortedMap<PathBuf, bool>,
         warnings: &mut Vec<String>,
@@ -221,10 +236,12 @@ impl Subjects {
         let exported: SortedSet<_> =
             named.iter().filter(|it| *it.1).filter_map(|it| it.0.parent()).collect();
         for (name, path) in entries(&folder.join(SCHEMAS))? {
+            disk.observe_place(&path);
             check_reachable(&path)?;
             // Other folders have imports.
             let has_versions = path.is_dir() && is_of_topic(&name);
             if has_versions || exported.contains(&*path) {
+                disk.observe_names(&path);
                 let unnamed = entries(&path)?.into_iter().filter(|it| !named.contains_key(&it.1));
                 let reason = format!("it is not read, since no line of {SUBJECTS} names it");
                 let unread = Vec::from_iter(unnamed.map(|it| in_file(&it.1, &reason)));
@@ -238,6 +255,7 @@ impl Subjects {
                 let subject = names::decoded(stem.strip_suffix(".schema").unwrap_or(stem));
                 self.loose.extend((!is_of_topic(&subject)).then(|| subject.clone()));
                 warnings.extend(self.register(
+                    disk,
                     folder,
                     &Line { subject, ..Line::default() },
                     &path,
@@ -248,22 +266,30 @@ impl Subjects {
     }
 
     /// Returns warnings.
-    fn register(&self, folder: &Path, line: &Line, file: &Path) -> Result<Vec<String>> {
+    fn register(
+        &self,
+        disk: &Rc<Disk>,
+        folder: &Path,
+        line: &Line,
+        file: &Path,
+    ) -> Result<Vec<String>> {
         let imports = Some(folder.join(SCHEMAS)).filter(|it| it.is_dir());
         let paths = Vec::from_iter([file.to_owned()].into_iter().chain(imports));
-        let loader = Loader::on_disk(&paths, &[], Some(line.format(file)?))?;
-        let registration = Registration::load_with_damage(&line.subject, loader, None)?
-            .apart_from_namesakes(&self.client());
+        let loader = Loader::on_shared_disk(disk, &paths, &[], Some(line.format(file)?))?;
+        let registration = Registration::load_with_damage(&line.subject, loader, None)?;
+        let usual_subjects = registration.subjects();
+        let registration = registration.apart_from_namesakes(&self.client());
+        // Other subjects are chosen by looking at the files around the schema.
+        if registration.subjects() != usual_subjects {
+            disk.note_gap();
+        }
         registration.register(&self.client()).map_err(|error| in_file(file, error))?;
         let warnings = registration.warnings.iter().map(|it| in_file(file, it));
         Ok(warnings.chain(registration.damage.clone()).collect())
     }
 
     pub(super) fn client(&self) -> RegistryClient<'_> {
-        RegistryClient::new(Box::new(|method, target, body| {
-            let response = self.registry.respond(method, target, body);
-            Ok((response.status, response.body))
-        }))
+        RegistryClient::of_draft(&self.registry)
     }
 
     /// For the subject's latest version.

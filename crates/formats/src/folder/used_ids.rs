@@ -9,7 +9,7 @@ use ottla_client::producer::NewRecord;
 use ottla_registry::HighestIds;
 use ottla_types::{SortedMap, SortedSet};
 
-use super::{Folder, Result, SUBJECTS, Subjects, in_file, read_objects};
+use super::{Folder, Result, SUBJECTS, SubjectCache, in_file, read_objects};
 use crate::reader::JsonRecord;
 use crate::schemas::{Part, SchemaId};
 
@@ -93,7 +93,7 @@ impl Folder {
     /// Such schemas get the next free ids. That is a clash if exported records use one of these ids, and
     /// none of them belongs to that schema's subject. The schemas are then registered again, with ids above
     /// all that exported records use.
-    pub(super) fn move_added_schemas(&mut self) -> Result<()> {
+    pub(super) fn move_added_schemas(&mut self, cache: &mut SubjectCache) -> Result<()> {
         let registry = &self.subjects.registry;
         let chosen = self.subjects.last_given_id.saturating_add(1)..=registry.highest_id();
         if chosen.is_empty() {
@@ -128,7 +128,7 @@ impl Folder {
         if clash.is_some() {
             let reserved = used.highest_within_reach(self.subjects.last_given_id);
             // The first reading has already collected the same warnings.
-            self.subjects = Subjects::read(&self.path, reserved, &mut Vec::new())?;
+            self.subjects = cache.read(&self.path, reserved, &mut Vec::new())?;
         }
         Ok(())
     }

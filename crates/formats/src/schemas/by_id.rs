@@ -125,9 +125,7 @@ impl<'r> SchemasById<'r> {
     /// Returns a warning if the key or value has the id of a known schema, but was not written with that schema.
     pub fn mismatch(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
         let (id, payload) = part.split(record)?;
-        // Many keys are 64-bit numbers, whose first bytes can look like a schema id.
-        let may_be_number = part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
-        if may_be_number && self.subjects[part as usize].is_none() {
+        if self.may_be_number(part, record) {
             return None;
         }
         let writer = self.decoder.schema(part, id).ok()?;
@@ -145,6 +143,17 @@ impl<'r> SchemasById<'r> {
             part.name()
         );
         Some(invalid(&text).to_string())
+    }
+
+    /// Returns true if a key or value that begins with a known schema id was written with that schema.
+    pub fn fits(&mut self, part: Part, record: &NewRecord<'_>) -> bool {
+        !self.may_be_number(part, record) && self.mismatch(part, record).is_none()
+    }
+
+    /// Many keys are 64-bit numbers, whose first bytes can look like a schema id.
+    fn may_be_number(&self, part: Part, record: &NewRecord<'_>) -> bool {
+        part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>())
+            && self.subjects[part as usize].is_none()
     }
 
     fn schema(&mut self, part: Part, id: SchemaId) -> Result<Rc<WriterSchema>, String> {

@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 use std::time::Duration;
 
+use ottla_registry::Draft;
 use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use ottla_schemas::{Format, Reference, Schema};
 use ottla_types::SortedSet;
@@ -120,6 +121,14 @@ struct Resolved {
 impl<'t> RegistryClient<'t> {
     pub fn new(send: Box<SendRequest<'t>>) -> Self {
         Self { transport: Transport::Function(send), may_read: None }
+    }
+
+    /// Returns a client of a registry in memory.
+    pub fn of_draft(draft: &'t Draft) -> Self {
+        Self::new(Box::new(|method, target, body| {
+            let response = draft.respond(method, target, body);
+            Ok((response.status, response.body))
+        }))
     }
 
     /// `timeout` is for each call.

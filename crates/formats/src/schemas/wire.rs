@@ -53,6 +53,21 @@ impl Part {
         if self == Self::Key { record.key } else { record.value }
     }
 
+    /// Replaces the schema id of this part, in its header or in front of it. `buffer` keeps the new bytes.
+    pub fn replace_id<'r>(self, record: &mut NewRecord<'r>, id: SchemaId, buffer: &'r mut Vec<u8>) {
+        let place = match record.headers.iter_mut().rfind(|it| it.0 == self.header()) {
+            Some((_, header)) if header.and_then(take_id).is_some() => header,
+            _ if self == Self::Key => &mut record.key,
+            _ => &mut record.value,
+        };
+        let rest = place.and_then(take_id).map_or(&[][..], |(_, rest)| rest);
+        *buffer = match id {
+            SchemaId::Number(id) => [&[MAGIC_ID][..], &id.to_be_bytes(), rest].concat(),
+            SchemaId::Guid(guid) => [&[MAGIC_GUID][..], guid.as_bytes(), rest].concat(),
+        };
+        *place = Some(buffer);
+    }
+
     /// The value of its last [header](Self::header).
     pub fn id_header<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         record.headers.iter().rfind(|(name, _)| *name == self.header())?.1

@@ -4,7 +4,7 @@ mod deletion;
 mod reading;
 mod references;
 mod registration;
-mod settings;
+pub mod settings;
 
 use serde::Serialize;
 use serde_json::json;

@@ -23,7 +23,8 @@ const SENT_LEVEL: &str = "compatibility";
 const POLICY: &str = "compatibilityPolicy";
 const LENIENT: &str = "LENIENT";
 
-fn inherited<'s, T>(all: &'s SortedMap<String, T>, scope: &str) -> Option<&'s T> {
+/// Returns the value that applies to a scope: its own, that of its context, or that of all contexts.
+pub fn inherited<'s, T>(all: &'s SortedMap<String, T>, scope: &str) -> Option<&'s T> {
     all.get(scope)
         .or_else(|| all.get(&join(context_of(scope), "")))
         .or_else(|| all.get(ALL_CONTEXTS))

@@ -661,7 +661,8 @@ pub fn alter(
     Ok(())
 }
 
-fn wait_for_changes(client: &mut Client, resource: &Resource, changes: &[AlterableConfig]) {
+/// Waits until the brokers show these changes of a resource.
+pub fn wait_for_changes(client: &mut Client, resource: &Resource, changes: &[AlterableConfig]) {
     // A node changes its loggers itself, before it responds.
     if matches!(resource, Resource::BrokerLogger(_)) {
         return;

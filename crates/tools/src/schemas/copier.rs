@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use ottla_client::producer::NewRecord;
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::client::{context_of, invalid, segment};
-use ottla_formats::schemas::wire::{MAGIC_GUID, MAGIC_ID, take_id};
 use ottla_formats::schemas::{Part, RegistryError, SchemaId, SchemaVersion};
 use ottla_schemas::limits::MAX_DEPTH;
 use ottla_types::SortedMap;
@@ -27,8 +26,8 @@ pub struct Copier {
     origin: String,
     /// These parts are left as they are.
     raw: Vec<Part>,
-    /// The bytes that replace an id, for each subject that it was looked up with.
-    ids: SortedMap<(String, SchemaId), Vec<u8>>,
+    /// What replaces an id, for each subject that it was looked up with.
+    ids: SortedMap<(String, SchemaId), SchemaId>,
     /// For each subject of the source, the target's numbers of its versions.
     versions: SortedMap<String, SortedMap<i32, i32>>,
     count: usize,
@@ -65,7 +64,7 @@ impl Copier {
             let Some((id, payload)) = self.split(part, record) else { continue };
             let key = (format!("{}-{name}", self.origin), id);
             if !self.ids.contains_key(&key) {
-                let bytes = self.copy_id(&key.0, id, &payload).map_err(|error| {
+                let new_id = self.copy_id(&key.0, id, &payload).map_err(|error| {
                     let advice = match error {
                         RegistryError::Refused { status: 409, .. } => {
                             "Lower the subject's compatibility level in the target".to_owned()
@@ -74,16 +73,9 @@ impl Copier {
                     };
                     visible(&format!("cannot copy schema {id}: {error}. {advice}"))
                 })?;
-                self.ids.insert(key.clone(), bytes);
+                self.ids.insert(key.clone(), new_id);
             }
-            let place = match record.headers.iter_mut().rfind(|it| it.0 == part.header()) {
-                Some((_, header)) if header.and_then(take_id).is_some() => header,
-                _ if part == Part::Key => &mut record.key,
-                _ => &mut record.value,
-            };
-            let rest = place.and_then(take_id).map_or(&[][..], |(_, rest)| rest);
-            *buffer = [&self.ids[&key][..], rest].concat();
-            *place = Some(buffer);
+            part.replace_id(record, self.ids[&key], buffer);
         }
         Ok(())
     }
@@ -112,7 +104,7 @@ impl Copier {
         part.split(record).filter(|_| !self.raw.contains(&part))
     }
 
-    fn copy_id(&mut self, usual: &str, id: SchemaId, payload: &[u8]) -> Result<Vec<u8>> {
+    fn copy_id(&mut self, usual: &str, id: SchemaId, payload: &[u8]) -> Result<SchemaId> {
         let found: Value = self.source.get(&match id {
             SchemaId::Number(_) => format!("/schemas/ids/{id}?subject={}", segment(usual)?),
             SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
@@ -127,8 +119,8 @@ impl Copier {
             self.target.delete(&self.renamed(subject), copy.version)?;
         }
         match (id, copy.guid.and_then(|it| uuid::Uuid::try_parse(&it).ok()), copy.id) {
-            (SchemaId::Guid(_), Some(guid), _) => Ok([&[MAGIC_GUID][..], guid.as_bytes()].concat()),
-            (.., Some(id)) => Ok([&[MAGIC_ID][..], &id.to_be_bytes()].concat()),
+            (SchemaId::Guid(_), Some(guid), _) => Ok(SchemaId::Guid(guid)),
+            (.., Some(id)) => Ok(SchemaId::Number(id)),
             _ => Err(invalid("the registry has not told the new id")),
         }
     }

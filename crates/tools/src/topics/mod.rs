@@ -12,4 +12,4 @@ pub mod reassign_directories;
 pub mod reassign_partitions;
 mod tables;
 pub mod verbs;
-mod visibility;
+pub mod visibility;

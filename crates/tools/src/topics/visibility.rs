@@ -42,7 +42,8 @@ pub fn wait_for_partitions(
     });
 }
 
-fn wait_for_topics(
+/// Waits until each of these topics shows its change.
+pub fn wait_for_topics(
     client: &mut Client,
     names: &[&str],
     is_visible: &dyn Fn(&MetadataResponseTopic) -> bool,

@@ -7,6 +7,7 @@
 //! A [`Project`] becomes a `SchemaFile` to read and write records, or a `Registration`.
 
 mod choice;
+mod disk;
 mod project;
 mod search;
 mod source;
@@ -20,6 +21,7 @@ use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES};
 use ottla_types::SortedSet;
 
 use self::choice::{Choice, choices};
+pub use self::disk::{Disk, Observations};
 use self::project::Member;
 pub use self::project::Project;
 pub(super) use self::project::subject_of_path;
@@ -66,8 +68,18 @@ impl Loader {
         import_paths: &[PathBuf],
         format: Option<Format>,
     ) -> Result<Self, String> {
+        Self::on_shared_disk(&Rc::default(), paths, import_paths, format)
+    }
+
+    /// Does the same, but reads no file again that another loader has read from `disk`.
+    pub fn on_shared_disk(
+        disk: &Rc<Disk>,
+        paths: &[PathBuf],
+        import_paths: &[PathBuf],
+        format: Option<Format>,
+    ) -> Result<Self, String> {
         let advice = "name the right file, or its folder with -I";
-        let mut this = Self { store: Store::on_disk(), format, advice, ..Self::default() };
+        let mut this = Self { store: Store::on_disk(disk), format, advice, ..Self::default() };
         let (first, others) = paths.split_first().ok_or("there is no schema file")?;
         let import_paths: Vec<_> = import_paths.iter().flat_map(std::env::split_paths).collect();
         // As in protoc, its name can count from one of those folders.

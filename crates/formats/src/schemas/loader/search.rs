@@ -5,10 +5,9 @@ use std::rc::Rc;
 
 use ottla_schemas::Format;
 use ottla_schemas::project::{is_builtin_import, is_name_of, join_uri, without_docs};
-use ottla_types::Sort as _;
 use percent_encoding::percent_decode_str;
 
-use super::source::{Source, ending, format_of, short_name};
+use super::source::{Source, short_name};
 use super::{Loader, listed};
 
 /// `None` if no file is needed.
@@ -181,21 +180,16 @@ impl Loader {
         let near = folders.len();
         folders.extend(self.store.project_folders(&from.path, &from.outline()?.namespace));
         folders.extend(self.folders.iter().cloned());
-        let mut broken = None;
+        let mut searched = Vec::new();
         for (at, folder) in folders.iter().enumerate() {
-            let mut paths = self.store.files_within(folder)?;
-            // Far away, most .json files are data.
-            let is_near = |it: &Path| at <= near && format_of(it) == Some(Format::Avro);
-            paths.retain(|it| is_near(it) || [&ending(&from.path), "avsc"].contains(&&*ending(it)));
-            // If there is too much to read, that should hit the data.
-            paths.order_by_key(|it| ending(it) == "json");
-            let all: Vec<_> = paths.iter().map(|it| self.store.source(it, from.format)).collect();
-            self.store.spend(all.iter().map(|it| it.text.len() / 256).sum())?;
+            let files = self.store.files_to_search(folder, from, at <= near)?;
             for name in names {
                 if let Some(file) = self.named.iter().find(|it| it.definition(name).is_some()) {
                     return Ok(Rc::clone(file));
                 }
-                if let Some(file) = self.definer(&all, name, Some(from.folder()))? {
+                let candidates = files.candidates(name);
+                self.store.spend_on(candidates)?;
+                if let Some(file) = self.definer(candidates, name, Some(from.folder()))? {
                     let is_own = file.definition(names[0]).is_some_and(|it| !it.is_nested);
                     if is_own || at < near || from.format != Format::Avro {
                         return Ok(file);
@@ -204,11 +198,12 @@ impl Loader {
                     break;
                 }
             }
-            let mut suspects = all.iter().filter(|it| {
-                it.text.contains(short_name(names[0])) || it.name.contains(short_name(names[0]))
-            });
-            broken = broken.or_else(|| suspects.find_map(|it| it.outline().err()));
+            searched.push(files);
         }
+        let mut suspects = searched.iter().flat_map(|files| &files.all).filter(|it| {
+            it.text.contains(short_name(names[0])) || it.name.contains(short_name(names[0]))
+        });
+        let broken = suspects.find_map(|it| it.outline().err());
         let broken = broken.map(|it| format!(". It may be in {it}")).unwrap_or_default();
         Err(self.not_found(noun, names[0]) + &broken)
     }

@@ -1,6 +1,6 @@
 //! The files that the loader can see: those on disk, or only those that a browser has sent.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Read as _;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
@@ -9,15 +9,10 @@ use ottla_schemas::project::descriptor_set;
 use ottla_schemas::{Budget, Format};
 use ottla_types::{Sort as _, SortedMap};
 
-use super::source::{Source, ending, format_of, is_descriptor_set};
+use super::disk::{Disk, FileSet, MAX_READ_BYTES};
+use super::source::{Source, ending, format_of};
 use crate::reader::{MAX_CONTAINER_HEADER_BYTES, container_schema};
 
-/// Of all files that are read for one schema, also those that are only searched.
-const MAX_READ_BYTES: u64 = 64 << 20;
-/// A larger `.json` file in a folder is taken for data.
-const MAX_JSON_BYTES: u64 = 1 << 20;
-/// Files and folders that are listed for one schema.
-const MAX_ENTRIES: usize = 200_000;
 /// A folder with one of these is a project.
 const PROJECT_FILES: &str = "buf.yaml buf.work.yaml pom.xml build.gradle build.gradle.kts \
                              build.sbt go.mod package.json pyproject.toml Cargo.toml \
@@ -29,8 +24,8 @@ pub struct Store {
     pub uses_disk: bool,
     /// What was sent, and the texts of a descriptor set, which counts as their folder.
     memory: SortedMap<PathBuf, Vec<u8>>,
-    sources: SortedMap<PathBuf, Rc<Source>>,
-    listings: SortedMap<PathBuf, Rc<[(PathBuf, bool)]>>,
+    sources_in_memory: SortedMap<(PathBuf, &'static str), Rc<Source>>,
+    disk: Rc<Disk>,
     working_folder: Option<PathBuf>,
     read_bytes: u64,
     entries: usize,
@@ -38,8 +33,10 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn on_disk() -> Self {
-        Self { uses_disk: true, working_folder: fs::canonicalize(".").ok(), ..Self::default() }
+    pub fn on_disk(disk: &Rc<Disk>) -> Self {
+        disk.make_room();
+        let working_folder = disk.place(Path::new(".")).ok().map(|it| it.path);
+        Self { uses_disk: true, disk: Rc::clone(disk), working_folder, ..Self::default() }
     }
 
     /// Returns the path that the file has here.
@@ -64,16 +61,18 @@ impl Store {
         if !self.uses_disk {
             return Err(format!("{:.200}: it is not among the files", path.display()));
         }
-        path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))
+        self.disk.place(path).map(|it| it.path)
     }
 
     pub fn file_at(&self, path: &Path) -> Option<PathBuf> {
         let path = self.locate(path).ok()?;
-        (self.memory.contains_key(&path) || self.uses_disk && path.is_file()).then_some(path)
+        let is_file = || self.disk.place(&path).is_ok_and(|it| it.is_file);
+        (self.memory.contains_key(&path) || self.uses_disk && is_file()).then_some(path)
     }
 
     pub fn is_folder(&self, path: &Path) -> bool {
-        self.memory_within(path).any(|it| it != path) || self.uses_disk && path.is_dir()
+        self.memory_within(path).any(|it| it != path)
+            || self.uses_disk && self.disk.place(path).is_ok_and(|it| it.is_folder)
     }
 
     fn memory_within<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = &'a PathBuf> {
@@ -98,30 +97,35 @@ impl Store {
             return Err("it is not among the files".into());
         }
         let left = MAX_READ_BYTES.saturating_sub(self.read_bytes);
-        let file = File::open(path).map_err(|error| error.to_string())?;
-        if file.metadata().is_ok_and(|it| it.len() > left) {
-            return Err(format!("the limit for all files is {} MiB", MAX_READ_BYTES >> 20));
-        }
-        let mut bytes = Vec::new();
-        file.take(left).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        let bytes = self.disk.read(path, left)?;
         self.read_bytes += bytes.len() as u64;
         Ok(bytes)
     }
 
     /// Reads a file once. What is wrong with it counts only when it is used.
     pub fn source(&mut self, path: &Path, format: Format) -> Rc<Source> {
-        if let Some(source) = self.sources.get(path).filter(|it| it.format == format) {
-            return Rc::clone(source);
-        }
-        let source = Rc::new(Source::new(path, self.shown(path), format, self.read(path)));
-        self.sources.insert(path.into(), Rc::clone(&source));
-        source
+        let disk = Rc::clone(&self.disk);
+        let key = (path.to_owned(), format.name());
+        let is_shared = !self.memory.contains_key(path);
+        let known = match is_shared {
+            true => disk.sources.borrow().get(&key).cloned(),
+            false => self.sources_in_memory.get(&key).cloned(),
+        };
+        known.unwrap_or_else(|| {
+            let source = Rc::new(Source::new(path, self.shown(path), format, self.read(path)));
+            match is_shared {
+                true => disk.sources.borrow_mut().insert(key, Rc::clone(&source)),
+                false => self.sources_in_memory.insert(key, Rc::clone(&source)),
+            };
+            source
+        })
     }
 
     /// Lets an Avro container stand for the schema in its header. False for any other file.
     pub fn open_container(&mut self, path: &Path) -> Result<bool, String> {
         let mut start = self.memory.get(path).cloned().unwrap_or_default();
         if self.uses_disk && start.is_empty() && path.is_file() {
+            self.disk.note_gap();
             let limit = MAX_CONTAINER_HEADER_BYTES as u64;
             let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut start));
             read.map_err(|error| error.to_string())?;
@@ -150,7 +154,7 @@ impl Store {
         let mut files: Vec<_> = self.memory_within(folder).cloned().collect();
         let mut folders = Vec::from_iter(self.uses_disk.then(|| folder.to_owned()));
         while let Some(folder) = folders.pop() {
-            for (path, is_folder) in self.listing(&folder)?.iter() {
+            for (path, is_folder) in self.disk.listing(&folder, &mut self.entries)?.iter() {
                 if *is_folder { &mut folders } else { &mut files }.push(path.clone());
             }
         }
@@ -160,31 +164,41 @@ impl Store {
         Ok(files)
     }
 
-    fn listing(&mut self, folder: &Path) -> Result<Rc<[(PathBuf, bool)]>, String> {
-        if let Some(listing) = self.listings.get(folder) {
-            return Ok(Rc::clone(listing));
+    /// Returns the files in a folder that may define what `from` uses. Unless the folder `is_near`, most
+    /// `.json` files in it are data.
+    pub fn files_to_search(
+        &mut self,
+        folder: &Path,
+        from: &Source,
+        is_near: bool,
+    ) -> Result<Rc<FileSet>, String> {
+        let own_ending = ending(&from.path);
+        let key = (folder.to_owned(), format!("{own_ending} {} {is_near}", from.format.name()));
+        // What one loader has in memory is hidden from the others.
+        let is_shared = self.memory.is_empty();
+        if is_shared && let Some(known) = self.disk.file_sets.borrow().get(&key) {
+            return Ok(Rc::clone(known));
         }
-        let mut listing = Vec::new();
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            self.entries += 1;
-            if self.entries > MAX_ENTRIES {
-                return Err(format!("the search for files has ended after {MAX_ENTRIES} of them"));
-            }
-            let name = entry.file_name();
-            if name.as_encoded_bytes().starts_with(b".") || name == "node_modules" {
-                continue;
-            }
-            let path = entry.path();
-            // Links to folders are not followed, since they can form a cycle.
-            if entry.file_type().is_ok_and(|it| it.is_dir()) {
-                listing.push((path, true));
-            } else if may_be_schema(&path) {
-                listing.push((path, false));
-            }
+        let mut paths = self.files_within(folder)?;
+        paths.retain(|it| {
+            is_near && format_of(it) == Some(Format::Avro)
+                || [&own_ending, "avsc"].contains(&&*ending(it))
+        });
+        // If there is too much to read, that should hit the data.
+        paths.order_by_key(|it| ending(it) == "json");
+        let files = paths.iter().map(|it| self.source(it, from.format));
+        let files = Rc::new(FileSet::new(files.collect()));
+        if is_shared {
+            self.disk.file_sets.borrow_mut().insert(key, Rc::clone(&files));
         }
-        let listing = Rc::from(listing);
-        self.listings.insert(folder.into(), Rc::clone(&listing));
-        Ok(listing)
+        Ok(files)
+    }
+
+    /// Spends the steps for searching these files.
+    pub fn spend_on(&mut self, files: &[Rc<Source>]) -> Result<(), String> {
+        #[cfg(test)]
+        self.disk.file_visits.update(|count| count + files.len());
+        self.spend(files.iter().map(|it| 1 + it.text.len() / 256).sum())
     }
 
     /// The folders around a file that belong to its project, the innermost first.
@@ -200,25 +214,18 @@ impl Store {
             let name = folder.file_name().unwrap_or_default();
             names.split([' ', '.']).any(|it| name.eq_ignore_ascii_case(it))
         };
+        let has = |folder: &Path, name: &str| self.disk.place(&folder.join(name)).is_ok();
         let is_project = |folder: &PathBuf| {
             Some(folder) == self.working_folder.as_ref()
                 || is_named(folder, SCHEMA_FOLDERS)
-                || PROJECT_FILES.split(' ').any(|name| folder.join(name).exists())
+                || PROJECT_FILES.split(' ').any(|name| has(folder, name))
         };
         let by_namespace = folders.iter().take_while(|it| is_named(it, namespace)).count();
-        let repository = folders.iter().position(|it| it.join(".git").exists());
+        let repository = folders.iter().position(|it| has(it, ".git"));
         let root = folders.iter().rposition(is_project).unwrap_or(0).max(by_namespace);
         folders.truncate(repository.unwrap_or(root) + 1);
         folders
     }
-}
-
-fn may_be_schema(path: &Path) -> bool {
-    let ending = ending(path);
-    (format_of(path).is_some() || is_descriptor_set(path) || ending == "avdl")
-        && path
-            .metadata()
-            .is_ok_and(|it| it.is_file() && (ending != "json" || it.len() <= MAX_JSON_BYTES))
 }
 
 /// Without `.` and `..`.

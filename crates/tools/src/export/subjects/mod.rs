@@ -1,6 +1,6 @@
 //! Exports the subjects of a schema registry. It sends only requests that read.
 
-mod reader;
+pub mod reader;
 mod unlisted;
 
 use std::sync::atomic::Ordering;

@@ -10,7 +10,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 /// The lines of `subjects.jsonl` for one subject, or the reason why they could not be read.
-pub(super) type Lines = Result<Vec<Line>, RegistryError>;
+pub type Lines = Result<Vec<Line>, RegistryError>;
 type Response = Result<Value, RegistryError>;
 
 /// Requests `{before}/{subject}{after}` for each subject, and returns the responses in the same order.
@@ -33,13 +33,13 @@ fn get_for_each(
 }
 
 /// Returns the settings of each subject or context, in the order of `scopes`.
-pub(super) fn configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
+pub fn configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
     let responses = get_for_each(listing, scopes, "/config", "");
     scopes.iter().zip(responses).map(|(scope, response)| config(scope, response)).collect()
 }
 
 /// Turns a response of `/config` into a line. A scope without settings of its own gets no line.
-pub(super) fn config(scope: &str, response: Response) -> Lines {
+pub fn config(scope: &str, response: Response) -> Lines {
     let Value::Object(mut config) = or_null(response)? else { return Ok(Vec::new()) };
     config.retain(|_, value| !value.is_null());
     // Some registries respond with the field name of the PUT request.
@@ -90,7 +90,7 @@ pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
 
 /// Returns the versions of each subject, in the order of `subjects`. It sends one request for each version.
 /// A soft-deleted subject has none if the registry no longer returns them.
-pub(super) fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
+pub fn versions(listing: &Listing<'_>, subjects: &[&str]) -> Vec<Lines> {
     let all = get_for_each(listing, subjects, "/subjects", "/versions?deleted=true");
     let live = get_for_each(listing, subjects, "/subjects", "/versions");
     let numbers = |list: Value| SortedSet::from_iter(items(&list).filter_map(number));
@@ -163,7 +163,7 @@ fn or_null(response: Response) -> Response {
 }
 
 /// Returns true if the registry has responded with status 404.
-pub(super) fn is_not_found(error: &RegistryError) -> bool {
+pub fn is_not_found(error: &RegistryError) -> bool {
     matches!(error, RegistryError::Refused { status: 404, .. })
 }
 

@@ -1,0 +1,118 @@
+//! Checks the records of a new topic before it is created, and then produces them.
+
+use ottla_client::Client;
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_formats::apply::{NewTopic, Risk};
+use ottla_formats::folder::{Folder, Target};
+use ottla_formats::timestamps::Timestamps;
+use ottla_records::batch::HEADER_LEN;
+use ottla_records::record::Record;
+use ottla_types::{SortedMap, Timestamp};
+
+/// The most bytes that the length of a record takes in a batch.
+const LENGTH_BYTES: usize = 5;
+
+/// Reads all records of a new topic, counts them in `new`, and fails if the brokers would refuse one.
+/// `configs` are those that the topic will have. Returns the risk of loading them, and notes.
+///
+/// Seeded records keep their timestamps. If the cluster's default retention would delete some at once,
+/// the topic gets `retention.ms=-1`. A retention in the topic's own line is a risk instead.
+pub fn check(
+    folder: &Folder,
+    new: &mut NewTopic,
+    configs: &SortedMap<String, String>,
+    producer: &ProducerSettings,
+    now: Timestamp,
+) -> Result<(Option<Risk>, Vec<String>), String> {
+    let config = |key: &str| configs.get(key).map(String::as_str);
+    let limit = |key: &str| config(key).and_then(|it| it.parse().ok()).unwrap_or(i64::MAX);
+    let timestamps = Timestamps::from_configs(&config);
+    let keeps_timestamps = !matches!(timestamps, Timestamps::Replaced(_));
+    let is_compacted = config("cleanup.policy").is_some_and(|it| it.contains("compact"));
+    let max_bytes = limit("max.message.bytes").min(limit("segment.bytes"));
+    let max_bytes = usize::try_from(max_bytes).unwrap_or(0).min(producer.max_request_size);
+    let allowed_times = now.0.saturating_sub(limit("message.timestamp.before.max.ms"))
+        ..=now.0.saturating_add(limit("message.timestamp.after.max.ms"));
+    let (mut count, mut oldest) = (0, now);
+    let name = &new.topic;
+    let notes = read(folder, name, new.partitions.max(1), now, &mut |_, record| {
+        count += 1;
+        let size = HEADER_LEN + LENGTH_BYTES + record.body_len;
+        let has_time = keeps_timestamps && record.timestamp.0 >= 0;
+        let problem = if size > max_bytes {
+            format!(
+                "takes {size} bytes, and max.message.bytes and max.request.size allow {max_bytes}"
+            )
+        } else if is_compacted && record.key.is_none() {
+            "has no key, but the topic is compacted".to_owned()
+        } else if has_time && !allowed_times.contains(&record.timestamp.0) {
+            format!(
+                "has the timestamp {}, which message.timestamp.*.max.ms does not allow",
+                record.timestamp.0
+            )
+        } else {
+            oldest = if has_time { oldest.min(record.timestamp) } else { oldest };
+            return Ok(());
+        };
+        Err(format!("a record of {name} {problem}"))
+    })?;
+    new.records = count;
+    if !keeps_timestamps || timestamps.problem(oldest, now).is_none() {
+        return Ok((None, notes));
+    }
+    if new.configs.contains_key("retention.ms") {
+        return Ok((Some(Risk::DataLoss), notes));
+    }
+    new.configs.insert("retention.ms".to_owned(), "-1".to_owned());
+    Ok((None, notes))
+}
+
+/// Produces the records of a topic that was just created.
+pub fn load(
+    folder: &Folder,
+    new: &NewTopic,
+    client: &Client,
+    settings: &ProducerSettings,
+) -> Result<(), String> {
+    let mut producer =
+        Producer::new(client.fork(), &new.topic, settings.clone()).map_err(|it| it.to_string())?;
+    producer.allow_larger_batches();
+    producer.connect().map_err(|it| it.to_string())?;
+    let first_error = |producer: &mut Producer<()>| {
+        producer
+            .outcomes()
+            .into_iter()
+            .try_for_each(|it| it.offset.map(drop))
+            .map_err(|it| it.to_string())
+    };
+    let now = client.clock().wall();
+    read(folder, &new.topic, producer.partition_count(), now, &mut |partition, record| {
+        if client.is_stopping() {
+            return Err("the command was interrupted".to_owned());
+        }
+        let copy = NewRecord {
+            key: record.key,
+            value: record.value,
+            headers: record.headers.iter().collect(),
+        };
+        producer
+            .send_to(Some(partition), &copy, record.timestamp, ())
+            .map_err(|it| it.to_string())?;
+        first_error(&mut producer)
+    })?;
+    producer.commit().map_err(|it| it.to_string())?;
+    first_error(&mut producer)
+}
+
+/// Passes each record of a topic to `take`, with its partition. Returns the warnings about them.
+fn read(
+    folder: &Folder,
+    name: &str,
+    partitions: i32,
+    now: Timestamp,
+    take: &mut dyn FnMut(i32, &Record<'_>) -> Result<(), String>,
+) -> Result<Vec<String>, String> {
+    folder.read_records(&folder.topics[name], Target::for_reading(partitions), now, &mut |chunk| {
+        chunk.read(&mut |record| take(chunk.name.partition, record))
+    })
+}

@@ -1,0 +1,210 @@
+//! Adds the new topics and schema versions of a changed folder to the cluster's data, at startup.
+//!
+//! It follows the plan of `ottla apply`, but leaves existing topics alone. Afterwards, the stored
+//! fingerprint takes over each changed entry that the data now matches, so only the real differences are
+//! left for the warning. That is decided by looking at the data, so it also holds after `ottla apply`, or
+//! after the broker was killed here.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_broker::BrokerParts;
+use ottla_broker::seed::read_batches;
+use ottla_broker::steps::{StepError, StepResult};
+use ottla_config::keys;
+use ottla_config::seed::{is_loader_key, listed};
+use ottla_formats::apply::{self, Action, Cluster, ClusterTopic, NewTopic, Obstacle, Plan};
+use ottla_formats::folder::{Fingerprint, Folder, Section};
+use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_registry::Draft;
+use ottla_types::{SortedMap, SortedSet};
+use tracing::info;
+
+use super::fill::{self, LoadPlan};
+use super::start::LOGGER;
+use super::{marks, metadata, on_thread, reload, schemas, stored_records};
+
+/// Adds what is new, and returns the warnings about it. Nothing is added if the folder has a mistake, or
+/// if the registry would refuse a schema.
+pub async fn add(
+    parts: &BrokerParts,
+    path: &Path,
+    folder: &Arc<Folder>,
+    fingerprint: &Fingerprint,
+) -> Result<Vec<String>, String> {
+    let image = parts.controller.image();
+    // Another broker's registry could register schemas at the same time.
+    let Some(earlier) = marks::stored_fingerprint(&image).filter(|_| image.brokers.len() == 1)
+    else {
+        return Ok(Vec::new());
+    };
+    let (cluster, plan) = make_plan(parts, folder).await?;
+    folder.use_schema_ids(plan.schemas.ids());
+    // What the folder has not changed, the user has deleted or changed on purpose.
+    let [topics, records, schemas] = [Section::Topics, Section::Records, Section::Schemas]
+        .map(|section| earlier.changed_names(fingerprint, section));
+    let mut created = SortedSet::new();
+    let mut subjects = SortedSet::new();
+    for step in &plan.steps {
+        match &step.action {
+            Action::CreateTopic(NewTopic { topic, .. })
+                if topics.contains(topic) || records.contains(topic) =>
+            {
+                created.insert(topic.as_str());
+            }
+            Action::RegisterSchema { subject, .. } | Action::SetCompatibility { subject, .. } => {
+                subjects.insert(subject.as_str());
+            }
+            _ => {}
+        }
+    }
+    let needs_schemas = !created.is_empty() || !schemas.is_empty();
+    let refusal = plan.obstacles.iter().find(|it| matches!(it, Obstacle::Schema(_)));
+    if let Some(refusal) = refusal.filter(|_| needs_schemas) {
+        return Err(refusal.to_string());
+    }
+    let mut warnings = Vec::new();
+    let has_additions = !created.is_empty() || needs_schemas && !subjects.is_empty();
+    if has_additions {
+        warnings =
+            write(parts, folder, &cluster, &plan, &created).await.map_err(|it| match it {
+                StepError::Failed(reason) => reason,
+                StepError::Retry => fill::UNSTABLE_CLUSTER.to_owned(),
+            })?;
+        warnings.extend_from_slice(&folder.warnings);
+        for (label, names) in [("the topics", &created), ("the schemas of", &subjects)] {
+            if !names.is_empty() {
+                let names = listed(&Vec::from_iter(names.iter().copied()));
+                info!(target: LOGGER, "Added {label} {names} from '{}'", path.display());
+            }
+        }
+    }
+    let outcome = Outcome { folder, cluster: &cluster, plan: &plan, created: &created };
+    let merged = outcome.merge(parts, &earlier, fingerprint).await;
+    if has_additions || merged != earlier {
+        metadata::store(parts, &marks::finish_merge(&parts.controller.image(), &merged)).await?;
+    }
+    Ok(warnings)
+}
+
+async fn make_plan(parts: &BrokerParts, folder: &Arc<Folder>) -> Result<(Cluster, Plan), String> {
+    let image = parts.controller.image();
+    let topics = folder.topics.keys().filter_map(|it| Some((it.clone(), describe(&image, it)?)));
+    let topics = topics.collect();
+    let name = parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
+    let replica = image.topic(&name).map(|_| parts.partitions.get(&name, 0)).transpose();
+    let replica = replica.map_err(|_| format!("the log of {name} is offline"))?;
+    let folder = Arc::clone(folder);
+    on_thread(move || {
+        let registry =
+            replica.map(|it| Draft::replay(&|take| read_batches(&it, take))).transpose()?;
+        let cluster = Cluster { brokers: 1, topics, registry: registry.unwrap_or_default() };
+        let plan = apply::plan(&folder, &cluster);
+        Ok((cluster, plan))
+    })
+    .await
+}
+
+fn describe(image: &ClusterImage, name: &str) -> Option<ClusterTopic> {
+    let partitions = image.topic(name)?.partitions.len().try_into().ok()?;
+    let settings =
+        image.settings(&ConfigResource::topic(name)).into_iter().flat_map(|it| it.iter());
+    let own = settings.filter(|(key, _)| !is_loader_key(key));
+    let own_configs = own.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    Some(ClusterTopic { partitions, replicas: 1, own_configs, ..ClusterTopic::default() })
+}
+
+/// Rehearses the new topics, and then writes the schemas and the topics. Returns warnings.
+async fn write(
+    parts: &BrokerParts,
+    folder: &Arc<Folder>,
+    cluster: &Cluster,
+    plan: &Plan,
+    created: &SortedSet<&str>,
+) -> StepResult<Vec<String>> {
+    let config = parts.config.current();
+    let mut topics = metadata::topics(folder, &config);
+    topics.retain(|it| created.contains(it.name.as_str()));
+    reload::rehearse(parts, folder, &topics).await.map_err(StepError::Failed)?;
+    // The new records may use ids whose schemas the folder lacks.
+    if folder.reserve_used_ids() {
+        plan.schemas.registry.reserve_ids(folder.subjects.registry.highest_id());
+    }
+    if let Some(topic) = metadata::schemas_topic(folder, &config) {
+        metadata::create(parts, folder, std::slice::from_ref(&topic)).await?;
+        let records = plan.schemas.registry.records_after(&cluster.registry).collect();
+        schemas::append(parts, &topic.name, records).await?;
+    }
+    // If one topic is refused, the others still need their records.
+    let creation = metadata::create(parts, folder, &topics).await;
+    let image = parts.controller.image();
+    let is_kept = |name: &&String| !created.contains(name.as_str()) || image.topic(name).is_none();
+    let kept = folder.topics.keys().filter(is_kept).cloned().collect();
+    let (spared, sources) = Default::default();
+    let load = LoadPlan { spared, kept, sources, are_new: true, writes_schemas: false };
+    let loaded = fill::fill_as_planned(parts, folder, &load).await?;
+    creation.map(|()| loaded.warnings)
+}
+
+/// The cluster as it was before the additions, and what was added.
+struct Outcome<'o> {
+    folder: &'o Arc<Folder>,
+    cluster: &'o Cluster,
+    plan: &'o Plan,
+    created: &'o SortedSet<&'o str>,
+}
+
+impl Outcome<'_> {
+    /// Returns the `earlier` fingerprint with each entry of the `new` one that the data matches.
+    async fn merge(
+        &self,
+        parts: &BrokerParts,
+        earlier: &Fingerprint,
+        new: &Fingerprint,
+    ) -> Fingerprint {
+        let image = parts.controller.image();
+        let obstructed = self.plan.obstacles.iter().filter_map(|it| match it {
+            Obstacle::Topic(name, _) => Some(name.as_str()),
+            Obstacle::Schema(_) => None,
+        });
+        let with_steps = self.plan.steps.iter().filter_map(|it| it.action.topic());
+        let differing = SortedSet::from_iter(with_steps.chain(obstructed));
+        let other_offsets = self.folder.offset_checksums(&|topic| !self.created.contains(topic));
+        let mut merged = earlier.clone();
+        for section in [Section::Topics, Section::Records, Section::Schemas, Section::Offsets] {
+            for name in &earlier.changed_names(new, section) {
+                let matches = match section {
+                    Section::Schemas => self.plan.schemas.matches(name),
+                    Section::Offsets => {
+                        other_offsets.get(name).copied() == earlier.get(section, name)
+                    }
+                    _ if self.created.contains(name.as_str()) => true,
+                    _ if !self.folder.topics.contains_key(name) => image.topic(name).is_none(),
+                    Section::Topics => {
+                        !differing.contains(name.as_str()) && !self.has_other_configs(name)
+                    }
+                    // Records after those of a changed file may be left from its earlier version.
+                    Section::Records => {
+                        let is_new_file = earlier.get(section, name).is_none();
+                        stored_records::match_seed(parts, self.folder, name, is_new_file).await
+                    }
+                };
+                if matches {
+                    merged.adopt(new, section, name);
+                }
+            }
+        }
+        merged
+    }
+
+    /// Returns true if a topic has a config that its line lacks. `ottla apply` adds `retention.ms=-1`
+    /// for old records, and that is what a load does too.
+    fn has_other_configs(&self, name: &str) -> bool {
+        let line = &self.folder.topics[name].definition.settings;
+        let line = SortedMap::from_iter(line.iter().map(|(key, value)| (key, value)));
+        let mut own = self.cluster.topics.get(name).into_iter().flat_map(|it| &it.own_configs);
+        own.any(|(key, value)| {
+            !line.contains_key(key) && (&**key, &**value) != ("retention.ms", "-1")
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! `ottla apply`, and a start with a changed seed, add to the data and never delete any.
+
+use serde_json::{Value, json};
+
+use crate::defaults::Project;
+use crate::run_seed::refuses;
+
+const SEEDED: &str = "--data-dir=data --seed=seed";
+/// Prints what the tests compare before and after a refusal.
+const STATE: &str = "$o topics describe; $o schemas list";
+
+/// Returns an Avro record with a string field for each name. A name that ends in `?` has a default.
+fn schema(fields: &[&str]) -> String {
+    let field = |name: &&str| match name.strip_suffix('?') {
+        Some(name) => json!({"name": name, "type": "string", "default": ""}),
+        None => json!({"name": name, "type": "string"}),
+    };
+    json!({"type": "record", "name": "R", "fields": Vec::from_iter(fields.iter().map(field))})
+        .to_string()
+}
+
+/// Returns a project whose folder `seed` has one topic, and whose folder `pulled` is a copy.
+fn project() -> Project {
+    let project = Project::new();
+    for folder in ["seed", "pulled"] {
+        project.write(&format!("{folder}/topics.txt"), "users 1 retention.ms=3600000\n");
+        project.write(&format!("{folder}/schemas/users-value.avsc"), schema(&["name"]));
+        project.write(
+            &format!("{folder}/records/users.jsonl"),
+            r#"{"key": "a", "value": {"name": "Ada"}}"#,
+        );
+    }
+    project
+}
+
+/// Adds a topic whose schema takes the id that `users-value` had in the folder.
+fn add_bills(project: &Project, folder: &str, users: &str) {
+    project.write(&format!("{folder}/topics.txt"), format!("{users}\nbills 2 # new\n"));
+    project.write(&format!("{folder}/schemas/bills-value.avsc"), r#""long""#);
+    project.write(&format!("{folder}/schemas/users-value.avsc"), schema(&["name", "city?"]));
+    let record = r#"{"key": "b", "value": 7, "partition": 1, "timestamp": "2020-01-01T00:00:00Z"}"#;
+    project.write(&format!("{folder}/records/bills.jsonl"), record);
+}
+
+#[test]
+fn apply_adds_what_is_new_and_then_nothing() {
+    let project = project();
+    add_bills(&project, "pulled", "users 1 retention.ms=-1");
+    let script = format!(
+        "{{ {STATE}; }} > before; $o apply pulled --dry-run > plan; {{ {STATE}; }} | cmp - before
+         $o apply pulled | tee done; cmp plan done; $o apply pulled --json
+         $o faults run-retention >&2; $o consume bills -e --decode; $o consume users -e --decode"
+    );
+    let (out, errors) = project.run("--seed=seed --override=log.retention.hours=1", &script);
+    let expected = "Register version 1 of bills-value.\nRegister version 2 of users-value.\n\
+                    Set retention.ms of users to -1.\n\
+                    Create topic bills with 2 partitions, retention.ms=-1 and 1 record.\n\
+                    []\n7\n{\"name\":\"Ada\"}\n";
+    assert_eq!(out, expected);
+    assert!(errors.contains("Made 4 changes.") && errors.contains("up to date"), "{errors}");
+}
+
+#[test]
+fn one_impossible_or_risky_step_prevents_all() {
+    let project = project();
+    let large = json!({"value": "x".repeat(2000)}).to_string();
+    let old = r#"{"value": 1, "timestamp": "2020-01-01T00:00:00Z"}"#;
+    let cases = [
+        ("wide 1", "", "", "cannot go down to 1"),
+        ("users 2", "", "", "--allow split-keys"),
+        ("users 1 retention.ms=1", "", "", "--allow data-loss"),
+        ("users 1 cleanup.policy=compact", "", "", "--allow data-loss"),
+        ("users 1 min.compaction.lag.ms=9 max.compaction.lag.ms=1", "", "", "Cannot change topic"),
+        ("x 1 min.compaction.lag.ms=9 max.compaction.lag.ms=1", "", "", "Cannot create topic x"),
+        ("__consumer_offsets", "", "", "is internal"),
+        ("users", "schemas/users-value.avsc", &schema(&["name", "city"]), "city"),
+        ("x 1", "records/x.jsonl", r#"{"value": 1, "partition": 1}"#, "x.jsonl, line 1"),
+        ("x 1 max.message.bytes=1000", "records/x.jsonl", &large, "max.message.bytes"),
+        ("x 1 retention.ms=1000", "records/x.jsonl", old, "--allow data-loss"),
+        ("x", "x.jsonl", old, "it is not read"),
+    ];
+    let mut script = format!("$o topics create wide --partitions 2 >&2; {{ {STATE}; }} > before\n");
+    for (index, (line, file, text, _)) in cases.iter().enumerate() {
+        project.write(&format!("{index}/topics.txt"), format!("harmless\n{line}"));
+        project.write(&format!("{index}/schemas/harmless-value.avsc"), r#""int""#);
+        if !file.is_empty() {
+            project.write(&format!("{index}/{file}"), text);
+        }
+        script += &format!("$o apply {index} 2>&1 || echo code $?; echo ===\n");
+    }
+    let (out, _) = project.run("--seed=seed", &format!("{script}{{ {STATE}; }} | cmp - before"));
+    for ((line, _, _, reason), out) in cases.iter().zip(out.split("===")) {
+        assert!(out.contains(reason) && out.ends_with("code 1\n"), "{line}: {out}");
+    }
+}
+
+#[test]
+fn only_a_step_that_can_do_harm_needs_its_flag() {
+    let project = project();
+    project.write("harmless/topics.txt", "empty 2 retention.ms=1000\nkeyless 2");
+    project.write("pulled/topics.txt", "users 2 retention.ms=60000");
+    let script = "{ $o topics create empty --partitions 1; $o topics create keyless --partitions 1
+                  echo x | $o produce keyless; $o apply harmless; } >&2
+                  if $o apply pulled --allow data-loss; then exit 1; fi
+                  $o apply pulled --allow data-loss,split-keys --json";
+    let steps: Value = serde_json::from_str(&project.run("--seed=seed", script).0).unwrap();
+    let expected = json!([
+        {"action": "set-config", "topic": "users", "config": "retention.ms", "from": "-1", "to": "60000", "risk": "data-loss"},
+        {"action": "add-partitions", "topic": "users", "from": 1, "to": 2, "risk": "split-keys"},
+    ]);
+    assert_eq!(steps, expected);
+}
+
+#[test]
+fn a_start_adds_new_topics_and_schemas_and_reseed_still_replaces_the_data() {
+    let project = project();
+    project.run(SEEDED, r#"echo '{"name": "Me"}' | $o produce users --subject users-value"#);
+    add_bills(&project, "seed", "users 1 retention.ms=3600000");
+    project.write("seed/offsets.csv", "audit,bills,1,1");
+    let script = "$o consume bills -e --decode; $o consume users -e --decode
+                  $o groups list | grep -o audit
+                  $o schemas show users-value | grep -c city";
+    for _ in 0..2 {
+        let (out, errors) = project.run(SEEDED, script);
+        assert_eq!(out, "7\n{\"name\":\"Ada\"}\n{\"name\":\"Me\"}\naudit\n1\n");
+        assert!(!errors.contains("seed"), "{errors}");
+    }
+    let (out, _) = project.run(&format!("{SEEDED} --reseed"), script);
+    assert_eq!(out, "7\n{\"name\":\"Ada\",\"city\":\"\"}\naudit\n1\n");
+}
+
+#[test]
+fn run_refuses_until_apply_has_made_the_other_changes() {
+    let project = project();
+    project.run(SEEDED, "true");
+    add_bills(&project, "seed", "users 2 retention.ms=3600000");
+    refuses(&project, SEEDED, "loaded: changed topics users. The broker keeps");
+    refuses(&project, SEEDED, "`ottla apply seed`");
+    project.write("seed/topics.txt", "users 2 retention.ms=3600000\nbills 2\nlate 1");
+    project.write("seed/records/late.jsonl", r#"{"value": "l"}"#);
+    let (out, _) =
+        project.run("--data-dir=data --schema-registry", "$o apply seed --allow split-keys");
+    assert_eq!(out.lines().count(), 2, "{out}");
+    assert_eq!(project.run(SEEDED, "$o consume late -e").0, "l\n");
+}
+
+#[test]
+fn run_refuses_what_a_start_cannot_add() {
+    let users = "users 1 retention.ms=3600000";
+    let pin =
+        r#"{"subject": "users-value", "version": 1, "id": 9, "file": "schemas/users-value.avsc"}"#;
+    for (file, text, reason, has_new_topic) in [
+        ("schemas/users-value.avsc", &*schema(&["name", "city"]), "users-value refuses", false),
+        ("records/new.jsonl", "{", "new.jsonl, line 1", false),
+        ("records/taken.jsonl", r#"{"value": "seeded"}"#, "loaded: new records of taken.", true),
+        ("subjects.jsonl", pin, "loaded: changed schemas of users-value.", true),
+        ("topics.txt", "users 1\nnew", "loaded: changed topics users.", true),
+    ] {
+        let project = project();
+        project.run(SEEDED, "$o topics create taken --partitions 1; echo mine | $o produce taken");
+        project.write("seed/topics.txt", format!("{users}\nnew\ntaken 1"));
+        project.write(&format!("seed/{file}"), text);
+        refuses(&project, SEEDED, reason);
+        let (out, _) = project.run("--data-dir=data", "$o topics list; $o consume taken -e");
+        assert!(
+            out.contains("new\n") == has_new_topic && out.ends_with("\nmine\n"),
+            "{file}: {out}"
+        );
+    }
+}
+
+#[test]
+fn a_yaml_file_gets_an_example_of_the_format() {
+    let project = Project::new();
+    project.write("kafka/topics.yaml", "topics:\n  - name: orders\n");
+    for seed in ["kafka", "kafka/topics.yaml"] {
+        refuses(&project, &format!("--seed={seed}"), "topics.yaml: YAML is not read. Write one");
+    }
+}
