@@ -91,11 +91,11 @@ def a_start_names_what_differs_and_the_option_loads_it(directory: Path, binary: 
     write_folder(clone, {"topics.txt": PULLED["topics.txt"].replace("zone:1\n", "").replace("large:3", "large:4"), "offsets.csv": "audit,events,0,0\n",
                          "records/events.jsonl": '{"value": "new"}\n', "schemas/refunds-value.avsc": '"int"'}).joinpath(LAST_FILE).unlink()
     warning = start(clone)
-    for part in ("new topics refunds; changed topics large; removed topics zone; changed records of events; removed records of zone; ",
-                 "new schemas of refunds-value", "changed offsets of audit", "Missing topics: refunds", "start with --reseed"):
+    for part in ("loaded: changed topics large; removed topics zone; changed records of events; removed records of zone; changed offsets of audit",
+                 "ottla apply", "start with --reseed", r"refunds\nusers"):
         expect(part, warning)
     reloaded = first.replace("zone\n", "").replace("users\n", "refunds\nusers\n")
-    expect(rf"\A--reseed deleted the old data.*new topics refunds.*{reloaded}\Z", start(clone, "--reseed"))
+    expect(rf"\A--reseed deleted the old data.*changed topics large.*{reloaded}\Z", start(clone, "--reseed"))
     for flags in (["--reseed"], []):
         same(start(clone, *flags), reloaded, "warnings and topics after the reload")
 
@@ -174,6 +174,7 @@ def a_mistake_leaves_all_as_it_was(directory: Path, binary: Path) -> None:
         shutil.rmtree(cluster.folder)
         write_folder(cluster.folder, PULLED)
         expect("delete.topic.enable", tool(binary, node.properties, "--override=delete.topic.enable=false", code=1).stdout)
+        write_folder(cluster.folder, FILES)
         node.configure("ottla.seed.reload.enable=false").start()
         expect_local_data(cluster)
 
@@ -312,8 +313,8 @@ def the_commands_take_the_flag(directory: Path, binary: Path) -> None:
         with serving([*cluster, *flags], directory / "cluster.log") as ready:
             same("new topics refunds" in json.dumps(ready), is_warned, "the cluster's warning")
             same("refunds" in tool(binary, "topics", "list", "-b", ready["bootstrap_servers"]).stdout, bool(flags), "the cluster's new topic")
-        done = tool(*run, *flags, "--", binary, "topics", "list", code=125 if is_warned and not flags else 0)
-        same(("new topics refunds" in done.stderr, "refunds" in done.stdout), (is_warned, bool(flags)), "the warning and the new topic")
+        done = tool(*run, *flags, "--", binary, "topics", "list")
+        same(("deleted the old data" in done.stderr, "refunds" in done.stdout), (bool(flags), files is PULLED), "the warning and the new topic")
 
 
 def thousands_of_topics_are_remembered(directory: Path, binary: Path) -> None:
