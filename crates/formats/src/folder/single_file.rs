@@ -17,6 +17,7 @@ impl Folder {
             warnings: Vec::new(),
             unread_data: Vec::new(),
             used_ids: Default::default(),
+            schema_ids: Default::default(),
             schema_checksums: Default::default(),
         }
     }

@@ -13,4 +13,4 @@ pub mod reassign_directories;
 pub mod reassign_partitions;
 mod tables;
 pub mod verbs;
-mod visibility;
+pub mod visibility;
