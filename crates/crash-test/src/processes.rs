@@ -211,8 +211,9 @@ fn last_lines(mut file: &File) -> io::Result<Vec<String>> {
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let is_news =
-        |line: &&str| !line.trim().is_empty() && !line.starts_with("Picked up JAVA_TOOL_OPTIONS");
+    let is_of_ottla =
+        |line: &str| line.starts_with("ottla: ") || line.starts_with("Picked up JAVA_TOOL_OPTIONS");
+    let is_news = |line: &&str| !line.trim().is_empty() && !is_of_ottla(line);
     let lines = Vec::from_iter(text.lines().filter(is_news));
     Ok(lines[lines.len().saturating_sub(LAST_LINES)..]
         .iter()

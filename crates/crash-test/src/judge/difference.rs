@@ -162,7 +162,8 @@ impl Expected {
         for (identity, item) in identities.iter().zip(&self.items) {
             if let Some(count @ 1..) = open.get_mut(identity) {
                 *count -= 1;
-                difference.missing.push((source.clone(), item.clone()));
+                // The ids and times of another run would mislead the reader.
+                difference.missing.push((source.clone(), item.without(&self.fields.varying)));
             }
         }
     }

@@ -51,6 +51,17 @@ impl Item {
         fields
     }
 
+    /// Returns the item without these fields of a JSON value. The paths are sorted.
+    pub fn without(&self, paths: &[String]) -> Self {
+        let Some(mut json) =
+            self.value.as_deref().filter(|_| !paths.is_empty()).and_then(structure)
+        else {
+            return self.clone();
+        };
+        remove("value", &mut json, paths);
+        Self { key: self.key.clone(), value: Some(json.to_string()) }
+    }
+
     /// Returns the words and numbers of the key and the value, in lower case.
     pub fn words(&self) -> SortedSet<String> {
         let texts = self.key.iter().chain(&self.value);
@@ -116,6 +127,22 @@ fn add_text(path: &str, text: &str, fields: &mut Fields) {
     match structure(text) {
         Some(json) => add_json(path, &json, fields),
         None => drop(fields.insert(path.to_owned(), text.to_owned())),
+    }
+}
+
+fn remove(path: &str, json: &mut Value, paths: &[String]) {
+    match json {
+        Value::Object(members) => members.retain(|name, member| {
+            let path = format!("{path}.{name}");
+            remove(&path, member, paths);
+            paths.binary_search(&path).is_err()
+        }),
+        Value::Array(elements) => {
+            for (index, element) in elements.iter_mut().enumerate() {
+                remove(&format!("{path}[{index}]"), element, paths);
+            }
+        }
+        _ => {}
     }
 }
 
