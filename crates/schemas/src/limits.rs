@@ -51,17 +51,23 @@ impl Default for Budget {
     }
 }
 
+// The checks run for each value of a record, and the crate is optimised for size.
+#[inline(always)]
 pub(crate) fn check(amount: usize, limit: usize, problem: &str, unit: &str) -> Result<()> {
-    if amount > limit {
-        return Err(SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}")));
-    }
-    Ok(())
+    if amount > limit { Err(exceeded(limit, problem, unit)) } else { Ok(()) }
+}
+
+fn exceeded(limit: usize, problem: &str, unit: &str) -> SchemaError {
+    SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}"))
+}
+
+pub(crate) fn too_deep() -> SchemaError {
+    exceeded(MAX_DEPTH, "nested too deeply", " levels")
 }
 
 /// The depth of the next level.
 pub(crate) fn deeper(depth: usize) -> Result<usize> {
-    check(depth + 1, MAX_DEPTH, "nested too deeply", " levels")?;
-    Ok(depth + 1)
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(too_deep()) }
 }
 
 pub(crate) fn check_record_size(bytes: usize) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Splits text into JSON documents, or an array into its items, by counting brackets. `[P]`
 
-use ottla_schemas::json::string_end;
+use ottla_schemas::json::{plain_end, string_end};
 use serde::de::IgnoredAny;
 
 use super::{Counts, Item, Layout, Pending, Place, ReadError, Take, UTF8_MARK, Unit};
@@ -59,13 +59,22 @@ impl Nesting {
             match bytes[at] {
                 b'"' => {
                     self.is_after_value = true;
-                    at = string_end(bytes, at + 1);
+                    // Most strings have no escapes, and need no call.
+                    at = plain_end(bytes, at + 1);
+                    if at < bytes.len() && bytes[at] == b'\\' {
+                        at = string_end(bytes, at);
+                    }
                     if at >= bytes.len() || bytes[at] != b'"' {
                         self.is_in_string = true;
                         break;
                     }
                 }
                 b',' | b':' => self.is_after_value = false,
+                b'{' | b'[' if !self.is_after_value => self.depth += 1,
+                b'}' | b']' if self.depth > 1 => {
+                    self.depth -= 1;
+                    self.is_after_value = true;
+                }
                 b'{' | b'[' | b'}' | b']' | ..b' ' => break,
                 b' ' => {}
                 _ => self.is_after_value = true,

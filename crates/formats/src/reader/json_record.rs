@@ -311,7 +311,8 @@ impl Values {
             (_, Some(other)) => {
                 Err(format!("expected a string of base64, found {}", other.describe()))
             }
-            (_, None) => self.bytes(&json.to_string()).map(Some),
+            (_, None) if self.is_widened => self.bytes(&json.print()).map(Some),
+            (_, None) => Ok(Some(json.print().into_bytes())),
         }
     }
 

@@ -78,7 +78,8 @@ impl<'t> Encoding<'t> {
     }
 
     fn stays_too_large(&self, json: &[u8]) -> bool {
-        let stored_len = || Some(Node::parse(str::from_utf8(json).ok()?).ok()?.to_string().len());
+        let stored_len =
+            || Some(Node::parse_to_print(str::from_utf8(json).ok()?).ok()?.print().len());
         json.len() > self.max_bytes && stored_len().is_none_or(|len| len > self.max_bytes)
     }
 

@@ -10,7 +10,7 @@ use indexmap::IndexSet;
 use super::defaults::java_double;
 use super::{Kind, Logical, Schema, Type, TypeId, is_non_finite};
 use crate::editable::{MAX_SAFE_INTEGER, fits_double};
-use crate::json::{Value, write_comma, write_key, write_string};
+use crate::json::{Value, write_comma, write_float, write_key, write_string};
 use crate::limits::{MAX_RECORD_BYTES, check_record_size, deeper};
 use crate::path::within;
 use crate::{Budget, Notation, Result, Style, bail};
@@ -207,13 +207,7 @@ impl<'a> Decoder<'a> {
         if self.notation == Notation::Avro {
             return java_double(&format!("{number:e}")).write(&mut self.out);
         }
-        let start = self.out.len();
-        _ = write!(self.out, "{number:?}");
-        // JSON has no numbers for `NaN`, `inf` and `-inf`.
-        if let [.., b'N' | b'f'] = self.out.as_bytes() {
-            let word = self.out.split_off(start).replace("inf", "Infinity");
-            write_string(&mut self.out, &word);
-        }
+        write_float(&mut self.out, &number);
     }
 
     fn blocks(&mut self, id: TypeId, is_map: bool, depth: usize) -> Result<()> {

@@ -3,8 +3,10 @@
 //! A schema's stored text depends on both. serde_json keeps them only with features that would change
 //! all other JSON in the program.
 
+mod compact;
 mod decimal;
 mod node;
+mod outline;
 mod parse;
 mod strings;
 
@@ -16,6 +18,7 @@ use ottla_types::Sort as _;
 
 pub use self::decimal::Decimal;
 pub use self::node::{Items, MemberMap, Members, Node};
+pub use self::outline::{Span, outline};
 pub(crate) use self::parse::parse_first;
 pub use self::parse::{is_number, parse, parse_with_comments};
 pub use self::strings::{plain_end, string_end, unescape_quotes};
@@ -149,6 +152,16 @@ pub fn write_key(out: &mut String, key: &str) {
     write_comma(out);
     write_string(out, key);
     out.push(':');
+}
+
+/// Appends an `f32` or an `f64`. JSON has no numbers for `NaN` and the infinities, so they become strings.
+pub(crate) fn write_float(out: &mut String, number: &dyn fmt::Debug) {
+    let start = out.len();
+    _ = write!(out, "{number:?}");
+    if let [.., b'N' | b'f'] = out.as_bytes() {
+        let word = out.split_off(start).replace("inf", "Infinity");
+        write_string(out, &word);
+    }
 }
 
 /// Appends `text` in quotes, with the escapes of Java's Jackson.

@@ -8,6 +8,7 @@ use std::fmt;
 
 use indexmap::IndexMap;
 
+use super::compact::{Spelling, write_loose};
 use super::parse::Parser;
 use super::{write_comma, write_key, write_string};
 use crate::Result;
@@ -25,11 +26,11 @@ pub enum Node<'a> {
 
 /// The rest of a valid array, from its bracket or a comma on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Items<'a>(pub(super) &'a str);
+pub struct Items<'a>(pub(super) &'a str, pub(super) Spelling);
 
 /// The same of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Members<'a>(pub(super) &'a str);
+pub struct Members<'a>(pub(super) &'a str, pub(super) Spelling);
 
 /// Of equal keys, the first gives the position and the last the value.
 pub type MemberMap<'a> = IndexMap<Cow<'a, str>, Node<'a>>;
@@ -38,6 +39,11 @@ impl<'a> Node<'a> {
     /// Checks all of the text, with the rules of [`parse`](super::parse()).
     pub fn parse(text: &'a str) -> Result<Self> {
         Parser::new(text).whole(Parser::node)
+    }
+
+    /// Works like [`Self::parse`], and prepares for [`Self::print`] in the same pass.
+    pub fn parse_to_print(text: &'a str) -> Result<Self> {
+        Parser::new(text).whole(Parser::node_to_print)
     }
 
     /// For a text that begins on this line of a file. Half of a surrogate pair is an error.
@@ -51,7 +57,8 @@ impl<'a> Node<'a> {
         first_line: usize,
         take: &mut dyn FnMut(&str, Self),
     ) -> Result<()> {
-        Parser { first_line, is_strict: true, ..Parser::new(text) }.whole_object(take)
+        let mut parser = Parser { first_line, is_strict: true, ..Parser::new(text) };
+        parser.whole_object(take).map_err(|fault| parser.error(fault))
     }
 
     pub fn as_str(&self) -> Option<&str> {
@@ -65,7 +72,7 @@ impl<'a> Node<'a> {
     /// As `to_string`, but an array or object stays as it was written, which needs no work.
     pub fn to_json(&self) -> Cow<'a, str> {
         match self {
-            Self::Array(Items(text)) | Self::Object(Members(text)) => {
+            Self::Array(Items(text, _)) | Self::Object(Members(text, _)) => {
                 debug_assert!(text.starts_with(['[', '{']), "no item has been taken");
                 Cow::Borrowed(text)
             }
@@ -83,7 +90,7 @@ impl<'a> Node<'a> {
     /// The steps of a [`Budget`](crate::Budget) that one look at it takes.
     pub(crate) fn steps(&self) -> usize {
         1 + match self {
-            Self::Array(Items(text)) | Self::Object(Members(text)) => text.len() / 128,
+            Self::Array(Items(text, _)) | Self::Object(Members(text, _)) => text.len() / 128,
             _ => self.as_str().or_else(|| self.as_number()).map_or(0, str::len) / 16,
         }
     }
@@ -98,7 +105,24 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// Returns the same as `to_string`, with one copy less.
+    pub fn print(&self) -> String {
+        let mut text = String::new();
+        self.write(&mut text);
+        text
+    }
+
     fn write(&self, out: &mut String) {
+        if let Self::Array(Items(text, spelling)) | Self::Object(Members(text, spelling)) = self {
+            match spelling {
+                Spelling::Compact => return out.push_str(text),
+                Spelling::Loose => return write_loose(out, text),
+                Spelling::Unknown if let Ok(node) = Self::parse_to_print(text) => {
+                    return node.write(out);
+                }
+                _ => {}
+            }
+        }
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -126,9 +150,7 @@ impl<'a> Node<'a> {
 
 impl fmt::Display for Node<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = String::new();
-        self.write(&mut text);
-        f.write_str(&text)
+        f.write_str(&self.print())
     }
 }
 
@@ -144,7 +166,7 @@ impl<'a> Iterator for Items<'a> {
     fn next(&mut self) -> Option<Node<'a>> {
         let mut parser = next_entry(self.0)?;
         let item = parser.valid_node();
-        self.0 = parser.rest();
+        *self = Self(parser.rest(), Spelling::Unknown);
         item
     }
 }
@@ -155,7 +177,7 @@ impl<'a> Iterator for Members<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         let mut parser = next_entry(self.0)?;
         let member = parser.key().ok().zip(parser.valid_node());
-        self.0 = parser.rest();
+        *self = Self(parser.rest(), Spelling::Unknown);
         member
     }
 }

@@ -3,7 +3,13 @@
 //! The loops test eight bytes at once. They avoid iterators, because this crate is optimised for size and
 //! the compiler would not inline them.
 
+#![expect(clippy::little_endian_bytes, reason = "borrows and shifts must lead to later bytes")]
+
+use std::ops::Range;
+
 const WORD: usize = 8;
+/// This has a 1 in each byte of a word.
+const EACH: u64 = u64::MAX / 255;
 
 /// Returns the eight bytes from `at` on. Past the end they are zeros, which stop each loop like any other
 /// control character.
@@ -26,9 +32,7 @@ fn last_word(rest: &[u8]) -> [u8; WORD] {
 
 /// Returns the number of bytes before the first quote, backslash or control character, or 8 if there is none.
 #[inline(always)]
-#[expect(clippy::little_endian_bytes, reason = "a borrow must only reach later bytes")]
 fn plain_len_of_word(word: [u8; WORD]) -> usize {
-    const EACH: u64 = u64::MAX / 255;
     let word = u64::from_le_bytes(word);
     // A subtraction sets the high bit of an ASCII byte that is less than what is subtracted.
     // With one bit flipped, the quote comes right after the control characters.
@@ -37,9 +41,21 @@ fn plain_len_of_word(word: [u8; WORD]) -> usize {
     ((quotes_and_controls | backslashes) & !word & (EACH << 7)).trailing_zeros() as usize / 8
 }
 
+/// Returns the high bit of each backslash in a word that has only plain text and escaped quotes. `before` is
+/// the result for the previous word. Unlike a search for the next quote, the next load does not wait for this.
 #[inline(always)]
-fn is_escaped_quote(bytes: &[u8], at: usize) -> bool {
-    at < bytes.len() && at + 1 < bytes.len() && bytes[at] == b'\\' && bytes[at + 1] == b'"'
+fn backslashes_of_quotes(word: u64, before: u64) -> Option<u64> {
+    const LOW: u64 = EACH * 0x7f;
+    // An addition to the low bits sets the high bit of an ASCII byte that is large enough.
+    let (low, ascii) = (word & LOW, !word & !LOW);
+    let quotes = !((low ^ (EACH * b'"' as u64)) + LOW) & ascii;
+    let backslashes = !((low ^ (EACH * b'\\' as u64)) + LOW) & ascii;
+    let controls = !(low + EACH * (0x80 - b' ' as u64)) & ascii;
+    if quotes == backslashes << 8 | before >> 56 && controls == 0 {
+        Some(backslashes)
+    } else {
+        None
+    }
 }
 
 /// Returns the position of the first quote, backslash or control character from `at` on. If there is none,
@@ -62,39 +78,74 @@ pub fn string_end(bytes: &[u8], mut at: usize) -> usize {
             return at;
         }
         at += 2;
+        let mut before = 0;
+        while let Some(found) =
+            backslashes_of_quotes(u64::from_le_bytes(word_at(bytes, at)), before)
+        {
+            (at, before) = (at + WORD, found);
+        }
+        // An escape may have begun in the last byte.
+        at -= (before >> 63) as usize;
     }
+}
+
+/// Returns a hash of the bytes in a range that is not empty. It is quick, and easily made to collide.
+#[inline(always)]
+pub(super) fn hash(bytes: &[u8], Range { start: mut at, end }: Range<usize>) -> u64 {
+    let mut hash = 0;
+    while at + WORD < end {
+        hash = (hash ^ u64::from_be_bytes(word_at(bytes, at))).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        hash = hash.rotate_left(32);
+        at += WORD;
+    }
+    hash ^ (u64::from_be_bytes(word_at(bytes, at)) >> (8 * (at + WORD - end)))
 }
 
 /// Appends plain text and escaped quotes to `out`, and returns the position after them. JSON inside a
 /// string has a quote every few bytes, and a function call for each would cost more than everything else.
 pub fn unescape_quotes(bytes: &[u8], mut at: usize, out: &mut Vec<u8>) -> usize {
-    let mut buffer = [0; 256];
-    let mut filled = 0;
+    const FULL: usize = 256;
+    let mut buffer = [0; FULL + 2 * WORD];
+    let (mut filled, mut before) = (0, 0);
     loop {
-        let room = buffer.split_at_mut_checked(filled).and_then(|it| it.1.first_chunk_mut());
-        let Some(room) = room else {
+        let mut word = u64::from_le_bytes(word_at(bytes, at));
+        let Some(mut backslashes) = backslashes_of_quotes(word, before) else { break };
+        (at, before) = (at + WORD, backslashes);
+        let start = filled;
+        filled += WORD;
+        while backslashes != 0 {
+            let earlier = (backslashes ^ (backslashes - 1)) >> 8;
+            word = word & earlier | word >> 8 & !earlier;
+            backslashes = (backslashes & (backslashes - 1)) >> 8;
+            filled -= 1;
+        }
+        if let Some(room) = buffer[start..].first_chunk_mut() {
+            *room = word.to_le_bytes();
+        }
+        if filled >= FULL {
             out.extend_from_slice(&buffer[..filled]);
             filled = 0;
-            continue;
-        };
-        *room = word_at(bytes, at);
-        let len = plain_len_of_word(*room);
-        at += len;
-        filled += len;
-        if len < WORD {
-            if !is_escaped_quote(bytes, at) {
-                out.extend_from_slice(&buffer[..filled]);
-                return at;
-            }
-            room[len] = b'"';
-            filled += 1;
-            at += 2;
         }
     }
+    // The end is within this word, or at a backslash in the last byte before it.
+    at -= (before >> 63) as usize;
+    loop {
+        (buffer[filled], at) = match bytes[at..] {
+            [b'\\', b'"', ..] => (b'"', at + 2),
+            [] | [b'"' | b'\\' | ..b' ', ..] => break,
+            [plain, ..] => (plain, at + 1),
+        };
+        filled += 1;
+    }
+    out.extend_from_slice(&buffer[..filled]);
+    at
 }
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
     use super::*;
 
     #[test]
@@ -106,6 +157,36 @@ mod tests {
                 let expected = if matches!(byte, b'"' | b'\\' | ..b' ') { at } else { 19 };
                 assert_eq!(plain_end(&bytes, 0), expected, "{bytes:?}");
             }
+        }
+    }
+
+    #[test]
+    fn words_are_scanned_like_single_bytes() {
+        let pieces: [&[u8]; 9] =
+            [b"\\\"", b"\\\"", b"a", b"#]!", b"\xa2\xdc\x80\x7f", b"\\\\", b"\\", b"\"", b"\x1f"];
+        let rng = &mut StdRng::seed_from_u64(1);
+        for _ in 0..3000 {
+            let mut draw = |_| {
+                let kinds = if rng.random_bool(0.05) { pieces.len() } else { 5 };
+                pieces[rng.random_range(0..kinds)]
+            };
+            let bytes = Vec::from_iter((0..40).flat_map(&mut draw).copied());
+            let scan = |is_escape: fn(&u8) -> bool| {
+                let (mut at, mut text) = (0, Vec::new());
+                loop {
+                    match &bytes[at..] {
+                        [b'\\', next, ..] if is_escape(next) => at += 1,
+                        [] | [b'"' | b'\\' | ..b' ', ..] => return (at, text),
+                        _ => {}
+                    }
+                    text.push(bytes[at]);
+                    at += 1;
+                }
+            };
+            assert_eq!(string_end(&bytes, 0), scan(|it| *it >= b' ').0, "{bytes:?}");
+            let mut text = Vec::new();
+            let end = unescape_quotes(&bytes, 0, &mut text);
+            assert_eq!((end, text), scan(|it| *it == b'"'), "{bytes:?}");
         }
     }
 

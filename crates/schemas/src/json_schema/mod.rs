@@ -244,7 +244,7 @@ impl Schema {
 
 /// A record is shown even if it does not fit its schema.
 pub fn decode(payload: &[u8]) -> Result<String> {
-    Ok(json::Node::parse(text_of(payload)?)?.to_string())
+    Ok(json::Node::parse_to_print(text_of(payload)?)?.print())
 }
 
 fn text_of(payload: &[u8]) -> Result<&str> {

@@ -57,6 +57,39 @@ fn printed_texts_are_fixed_points_with_the_same_meaning() {
 }
 
 #[test]
+fn json_in_place_is_checked_and_printed_as_its_tree_is() {
+    // `_` stands for blanks, which some texts have.
+    const SPELLINGS: &str = r"null false -%.%E+% 'a_b' '\\\'\n' '\/\u004%' '\ud83d' {_} [_] [@_,_@]
+        {'p%'_:_@,_'p%':@_} {'p%':@,'\u00700':@} {'a_long_name_%_of_a_field':@,'a_long_name_%_of_a_field':@}
+        {'\n%':@,'':@,'\n%':@} {'a':{'a':@},'b':[{'a':@},{'b':@}]}";
+    let rng = &mut StdRng::seed_from_u64(1);
+    for _ in 0..3000 {
+        let blanks = *["", "", " ", "\r\n\t"].choose(rng).unwrap();
+        let mut text = generate(rng, SPELLINGS, 3).replace('_', blanks);
+        if rng.random_bool(0.3) {
+            let at = rng.random_range(0..text.len());
+            text.replace_range(
+                at..=at,
+                ["", ",", "]", "}", "\"", "\\", "0", ":"].choose(rng).unwrap(),
+            );
+        }
+        let expected = crate::json::parse(&text).map(|tree| tree.to_string());
+        assert_eq!(crate::json::Node::parse(&text).map(|it| it.print()), expected, "{text}");
+        assert_eq!(
+            crate::json::Node::parse_to_print(&text).map(|it| it.print()),
+            expected,
+            "{text}"
+        );
+    }
+    let members = Vec::from_iter((0..=600).map(|number| format!(r#""{}":{number}"#, number % 600)));
+    let text = format!("{{{}}}", members.join(","));
+    assert_eq!(
+        crate::json::Node::parse(&text).unwrap().print(),
+        crate::json::parse(&text).unwrap().to_string()
+    );
+}
+
+#[test]
 fn damaged_texts_are_refused_or_stay_readable() {
     let rng = &mut StdRng::seed_from_u64(2);
     for (format, grammar) in [(Avro, AVRO), (Json, JSON_SCHEMA), (Json, VALUE)].repeat(3000) {
