@@ -5,25 +5,23 @@
 mod comparison;
 mod condition;
 pub mod numbers;
+mod paths;
 mod search;
 
-use std::borrow::Cow;
+use std::cell::LazyCell;
 
 use ottla_records::record::Record;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use self::comparison::{Field, Fit};
 use self::condition::{Condition, Expression, MAX_CONDITIONS, take_quoted};
 use self::numbers::header_number;
+pub use self::paths::fields;
+use self::paths::{Document, Path, string_of};
 use self::search::SearchText;
 
 /// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
 pub const MAX_QUERY_BYTES: usize = 16 << 10;
-/// Levels of objects and lists in which a field is looked for.
-const MAX_DEPTH: usize = 32;
-/// Avro's JSON has the value of a union under the name of its type.
-const AVRO_TYPES: [&str; 7] = ["string", "int", "long", "float", "double", "boolean", "bytes"];
 
 /// A record must meet all of these that are given.
 #[derive(Clone, Default, Deserialize)]
@@ -51,6 +49,7 @@ pub struct Filter {
 struct Search {
     expression: Expression,
     fits: Vec<Fit>,
+    paths: Vec<Path>,
 }
 
 impl Search {
@@ -58,14 +57,15 @@ impl Search {
         let Some(text) = text else { return Ok(None) };
         let expression = Expression::parse(text).map_err(|reason| format!("{reason}. {advice}"))?;
         let fits = expression.conditions().map(|_| Fit::Missing).collect();
-        Ok(Some(Self { expression, fits }))
+        let paths = expression.conditions().map(|it| Path::new(&it.path)).collect();
+        Ok(Some(Self { expression, fits, paths }))
     }
 
     /// `each_field` passes all that the record has at a path to its second argument.
     fn holds(&mut self, each_field: &EachField<'_>) -> bool {
-        let test = |condition: &Condition, fit: &mut Fit| {
+        let test = |index: usize, condition: &Condition, fit: &mut Fit| {
             let mut is_met = false;
-            each_field(&condition.path, &mut |field| {
+            each_field(&self.paths[index], &mut |field| {
                 let comparison = condition.comparison.as_ref();
                 let (passes, new_fit) =
                     comparison.map_or((true, Fit::Compared), |it| it.test(field));
@@ -76,13 +76,15 @@ impl Search {
         };
         // Until a condition has been compared once, it is tested even where the others decide.
         let mut results = [None; MAX_CONDITIONS];
-        for (index, condition) in self.expression.conditions().enumerate() {
-            if self.fits[index] < Fit::Compared {
-                results[index] = Some(test(condition, &mut self.fits[index]));
+        if self.fits.iter().any(|fit| *fit < Fit::Compared) {
+            for (index, condition) in self.expression.conditions().enumerate() {
+                if self.fits[index] < Fit::Compared {
+                    results[index] = Some(test(index, condition, &mut self.fits[index]));
+                }
             }
         }
         self.expression.holds(&mut |index, condition| {
-            results[index].unwrap_or_else(|| test(condition, &mut self.fits[index]))
+            results[index].unwrap_or_else(|| test(index, condition, &mut self.fits[index]))
         })
     }
 
@@ -92,7 +94,7 @@ impl Search {
     }
 }
 
-type EachField<'e> = dyn Fn(&str, &mut dyn FnMut(Field<'_>)) + 'e;
+type EachField<'e> = dyn Fn(&Path, &mut dyn FnMut(Field<'_>)) + 'e;
 
 impl Filter {
     /// Parses a query. The error is a message for the user.
@@ -163,20 +165,48 @@ impl Filter {
         decoded: [Option<&[u8]>; 2],
         is_protobuf: bool,
     ) -> bool {
+        Self::all_match(std::slice::from_mut(self), record, decoded, is_protobuf)
+    }
+
+    /// Returns true if each of the filters [matches](Self::matches). All of them see the record, so that
+    /// each knows which of its fields never occur. The value is scanned only once.
+    pub fn all_match(
+        filters: &mut [Self],
+        record: &Record<'_>,
+        decoded: [Option<&[u8]>; 2],
+        is_protobuf: bool,
+    ) -> bool {
         let json = decoded[1].or(record.value).unwrap_or_default();
+        let document = LazyCell::new(|| Document::new(json, is_protobuf));
+        let mut is_match = true;
+        for filter in filters {
+            is_match &= filter.matches_with(record, decoded, &|| &*document);
+        }
+        is_match
+    }
+
+    fn matches_with<'d>(
+        &mut self,
+        record: &Record<'_>,
+        decoded: [Option<&[u8]>; 2],
+        document: &dyn Fn() -> &'d Document<'d>,
+    ) -> bool {
         // A field counts as seen even if the record fails another filter.
-        let has_sought_fields = self.seeks_fields().then(|| self.has_fields(json, is_protobuf));
+        let has_sought_fields = self.seeks_fields().then(|| self.has_fields(document));
+        self.has_key(record, decoded[0])
+            && self.has_headers(record)
+            && (self.text.is_empty() || self.has_text(record, decoded))
+            && has_sought_fields.unwrap_or_else(|| self.has_fields(document))
+    }
+
+    fn has_text(&self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
             decoded.into_iter().chain([record.key, record.value]).chain(headers).flatten();
         let mut numbers =
             record.headers.iter().filter_map(|(name, value)| header_number(name, value?));
-        self.has_key(record, decoded[0])
-            && self.has_headers(record)
-            && (self.text.is_empty()
-                || all.any(|bytes| self.text.is_in(bytes))
-                || numbers.any(|(_, number)| self.text.is_in(number.as_bytes())))
-            && has_sought_fields.unwrap_or_else(|| self.has_fields(json, is_protobuf))
+        all.any(|bytes| self.text.is_in(bytes))
+            || numbers.any(|(_, number)| self.text.is_in(number.as_bytes()))
     }
 
     fn seeks_fields(&self) -> bool {
@@ -196,19 +226,21 @@ impl Filter {
         [record.key, decoded, in_quotes].into_iter().flatten().any(is_key)
     }
 
-    fn has_fields(&mut self, json: &[u8], is_protobuf: bool) -> bool {
+    fn has_fields<'d>(&mut self, document: &dyn Fn() -> &'d Document<'d>) -> bool {
         let Some(search) = &mut self.field else { return true };
+        let document = document();
         search.holds(&|path, visit| {
-            for found in fields(json, path, is_protobuf) {
-                visit(string_of(found).as_deref().map_or(Field::Json(found), Field::Text));
-            }
+            document.each_field(path, &mut |found| match string_of(found) {
+                Some(text) => visit(Field::Text(&text)),
+                None => visit(Field::Json(found)),
+            });
         })
     }
 
     fn has_headers(&mut self, record: &Record<'_>) -> bool {
         let Some(search) = &mut self.header else { return true };
         search.holds(&|path, visit| {
-            let wanted = unquoted(path);
+            let wanted = unquoted(path.as_written());
             for (name, value) in record.headers.iter().filter(|it| it.0 == wanted.as_bytes()) {
                 match value {
                     None => visit(Field::Json("null")),
@@ -229,101 +261,6 @@ fn unquoted(text: &str) -> String {
     }
 }
 
-/// Returns the content of a valid JSON value if it is a string. Most have no escapes, and need no parser.
-fn string_of(json: &str) -> Option<Cow<'_, str>> {
-    let content = json.strip_prefix('"')?.strip_suffix('"')?;
-    match content.contains('\\') {
-        true => serde_json::from_str(json).ok().map(Cow::Owned),
-        false => Some(Cow::Borrowed(content)),
-    }
-}
-
-/// The JSON texts at a path such as `items.sku` or `items.0.sku`. A name may have dots of its own.
-pub fn fields<'j>(json: &'j [u8], path: &str, is_protobuf: bool) -> Vec<&'j str> {
-    let mut found = Vec::new();
-    if let Ok(json) = str::from_utf8(json)
-        && serde_json::from_str::<IgnoredAny>(json).is_ok()
-    {
-        // A name can have any character, so the path is first taken as it is.
-        find(json.trim(), path, is_protobuf, MAX_DEPTH, &mut found);
-        if found.is_empty()
-            && let plain = plain_path(path)
-            && plain != path
-        {
-            find(json.trim(), &plain, is_protobuf, MAX_DEPTH, &mut found);
-        }
-    }
-    found
-}
-
-/// A path of JSONPath or jq, such as `$.items[0]['sku']`, with only dots.
-fn plain_path(path: &str) -> String {
-    let mut names = Vec::new();
-    let mut rest = path;
-    while !rest.is_empty() {
-        if let Some((name, after)) = take_quoted(rest) {
-            names.push(name);
-            rest = after;
-        } else {
-            let (name, after) = rest.split_once(['.', '[', ']']).unwrap_or((rest, ""));
-            names.extend((!matches!(name, "" | "$" | "*")).then(|| name.to_owned()));
-            rest = after;
-        }
-    }
-    names.join(".")
-}
-
-/// The items of a list, or the names and values of an object, as they are written. Parsing would round
-/// their numbers.
-fn parts(json: &str) -> Vec<&str> {
-    let mut rest = json.strip_prefix(['[', '{']).unwrap_or_default();
-    let next = || {
-        rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
-        // An error of the parser is slow.
-        (rest.len() > 1).then_some(())?;
-        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        rest.split_at_checked(values.byte_offset()).map(|(part, after)| {
-            rest = after;
-            part
-        })
-    };
-    std::iter::from_fn(next).collect()
-}
-
-fn find<'j>(json: &'j str, path: &str, is_protobuf: bool, depth: usize, found: &mut Vec<&'j str>) {
-    let Some(depth) = depth.checked_sub(1) else { return };
-    let (first, after_first) = path.split_once('.').unwrap_or((path, ""));
-    let after = |name: &str| match path.strip_prefix(name) {
-        Some("") => Some(""),
-        Some(rest) if rest.starts_with('.') => Some(&rest[1..]),
-        // `order_id` of a .proto file is `orderId` in its JSON.
-        _ if is_protobuf && first.contains('_') => {
-            let letters = first.bytes().filter(|it| *it != b'_').map(|it| it.to_ascii_lowercase());
-            letters.eq(name.bytes().map(|it| it.to_ascii_lowercase())).then_some(after_first)
-        }
-        _ => None,
-    };
-    match (json.starts_with('['), &parts(json)[..]) {
-        (true, items) if let Some((at, rest)) = first.parse::<usize>().ok().zip(after(first)) => {
-            items.iter().skip(at).take(1).for_each(|it| find(it, rest, is_protobuf, depth, found));
-        }
-        (true, items @ [_, ..]) => {
-            items.iter().for_each(|it| find(it, path, is_protobuf, depth, found))
-        }
-        (_, [name, value]) if path.is_empty() && AVRO_TYPES.contains(&name.trim_matches('"')) => {
-            found.push(value);
-        }
-        _ if path.is_empty() => found.push(json),
-        (_, object) => {
-            for [name, value] in object.as_chunks().0 {
-                let rest = string_of(name).and_then(|name| after(&name));
-                rest.into_iter().for_each(|rest| find(value, rest, is_protobuf, depth, found));
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -334,7 +271,8 @@ mod tests {
     fn searched(condition: &str, values: &[&str]) -> Option<(bool, Filter)> {
         let query = FilterQuery { field: Some(condition.into()), ..FilterQuery::default() };
         let mut filter = Filter::new(query).ok()?;
-        let matches = values.iter().filter(|it| filter.has_fields(it.as_bytes(), false)).count();
+        let documents = Vec::from_iter(values.iter().map(|it| Document::new(it.as_bytes(), false)));
+        let matches = documents.iter().filter(|it| filter.has_fields(&|| *it)).count();
         Some((matches > 0, filter))
     }
 

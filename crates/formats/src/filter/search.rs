@@ -1,5 +1,6 @@
 //! Finds text in records as a person reads them: in any case, and behind the escapes of JSON. `[P]`
 
+use encoding_rs::Encoding;
 use memchr::memmem::Finder;
 
 pub struct SearchText {
@@ -27,7 +28,7 @@ impl SearchText {
             let in_json = self.compact.as_ref().filter(|_| is_json);
             self.text.find(&bytes).or_else(|| in_json?.find(&compact(&bytes))).is_some()
         };
-        has(bytes) || bytes.contains(&b'\\') && has(&unescaped(bytes))
+        has(bytes) || memchr::memchr(b'\\', bytes).is_some() && has(&unescaped(bytes))
     }
 }
 
@@ -40,18 +41,38 @@ fn push(out: &mut Vec<u8>, c: char) {
 }
 
 /// In lower case, whatever a letter's place in its word is.
-fn folded(bytes: &[u8]) -> Vec<u8> {
-    if bytes.is_ascii() {
-        return bytes.to_ascii_lowercase();
-    }
-    let mut out = Vec::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars().flat_map(char::to_lowercase) {
-            push(&mut out, if c == 'ς' { 'σ' } else { c });
+fn folded(mut rest: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(rest.len());
+    while !rest.is_empty() {
+        let ascii;
+        (ascii, rest) = rest.split_at(Encoding::ascii_valid_up_to(rest));
+        out.extend_from_slice(ascii);
+        let (other, later) =
+            rest.split_at(rest.iter().position(u8::is_ascii).unwrap_or(rest.len()));
+        for chunk in other.utf8_chunks() {
+            for c in chunk.valid().chars().flat_map(char::to_lowercase) {
+                push(&mut out, if c == 'ς' { 'σ' } else { c });
+            }
+            out.extend_from_slice(chunk.invalid());
         }
-        out.extend_from_slice(chunk.invalid());
+        rest = later;
     }
+    make_ascii_lowercase(&mut out);
     out
+}
+
+/// Lowers eight bytes at a time, because this crate is compiled without vector instructions.
+fn make_ascii_lowercase(bytes: &mut [u8]) {
+    const EACH: u64 = u64::MAX / 255;
+    let (words, rest) = bytes.as_chunks_mut();
+    for bytes in words {
+        let word = u64::from_be_bytes(*bytes);
+        // The addition sets the high bit of each byte that is at least `first`.
+        let at_least = |first: u8| (word & (EACH * 0x7f)) + EACH * u64::from(0x80 - first);
+        let capitals = at_least(b'A') & !at_least(b'Z' + 1) & !word & (EACH << 7);
+        *bytes = (word | capitals >> 2).to_be_bytes();
+    }
+    rest.make_ascii_lowercase();
 }
 
 /// The bytes need not be JSON as a whole. What is no escape stays.
@@ -87,6 +108,24 @@ fn escape(bytes: &[u8]) -> Option<(char, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runs_are_folded_like_single_characters() {
+        ottla_system::testing::fuzz::fuzz(
+            2000,
+            &["Zoë İK ΟΔΟΣ@AZ[ ς😀 ẞ a".into()],
+            |bytes| {
+                let mut expected = Vec::new();
+                for chunk in bytes.utf8_chunks() {
+                    let lower =
+                        String::from_iter(chunk.valid().chars().flat_map(char::to_lowercase));
+                    expected
+                        .extend(lower.replace('ς', "σ").bytes().chain(chunk.invalid().to_vec()));
+                }
+                assert_eq!(folded(bytes), expected);
+            },
+        );
+    }
 
     #[test]
     fn text_is_found_in_any_case_and_spelling() {

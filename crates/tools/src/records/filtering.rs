@@ -125,12 +125,7 @@ impl Filtering {
         self.searched += u64::from(record.value.is_some());
         let json = value.as_ref().map(|it| it.json.as_bytes());
         let is_protobuf = value.as_ref().is_some_and(|it| it.is_protobuf);
-        // Every condition sees every value, so that each knows which of its fields never occur.
-        let mut is_match = true;
-        for filter in &mut self.conditions {
-            is_match &= filter.matches(record, [None, json], is_protobuf);
-        }
-        Ok(is_match)
+        Ok(Filter::all_match(&mut self.conditions, record, [None, json], is_protobuf))
     }
 
     /// True if this part has a schema id, so that a filter cannot read it without decoding. The gap is
