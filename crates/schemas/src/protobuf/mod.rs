@@ -28,7 +28,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use indexmap::IndexSet;
 
-use self::types::Types;
+use self::types::{TypeId, Types};
 use crate::limits::{MAX_SCHEMA_BYTES, check};
 use crate::{Budget, Notation, Reference, Result, SchemaError, bail};
 
@@ -50,6 +50,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 pub struct Schema {
     file: ast::File,
     types: Types,
+    /// The file's outer messages, in their order. Each record names one by its index.
+    outer_messages: Vec<Option<TypeId>>,
     reference_bytes: usize,
 }
 
@@ -64,7 +66,10 @@ impl Schema {
         let file = parse_file(text, &mut declarations)?;
         let types = Types::link(&file, &imported)?;
         let reference_bytes = references.iter().map(|reference| reference.text.len()).sum();
-        Ok(Self { file, types, reference_bytes })
+        let outer = file.definitions.messages.iter();
+        let outer_messages =
+            outer.map(|it| types.find(&ast::full_name(&file.package, &it.name))).collect();
+        Ok(Self { file, types, outer_messages, reference_bytes })
     }
 
     pub fn validate(&self) -> Result<()> {

@@ -149,7 +149,7 @@ impl Schema {
 
     pub fn check_message(&self, payload: &[u8]) -> Result<()> {
         let (message, bytes) = record::split(self, payload)?;
-        let is_known = |number| message.fields.contains_key(&number);
+        let is_known = |number| message.field(number).is_some();
         if !bytes.is_empty() && !Reader(bytes).has_field(&is_known)? {
             bail!("it has no field of {}, so it seems to be another message", message.name);
         }

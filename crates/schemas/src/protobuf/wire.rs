@@ -8,6 +8,9 @@ use super::ast::MAX_FIELD_NUMBER;
 use crate::limits::deeper;
 use crate::{Budget, Result, SchemaError, bail};
 
+/// Room for so many fields saves most messages from growing their lists.
+pub const USUAL_FIELDS: usize = 16;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WireType {
     Varint = 0,
@@ -30,23 +33,42 @@ pub fn utf8(bytes: &[u8]) -> Result<&str> {
     str::from_utf8(bytes).map_err(|_| SchemaError::invalid("a string is not UTF-8"))
 }
 
+fn ends_early() -> SchemaError {
+    SchemaError::invalid("the data ends within a value")
+}
+
 /// Holds what has not been read yet.
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
+    // The crate is optimised for size, and these run for each field of a record.
+    #[inline(always)]
     fn take(&mut self, length: u64) -> Result<&'a [u8]> {
-        let bytes = usize::try_from(length).ok().and_then(|length| self.0.split_off(..length));
-        bytes.ok_or_else(|| SchemaError::invalid("the data ends within a value"))
+        if length > self.0.len() as u64 {
+            return Err(ends_early());
+        }
+        let bytes = &self.0[..length as usize];
+        self.0 = &self.0[bytes.len()..];
+        Ok(bytes)
     }
 
+    #[inline(always)]
     pub fn varint(&mut self) -> Result<u64> {
-        let mut bits = 0;
-        for index in 0..10 {
-            let byte = self.take(1)?[0];
-            bits |= u64::from(byte & 0x7f) << (7 * index);
-            if byte < 0x80 {
+        let [byte @ ..0x80, rest @ ..] = self.0 else { return self.long_varint() };
+        self.0 = rest;
+        Ok(u64::from(*byte))
+    }
+
+    fn long_varint(&mut self) -> Result<u64> {
+        let (mut bits, mut shift) = (0, 0);
+        while shift < u64::BITS {
+            let [byte, rest @ ..] = self.0 else { return Err(ends_early()) };
+            self.0 = rest;
+            bits |= u64::from(byte & 0x7f) << shift;
+            if *byte < 0x80 {
                 return Ok(bits);
             }
+            shift += 7;
         }
         bail!("a varint has more than ten bytes")
     }
@@ -146,7 +168,8 @@ pub struct Fields<'a>(pub Vec<Entry<'a>>);
 impl<'a> Fields<'a> {
     /// Several occurrences of a message are parts of one.
     pub fn read(parts: &[Entry<'a>], budget: &mut Budget) -> Result<Self> {
-        let mut entries = Vec::new();
+        let mut entries = Vec::with_capacity(USUAL_FIELDS);
+        let (mut is_sorted, mut last) = (true, 0);
         for part in parts {
             if !matches!(part.wire_type, WireType::Bytes | WireType::Group) {
                 bail!("the data has a number in place of a message");
@@ -154,10 +177,11 @@ impl<'a> Fields<'a> {
             let mut reader = Reader(part.bytes);
             while !reader.0.is_empty() {
                 let tag = reader.tag()?;
+                (is_sorted, last) = (is_sorted && tag.0 >= last, tag.0);
                 entries.push(reader.entry(tag, 0, budget)?);
             }
         }
-        if !entries.is_sorted_by_key(|entry| entry.number) {
+        if !is_sorted {
             entries.order_by_key(|entry| entry.number);
         }
         Ok(Self(entries))
@@ -177,6 +201,15 @@ impl<'a> Fields<'a> {
     pub fn string(&self, number: i32) -> Result<&'a str> {
         self.all(number).last().map_or(Ok(""), |entry| utf8(entry.bytes))
     }
+}
+
+/// A field whose value is being written.
+#[must_use]
+pub struct OpenField {
+    number: i32,
+    wire_type: WireType,
+    start: usize,
+    value_start: usize,
 }
 
 #[derive(Default)]
@@ -202,16 +235,47 @@ impl Writer {
         self.bits(WireType::Varint, (number as u64) << 3 | wire_type as u64);
     }
 
-    /// `value` is encoded already, but has no length yet.
-    pub fn field(&mut self, number: i32, wire_type: WireType, value: &[u8]) {
+    /// Writes what precedes the value of a field. [`Self::end`] needs the result after that value.
+    pub fn begin(&mut self, number: i32, wire_type: WireType) -> OpenField {
+        let start = self.0.len();
         self.tag(number, wire_type);
         if wire_type == WireType::Bytes {
-            self.bits(WireType::Varint, value.len() as u64);
+            // Most lengths fit into this byte.
+            self.0.push(0);
         }
+        OpenField { number, wire_type, start, value_start: self.0.len() }
+    }
+
+    pub fn end(&mut self, field: OpenField) {
+        let OpenField { number, wire_type, value_start, .. } = field;
+        match (wire_type, self.0.len() - value_start) {
+            (WireType::Bytes, length @ ..0x80) => self.0[value_start - 1] = length as u8,
+            (WireType::Bytes, length) => {
+                // The rest of the length goes to the end first, and then in front of the value.
+                self.0[value_start - 1] = length as u8 | 0x80;
+                self.bits(WireType::Varint, length as u64 >> 7);
+                let extended = &mut self.0[value_start..];
+                extended.rotate_right(extended.len() - length);
+            }
+            (WireType::Group, _) => self.tag(number, WireType::GroupEnd),
+            _ => {}
+        }
+    }
+
+    /// Removes the field if its value is a zero or has no bytes, and otherwise ends it.
+    pub fn end_unless_default(&mut self, field: OpenField) {
+        let is_default = match (field.wire_type, &self.0[field.value_start..]) {
+            (WireType::Bytes | WireType::Group, value) => value.is_empty(),
+            (_, value) => value.iter().all(|byte| *byte == 0),
+        };
+        if is_default { self.0.truncate(field.start) } else { self.end(field) }
+    }
+
+    /// `value` is encoded already, but has no length yet.
+    pub fn field(&mut self, number: i32, wire_type: WireType, value: &[u8]) {
+        let field = self.begin(number, wire_type);
         self.0.extend_from_slice(value);
-        if wire_type == WireType::Group {
-            self.tag(number, WireType::GroupEnd);
-        }
+        self.end(field);
     }
 
     pub fn integer(&mut self, number: i32, value: i64) {

@@ -25,7 +25,7 @@ impl Checker<'_> {
         let depth = deeper(depth)?;
         let mut reader = Reader(bytes);
         while let Some(entry) = reader.next_entry(&mut self.budget)? {
-            let Some(field) = message.fields.get(&entry.number) else {
+            let Some(field) = message.field(entry.number) else {
                 bail!("{} has no field with the number {}", message.name, entry.number);
             };
             self.field(field, entry, depth).map_err(|error| within(&field.name, error))?;

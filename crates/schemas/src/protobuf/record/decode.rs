@@ -4,19 +4,21 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use indexmap::IndexMap;
-use ottla_types::Sort as _;
 
 use super::well_known::{NULL_VALUE, WellKnown, format_duration, format_timestamp, message_of_url};
-use crate::json::{write_comma, write_key, write_string};
+use crate::json::{write_comma, write_float, write_key, write_string};
 use crate::limits::{check_record_size, deeper};
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types, camel_case};
 use crate::protobuf::wire::{Entry, Fields, Reader, WireType, unzigzag, utf8};
 use crate::protobuf::{BASE64, MAX_WIRE_FIELDS, within};
 use crate::{Budget, Notation, Result, bail};
 
+/// The JSON of a record is longer than its bytes, mostly by the names of its fields.
+const RESERVED_FOR_NAMES: usize = 256;
+
 pub fn to_json(types: &Types, message: &Type, bytes: &[u8], notation: Notation) -> Result<String> {
-    let mut decoder =
-        Decoder { types, notation, budget: Budget::new(MAX_WIRE_FIELDS), out: String::new() };
+    let out = String::with_capacity(bytes.len() + RESERVED_FOR_NAMES);
+    let mut decoder = Decoder { types, notation, budget: Budget::new(MAX_WIRE_FIELDS), out };
     decoder.message(message, &[Entry::message(bytes)], 0)?;
     check_record_size(decoder.out.len())?;
     Ok(decoder.out)
@@ -79,19 +81,14 @@ impl Decoder<'_> {
 
     fn members(&mut self, message: &Type, fields: &Fields<'_>, depth: usize) -> Result<()> {
         let mut members = present(message, fields);
-        if matches!(self.notation, Notation::WithDefaults | Notation::ProtoNames) {
+        if !matches!(self.notation, Notation::Plain | Notation::Editable) {
             self.budget.spend(message.fields.len())?;
-            for field in message.fields.values() {
-                let has_default = field.is_repeated() || !field.has_presence();
-                if has_default && fields.all(field.number).is_empty() {
-                    members.push((field, &[]));
-                }
-            }
-            members.order_by_key(|(field, _)| field.number);
+            members = with_defaults(message, members);
         }
-        for (field, entries) in members {
+        for &(field, entries) in &members {
             // `a_b` and `aB` have the same name in JSON.
-            let is_unique = message.numbers.get(&field.json_name) == Some(&field.number);
+            let is_unique = !message.has_name_clash
+                || message.numbers.get(&field.json_name) == Some(&field.number);
             let is_camel = is_unique && self.notation != Notation::ProtoNames;
             write_key(&mut self.out, if is_camel { &field.json_name } else { &field.name });
             check_record_size(self.out.len())?;
@@ -167,21 +164,44 @@ impl Decoder<'_> {
     }
 }
 
+type Member<'a> = (&'a Field, &'a [Entry<'a>]);
+
+/// Adds the fields that the binary form leaves out when they are zero or empty.
+fn with_defaults<'a>(message: &'a Type, members: Vec<Member<'a>>) -> Vec<Member<'a>> {
+    if members.len() == message.fields.len() {
+        return members;
+    }
+    let mut all = Vec::with_capacity(message.fields.len());
+    let mut present = members.into_iter().peekable();
+    for field in message.fields_by_number() {
+        match present.next_if(|(next, _)| next.number == field.number) {
+            Some(member) => all.push(member),
+            // Nobody knows the default of an unknown type, and it could not be encoded again.
+            None if field.unknown_type.is_some() => {}
+            None if field.is_repeated() || !field.has_presence() => all.push((field, &[])),
+            None => {}
+        }
+    }
+    all
+}
+
 /// The known fields with their entries. A field of a oneof clears those before it.
-fn present<'a>(message: &'a Type, fields: &'a Fields<'a>) -> Vec<(&'a Field, &'a [Entry<'a>])> {
-    let mut present = Vec::new();
+fn present<'a>(message: &'a Type, fields: &'a Fields<'a>) -> Vec<Member<'a>> {
+    let mut present = Vec::with_capacity(fields.0.len().min(message.fields.len()));
     // For each oneof, where its last field ends and where the one before it ends.
-    let mut ends = IndexMap::new();
+    let mut ends = None;
     for entries in fields.0.chunk_by(|a, b| a.number == b.number) {
-        let Some(field) = message.fields.get(&entries[0].number) else { continue };
+        let Some(field) = message.field(entries[0].number) else { continue };
         if let Some(oneof) = field.oneof {
             let end = entries[entries.len() - 1].position();
-            let (last, cleared) = ends.entry(oneof).or_insert((0, 0));
+            let (last, cleared) =
+                ends.get_or_insert_with(IndexMap::new).entry(oneof).or_insert((0, 0));
             *cleared = end.min(*last).max(*cleared);
             *last = end.max(*last);
         }
         present.push((field, entries));
     }
+    let Some(ends) = ends else { return present };
     present.retain_mut(|(field, entries)| {
         if let Some((_, cleared)) = field.oneof.and_then(|oneof| ends.get(&oneof)) {
             *entries = &entries[entries.partition_point(|entry| entry.position() <= *cleared)..];
@@ -212,9 +232,9 @@ fn write_scalar(out: &mut String, scalar: Scalar, entry: &Entry<'_>) -> Result<(
     match scalar {
         Scalar::String => write_string(out, utf8(entry.bytes)?),
         Scalar::Bytes => out.extend(["\"", &BASE64.encode(entry.bytes), "\""]),
-        Scalar::Double => write_float(out, &format!("{:?}", f64::from_bits(bits()))),
-        Scalar::Float => write_float(out, &format!("{:?}", f32::from_bits(bits() as u32))),
-        Scalar::Bool => _ = write!(out, "{}", bits() != 0),
+        Scalar::Double => write_float(out, &f64::from_bits(bits())),
+        Scalar::Float => write_float(out, &f32::from_bits(bits() as u32)),
+        Scalar::Bool => out.push_str(if bits() == 0 { "false" } else { "true" }),
         Scalar::Int32 | Scalar::Sfixed32 => _ = write!(out, "{}", bits() as i32),
         Scalar::Uint32 | Scalar::Fixed32 => _ = write!(out, "{}", bits() as u32),
         Scalar::Sint32 => _ = write!(out, "{}", unzigzag((bits() as u32).into())),
@@ -223,13 +243,4 @@ fn write_scalar(out: &mut String, scalar: Scalar, entry: &Entry<'_>) -> Result<(
         Scalar::Sint64 => _ = write!(out, "\"{}\"", unzigzag(bits())),
     }
     Ok(())
-}
-
-fn write_float(out: &mut String, text: &str) {
-    out.push_str(match text {
-        "NaN" => "\"NaN\"",
-        "inf" => "\"Infinity\"",
-        "-inf" => "\"-Infinity\"",
-        _ => text,
-    });
 }

@@ -1,5 +1,7 @@
 //! Makes a binary message of JSON. Fields can have their JSON names or those of the schema. `[P]`
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use indexmap::IndexMap;
 use ottla_types::Sort as _;
@@ -7,137 +9,136 @@ use ottla_types::Sort as _;
 use super::well_known::{
     NULL_VALUE, VALUE, WellKnown, message_of_url, parse_duration, parse_timestamp, snake_case,
 };
-use crate::json::{MemberMap, Node};
+use crate::json::{Members, Node};
 use crate::limits::{check_record_size, deeper};
 use crate::protobuf::ast::MAX_FIELD_NUMBER;
 use crate::protobuf::types::{Field, Kind, Scalar, Type, Types};
-use crate::protobuf::wire::{WireType, Writer, zigzag};
+use crate::protobuf::wire::{USUAL_FIELDS, WireType, Writer, zigzag};
 use crate::protobuf::{BASE64, within};
 use crate::{Result, SchemaError, bail};
 
-pub fn from_json(types: &Types, message: &Type, value: &Node<'_>) -> Result<Vec<u8>> {
-    Ok(Encoder { types }.message(message, value, 0)?.0)
+/// Appends the message to `out`.
+pub fn from_json(types: &Types, message: &Type, value: &Node<'_>, out: Vec<u8>) -> Result<Vec<u8>> {
+    let mut encoder = Encoder { types, out: Writer(out) };
+    encoder.message(message, value, 0)?;
+    Ok(encoder.out.0)
 }
 
 struct Encoder<'a> {
     types: &'a Types,
+    out: Writer,
 }
 
+type Member<'m, 'j> = (&'m Field, Node<'j>);
+
 impl Encoder<'_> {
-    fn message(&self, message: &Type, value: &Node<'_>, depth: usize) -> Result<Writer> {
+    fn message(&mut self, message: &Type, value: &Node<'_>, depth: usize) -> Result<()> {
         let depth = deeper(depth)?;
-        let mut out = Writer::default();
         match (WellKnown::of(message), value) {
-            (Some(WellKnown::Wrapper(field)), _) => self.field(&mut out, field, value, depth)?,
+            (Some(WellKnown::Wrapper(field)), _) => self.field(field, value, depth),
             (Some(WellKnown::Value), _) => {
-                self.field(&mut out, field_named(message, field_for(value))?, value, depth)?;
+                self.field(field_named(message, field_for(value))?, value, depth)
             }
             (Some(WellKnown::Any), Node::Object(object))
                 if object.clone().any(|(name, _)| name == "@type") =>
             {
-                return self.any(&object.to_map(), depth);
+                self.any(object, depth)
             }
-            (_, Node::Object(object)) => {
-                return self.members(message, &object.to_map(), None, depth);
-            }
+            (_, Node::Object(object)) => self.members(message, object, None, depth),
             (Some(WellKnown::Timestamp), _) => {
-                return time(value, parse_timestamp, "a time such as \"2030-01-31T12:00:00Z\"");
+                self.time(value, parse_timestamp, "a time such as \"2030-01-31T12:00:00Z\"")
             }
             (Some(WellKnown::Duration), _) => {
-                return time(value, parse_duration, "a duration such as \"1.5s\"");
+                self.time(value, parse_duration, "a duration such as \"1.5s\"")
             }
             (Some(WellKnown::FieldMask), Node::String(paths)) => {
-                paths.split_terminator(',').for_each(|path| out.string(1, &snake_case(path)));
+                paths.split_terminator(',').for_each(|path| self.out.string(1, &snake_case(path)));
+                Ok(())
             }
-            _ => return Err(expected("an object", value)),
+            _ => Err(expected("an object", value)),
         }
-        Ok(out)
     }
 
-    fn any(&self, object: &MemberMap<'_>, depth: usize) -> Result<Writer> {
+    fn any(&mut self, members: &Members<'_>, depth: usize) -> Result<()> {
+        let object = members.to_map();
         let url = object["@type"].as_str().unwrap_or_default();
         let Some(message) = message_of_url(self.types, url) else {
             return Err(expected("a message of the schema as @type", &object["@type"]));
         };
-        let content = match (WellKnown::of(message), object.get("value")) {
-            (None, _) => self.members(message, object, Some("@type"), deeper(depth)?)?,
+        self.out.string(1, url);
+        let content = self.out.begin(2, WireType::Bytes);
+        match (WellKnown::of(message), object.get("value")) {
+            (None, _) => self.members(message, members, Some("@type"), deeper(depth)?)?,
             (Some(_), Some(value)) if object.len() == 2 => self.message(message, value, depth)?,
             (Some(_), _) => bail!("an Any with a {} has just @type and value", message.name),
-        };
-        let mut out = Writer::default();
-        out.string(1, url);
-        if !content.0.is_empty() {
-            out.message(2, &content);
         }
-        Ok(out)
+        self.out.end_unless_default(content);
+        Ok(())
     }
 
     fn members(
-        &self,
+        &mut self,
         message: &Type,
-        object: &MemberMap<'_>,
+        object: &Members<'_>,
         ignored: Option<&str>,
         depth: usize,
-    ) -> Result<Writer> {
-        let mut members = Vec::new();
-        for (name, value) in object.iter().filter(|(name, _)| Some(name.as_ref()) != ignored) {
-            let field = field_named(message, name)?;
-            let holds_null = || {
-                !field.is_repeated() && matches!(self.types.name(field.kind), VALUE | NULL_VALUE)
-            };
-            if *value != Node::Null || holds_null() {
-                members.push((field, value));
-            }
+    ) -> Result<()> {
+        let (mut members, mut has_repeats) = by_number(message, &mut object.clone(), ignored)?;
+        if has_repeats {
+            // Of equal keys, the last counts.
+            (members, has_repeats) = by_number(message, &mut object.to_map().into_iter(), ignored)?;
         }
-        members.order_by_key(|(field, _)| field.number);
-        check_members(message, &members)?;
-        let mut out = Writer::default();
-        for (field, value) in members {
-            self.field(&mut out, field, value, depth)
-                .map_err(|error| within(&field.name, error))?;
+        members.retain(|(field, value)| {
+            !matches!(value, Node::Null)
+                || !field.is_repeated() && matches!(self.types.name(field.kind), VALUE | NULL_VALUE)
+        });
+        if has_repeats || !message.oneofs.is_empty() || !message.required.is_empty() {
+            check_members(message, &members)?;
         }
-        Ok(out)
+        for (field, value) in &members {
+            self.field(field, value, depth).map_err(|error| within(&field.name, error))?;
+        }
+        Ok(())
     }
 
-    fn field(&self, out: &mut Writer, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
+    fn field(&mut self, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
         if let Some(name) = &field.unknown_type {
             bail!("no file defines its type {name}");
         }
-        if let Some(kinds) = self.types.map(field) {
-            return self.map(out, field.number, kinds, value, deeper(depth)?);
-        }
         if field.is_repeated() {
-            return self.list(out, field, value, deeper(depth)?);
+            return match self.types.map(field) {
+                Some(kinds) => self.map(field.number, kinds, value, deeper(depth)?),
+                None => self.list(field, value, deeper(depth)?),
+            };
         }
-        let bytes = self.value(field.kind, value, depth)?;
-        let is_zero = bytes.iter().all(|byte| *byte == 0 && field.kind.is_numeric());
-        if field.has_presence() || !is_zero {
-            out.field(field.number, field.kind.wire_type(), &bytes);
+        let open = self.out.begin(field.number, field.kind.wire_type());
+        self.value(field.kind, value, depth)?;
+        if field.has_presence() {
+            self.out.end(open)
+        } else {
+            self.out.end_unless_default(open)
         }
-        check_record_size(out.0.len())
+        check_record_size(self.out.0.len())
     }
 
-    fn list(&self, out: &mut Writer, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
-        let mut packed = Vec::new();
+    fn list(&mut self, field: &Field, value: &Node<'_>, depth: usize) -> Result<()> {
         let Node::Array(items) = value else { return Err(expected("an array", value)) };
+        let packed = field.is_packed.then(|| self.out.begin(field.number, WireType::Bytes));
         for item in items.clone() {
-            let mut bytes = self.value(field.kind, &item, depth)?;
-            if field.is_packed {
-                packed.append(&mut bytes);
-            } else {
-                out.field(field.number, field.kind.wire_type(), &bytes);
+            match packed {
+                Some(_) => self.value(field.kind, &item, depth)?,
+                None => self.tagged_value(field.number, field.kind, &item, depth)?,
             }
-            check_record_size(out.0.len() + packed.len())?;
+            check_record_size(self.out.0.len())?;
         }
-        if !packed.is_empty() {
-            out.field(field.number, WireType::Bytes, &packed);
+        if let Some(packed) = packed {
+            self.out.end_unless_default(packed);
         }
         Ok(())
     }
 
     fn map(
-        &self,
-        out: &mut Writer,
+        &mut self,
         number: i32,
         kinds: (Kind, Kind),
         value: &Node<'_>,
@@ -149,27 +150,42 @@ impl Encoder<'_> {
                 (Kind::Scalar(Scalar::Bool), Ok(key)) => Node::Bool(key),
                 _ => Node::String(key.clone()),
             };
-            let mut entry = Writer::default();
-            entry.field(1, kinds.0.wire_type(), &self.value(kinds.0, &key, depth)?);
-            entry.field(2, kinds.1.wire_type(), &self.value(kinds.1, value, depth)?);
-            out.message(number, &entry);
-            check_record_size(out.0.len())?;
+            let entry = self.out.begin(number, WireType::Bytes);
+            self.tagged_value(1, kinds.0, &key, depth)?;
+            self.tagged_value(2, kinds.1, value, depth)?;
+            self.out.end(entry);
+            check_record_size(self.out.0.len())?;
         }
         Ok(())
     }
 
+    fn tagged_value(
+        &mut self,
+        number: i32,
+        kind: Kind,
+        value: &Node<'_>,
+        depth: usize,
+    ) -> Result<()> {
+        let open = self.out.begin(number, kind.wire_type());
+        self.value(kind, value, depth)?;
+        self.out.end(open);
+        Ok(())
+    }
+
     /// Without tag and length.
-    fn value(&self, kind: Kind, value: &Node<'_>, depth: usize) -> Result<Vec<u8>> {
+    fn value(&mut self, kind: Kind, value: &Node<'_>, depth: usize) -> Result<()> {
         let bits = match (kind, value) {
             (Kind::Message(id) | Kind::Group(id), _) => {
-                return Ok(self.message(self.types.get(id), value, depth)?.0);
+                return self.message(self.types.get(id), value, depth);
             }
             (Kind::Scalar(Scalar::String), Node::String(text)) => {
-                return Ok(text.as_bytes().into());
+                self.out.0.extend_from_slice(text.as_bytes());
+                return Ok(());
             }
             (Kind::Scalar(Scalar::Bytes), Node::String(text)) => {
                 let standard = text.replace('-', "+").replace('_', "/");
-                return BASE64.decode(standard).map_err(|_| expected("base64", value));
+                let decoded = BASE64.decode_vec(standard, &mut self.out.0);
+                return decoded.map_err(|_| expected("base64", value));
             }
             (Kind::Scalar(Scalar::Bool), Node::Bool(value)) => Some((*value).into()),
             (Kind::Scalar(scalar), Node::Number(text)) => number(scalar, text),
@@ -181,10 +197,65 @@ impl Encoder<'_> {
             (Kind::Enum(_), Node::Null) if self.types.name(kind) == NULL_VALUE => Some(0),
             _ => None,
         };
-        let mut out = Writer::default();
-        out.bits(kind.wire_type(), bits.ok_or_else(|| expected(self.types.name(kind), value))?);
-        Ok(out.0)
+        let Some(bits) = bits else { return Err(expected(self.types.name(kind), value)) };
+        self.out.bits(kind.wire_type(), bits);
+        Ok(())
     }
+
+    fn time(
+        &mut self,
+        value: &Node<'_>,
+        parse: fn(&str) -> Option<(i64, i32)>,
+        what: &str,
+    ) -> Result<()> {
+        let (seconds, nanos) =
+            value.as_str().and_then(parse).ok_or_else(|| expected(what, value))?;
+        for (number, value) in [(1, seconds), (2, nanos.into())] {
+            if value != 0 {
+                self.out.integer(number, value);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the members in the order of their fields' numbers, and whether a field occurs twice.
+fn by_number<'m, 'j>(
+    message: &'m Type,
+    object: &mut dyn Iterator<Item = (Cow<'j, str>, Node<'j>)>,
+    ignored: Option<&str>,
+) -> Result<(Vec<Member<'m, 'j>>, bool)> {
+    let mut members = Vec::with_capacity(message.fields.len().min(USUAL_FIELDS));
+    let (mut is_ascending, mut last) = (true, 0);
+    for (name, value) in object {
+        if Some(&*name) == ignored {
+            continue;
+        }
+        // Programs write the fields in the order of their numbers, which saves hashing their names.
+        let field = match message.field(last + 1) {
+            Some(next)
+                if !message.has_name_clash
+                    && last < MAX_FIELD_NUMBER
+                    && (next.json_name == name || next.name == name) =>
+            {
+                next
+            }
+            _ => field_named(message, &name)?,
+        };
+        (is_ascending, last) = (is_ascending && field.number > last, field.number);
+        members.push((field, value));
+    }
+    if is_ascending {
+        return Ok((members, false));
+    }
+    members.order_by_key(|(field, _)| field.number);
+    let has_repeats = repeated_field(&members).is_some();
+    Ok((members, has_repeats))
+}
+
+/// `members` is sorted by number.
+fn repeated_field<'m>(members: &[Member<'m, '_>]) -> Option<&'m Field> {
+    members.windows(2).find(|pair| pair[0].0.number == pair[1].0.number).map(|pair| pair[0].0)
 }
 
 fn expected(what: &str, value: &Node<'_>) -> SchemaError {
@@ -212,9 +283,9 @@ fn field_for(value: &Node<'_>) -> &'static str {
 }
 
 /// `members` is sorted by number.
-fn check_members(message: &Type, members: &[(&Field, &Node<'_>)]) -> Result<()> {
-    if let Some(pair) = members.windows(2).find(|pair| pair[0].0.number == pair[1].0.number) {
-        bail!("the field {} is set twice", pair[0].0.name);
+fn check_members(message: &Type, members: &[Member<'_, '_>]) -> Result<()> {
+    if let Some(field) = repeated_field(members) {
+        bail!("the field {} is set twice", field.name);
     }
     let mut chosen = IndexMap::new();
     for (field, _) in members {
@@ -228,17 +299,6 @@ fn check_members(message: &Type, members: &[(&Field, &Node<'_>)]) -> Result<()> 
         }
     }
     Ok(())
-}
-
-fn time(value: &Node<'_>, parse: fn(&str) -> Option<(i64, i32)>, what: &str) -> Result<Writer> {
-    let (seconds, nanos) = value.as_str().and_then(parse).ok_or_else(|| expected(what, value))?;
-    let mut out = Writer::default();
-    for (number, value) in [(1, seconds), (2, nanos.into())] {
-        if value != 0 {
-            out.integer(number, value);
-        }
-    }
-    Ok(out)
 }
 
 /// The bits of a number, if it is within the type's range.
@@ -263,7 +323,7 @@ fn number(scalar: Scalar, text: &str) -> Option<u64> {
 
 /// Also `1.0` and `1e3`, as far as a double is exact.
 fn integer(text: &str) -> Option<i128> {
-    text.parse().ok().or_else(|| {
+    text.parse::<i64>().map(i128::from).or_else(|_| text.parse()).ok().or_else(|| {
         let number: f64 = text.parse().ok()?;
         (number.fract() == 0.0 && number.abs() < (1_u64 << 53) as f64).then_some(number as i128)
     })

@@ -36,13 +36,17 @@ pub fn split<'s, 'p>(schema: &'s Schema, payload: &'p [u8]) -> Result<(&'s Type,
     if !(0..=super::MAX_NESTING as i64).contains(&count) {
         bail!("the record does not begin with message indexes");
     }
-    let path = (0..count).map(|_| reader.varint().map(unzigzag)).collect::<Result<Vec<_>>>()?;
+    let mut path = Vec::new();
+    for _ in 0..count {
+        path.push(unzigzag(reader.varint()?));
+    }
     Ok((message_at(schema, &path)?, reader.0))
 }
 
 pub fn encode(schema: &Schema, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
     let (message, mut out) = select(schema, message)?;
-    out.append(&mut encode::from_json(&schema.types, message, &json::Node::parse(json)?)?);
+    out.reserve(json.len() / 2);
+    let out = encode::from_json(&schema.types, message, &json::Node::parse(json)?, out)?;
     check_record_size(out.len())?;
     Ok(out)
 }
@@ -91,6 +95,13 @@ fn path_to(mut messages: &[Message], name: &str) -> Option<Vec<i64>> {
 
 fn message_at<'a>(schema: &'a Schema, path: &[i64]) -> Result<&'a Type> {
     let path = if path.is_empty() { &[0] } else { path };
+    if let [index] = path
+        && let Some(Some(id)) =
+            usize::try_from(*index).ok().and_then(|it| schema.outer_messages.get(it))
+        && let message @ Type { is_enum: false, .. } = schema.types.get(*id)
+    {
+        return Ok(message);
+    }
     let mut definitions = &schema.file.definitions;
     let name = path.iter().try_fold(schema.file.package.clone(), |scope, index| {
         let message = definitions.messages.get(usize::try_from(*index).ok()?)?;

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::{reasons, register, schema};
@@ -136,6 +137,56 @@ fn all_forms_of_a_schema_mean_the_same() {
             assert_eq!(form.decode(&record).unwrap(), json, "{text}");
         }
     }
+}
+
+#[test]
+fn the_order_of_members_and_their_earlier_values_do_not_matter() {
+    let schema = schema(&super::proto3(
+        "message M { int32 a = 1; string b_c = 2; M m = 3; repeated bool d = 4; sint32 e = 9; }",
+    ));
+    let fields: [(_, &[u8]); 5] = [
+        (r#""a":1"#, &[8, 1]),
+        (r#""bC":"x""#, &[18, 1, b'x']),
+        (r#""m":{"a":0}"#, &[26, 0]),
+        (r#""d":[false]"#, &[34, 1, 0]),
+        (r#""e":-1"#, &[72, 1]),
+    ];
+    for mut generator in generators() {
+        let mut chosen = Vec::from_iter(fields.into_iter().filter(|_| generator.0.random()));
+        let expected = Vec::from_iter(chosen.iter().flat_map(|(_, bytes)| bytes.to_vec()));
+        chosen.shuffle(&mut generator.0);
+        let mut members = Vec::from_iter(chosen.iter().map(|(json, _)| json.to_string()));
+        if let Some((name, _)) = chosen.last().and_then(|(json, _)| json.split_once(':')) {
+            members.insert(0, format!("{name}:{}", generator.pick(&["null", "[[]]", "7"])));
+        }
+        let json = format!("{{{}}}", members.join(","));
+        assert_eq!(schema.encode(&json, None).unwrap()[1..], expected, "{json}");
+    }
+}
+
+#[test]
+fn a_length_of_any_size_precedes_its_value() {
+    let schema = schema(&super::proto3("message M { string s = 1; }"));
+    for (length, varint) in
+        [(127, &[127][..]), (128, &[128, 1]), (16_383, &[255, 127]), (16_384, &[128, 128, 1])]
+    {
+        let text = String::from_iter(('a'..='z').cycle().take(length));
+        let record = schema.encode(&format!(r#"{{"s":"{text}"}}"#), None).unwrap();
+        assert!(record == [&[0, 10], varint, text.as_bytes()].concat(), "{length}");
+    }
+}
+
+#[test]
+fn fields_with_their_defaults_are_encoded_as_nothing() {
+    for mut generator in generators() {
+        let (text, _) = generator.file();
+        let schema = schema(&text);
+        let json = schema.decode_as(&[0], crate::Notation::WithDefaults).unwrap();
+        assert_eq!(schema.encode(&json, None).unwrap(), [0], "{json}");
+    }
+    let text = super::proto3("message M { Missing m = 2; repeated Missing r = 3; bool b = 1; }");
+    let schema = Schema::parse(crate::Format::Protobuf, &text, &[]).unwrap();
+    assert_eq!(schema.decode_as(&[0], crate::Notation::WithDefaults).unwrap(), r#"{"b":false}"#);
 }
 
 #[test]

@@ -270,6 +270,8 @@ impl<'a> Linker<'a> {
         if message.fields.contains_key(&field.number) {
             return;
         }
+        message.has_name_clash |=
+            [&field.name, &field.json_name].iter().any(|name| message.numbers.contains_key(*name));
         message.numbers.entry(field.json_name.clone()).or_insert(field.number);
         message.numbers.insert(field.name.clone(), field.number);
         if field.label == Some(Label::Required) {

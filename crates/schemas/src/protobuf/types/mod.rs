@@ -2,9 +2,10 @@
 
 mod link;
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_types::Sort as _;
 
 pub use self::link::camel_case;
 use super::ast::{Label, full_name};
@@ -44,10 +45,14 @@ pub struct Type {
     pub is_own: bool,
     /// By number, in the order of their declaration.
     pub fields: IndexMap<i32, Field>,
+    /// The indexes of `fields`, in the order of their numbers.
+    order: OnceLock<Vec<usize>>,
     /// Of an enum: the first name of each number.
     pub constants: IndexMap<i32, String>,
     /// The numbers of constants, or of fields by both of their names.
     pub numbers: IndexMap<String, i32>,
+    /// Two fields share a name, as `a_b` and `aB` do in JSON.
+    pub has_name_clash: bool,
     pub required: Vec<i32>,
     pub oneofs: IndexSet<String>,
 }
@@ -58,7 +63,24 @@ impl Type {
     }
 
     pub fn field_named(&self, name: &str) -> Option<&Field> {
-        self.fields.get(self.numbers.get(name)?)
+        self.field(*self.numbers.get(name)?)
+    }
+
+    pub fn fields_by_number(&self) -> impl Iterator<Item = &Field> {
+        let order = self.order.get_or_init(|| {
+            let mut indexes = Vec::from_iter(0..self.fields.len());
+            indexes.order_by_key(|index| self.fields[*index].number);
+            indexes
+        });
+        order.iter().map(|index| &self.fields[*index])
+    }
+
+    /// Returns the field with this number. Most are numbered in their order, which saves the hashing.
+    pub fn field(&self, number: i32) -> Option<&Field> {
+        match self.fields.get_index((number as usize).wrapping_sub(1)) {
+            Some((_, field)) if field.number == number => Some(field),
+            _ => self.fields.get(&number),
+        }
     }
 }
 
@@ -185,7 +207,8 @@ impl Types {
         self.types.values()
     }
 
-    fn find(&self, name: &str) -> Option<TypeId> {
+    /// By its full name.
+    pub fn find(&self, name: &str) -> Option<TypeId> {
         match self.types.get_index_of(name) {
             Some(index) => Some(TypeId { is_builtin: self.is_builtin, index }),
             None => self.builtin_for(name)?.find(name),
