@@ -33,11 +33,14 @@ impl LineDoubts {
         // Parsing each line would be slow, and the first one shows most formats.
         let is_unfinished = || {
             matches!(value, [b'{' | b'[', ..])
-                && (is_first || !value.ends_with(b"}"))
+                && (is_first || !matches!(value, [.., b'}']))
                 && serde_json::from_slice::<IgnoredAny>(value).is_err_and(|it| it.is_eof())
         };
         let before_value = &line.text[..line.text.len() - line.value.len()];
-        let doubt = if !is_whole_input && is_binary(line.text) {
+        let bytes = ByteKinds::of(line.text);
+        let is_binary =
+            bytes.has_binary || bytes.has_non_ascii && str::from_utf8(line.text).is_err();
+        let doubt = if !is_whole_input && is_binary {
             "it is not text in UTF-8, and would be cut at each line break. --file writes a file whole"
         } else if is_first && ends_inside_json(before_value) {
             "the key separator is inside a JSON document. Give -K another separator, such as a tab"
@@ -46,7 +49,7 @@ impl LineDoubts {
              --array for each item of an array"
         } else if self.is_in_xml && !value.is_empty() || matches!(value, [b'<', b'/', .., b'>']) {
             "it is only a part of an XML document. --file writes a file whole"
-        } else if line.text.contains(&b'\r') && has_cr_lines(line.text) {
+        } else if bytes.has_cr && has_cr_lines(line.text) {
             "it has carriage returns, and would stay one record. --cr-lines ends a record at each"
         } else if is_first && JsonRecord::is_likely(line.text) {
             EXPORTED
@@ -62,19 +65,52 @@ impl LineDoubts {
 
 const EXPORTED: &str = "it looks like an exported record, but all of it would become the value. --json reads its fields";
 
-/// Text may have the control characters of terminals, and the separators of FIX and HL7.
-fn is_binary(line: &[u8]) -> bool {
-    const ONES: u64 = u64::MAX / 0xff;
-    // This crate is compiled for size, without vector instructions. So skip eight bytes at a time, as long
-    // as none of them is below 27.
-    let mut rest = line;
-    while let Some((word, later)) = rest.split_first_chunk()
-        && let word = u64::from_be_bytes(*word)
-        && word.wrapping_sub(27 * ONES) & !word & (0x80 * ONES) == 0
-    {
-        rest = later;
+/// The kinds of unusual bytes that a line has.
+#[derive(Debug, Default, PartialEq)]
+struct ByteKinds {
+    /// Text may have the control characters of terminals, and the separators of FIX and HL7, but no others.
+    has_binary: bool,
+    has_cr: bool,
+    has_non_ascii: bool,
+}
+
+impl ByteKinds {
+    /// This crate is compiled for size, without vector instructions. So it tests sixteen bytes at a time, and
+    /// looks closer only if one of them is below 27.
+    #[expect(clippy::little_endian_bytes, reason = "any order will do, and this one needs no swap")]
+    fn of(line: &[u8]) -> Self {
+        const ONES: u128 = u128::MAX / 0xff;
+        let mut kinds = Self::default();
+        let Some(last) = line.len().checked_sub(size_of::<u128>()) else {
+            kinds.add(line);
+            return kinds;
+        };
+        let (mut at, mut all) = (0, 0);
+        // The last block overlaps the one before it.
+        while let Some(block) = line[if at < last { at } else { last }..].first_chunk()
+            && at < line.len()
+        {
+            let word = u128::from_le_bytes(*block);
+            if word.wrapping_sub(27 * ONES) & !word & (0x80 * ONES) != 0 {
+                kinds.add(block);
+            }
+            all |= word;
+            at += block.len();
+        }
+        kinds.has_non_ascii |= all & (0x80 * ONES) != 0;
+        kinds
     }
-    rest.iter().any(|it| matches!(it, 0 | 2..=8 | 14..=26)) || str::from_utf8(line).is_err()
+
+    fn add(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            match byte {
+                0 | 2..=8 | 14..=26 => self.has_binary = true,
+                b'\r' => self.has_cr = true,
+                0x80.. => self.has_non_ascii = true,
+                _ => {}
+            }
+        }
+    }
 }
 
 fn ends_inside_json(text: &[u8]) -> bool {
@@ -115,11 +151,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_control_byte_is_found_at_any_position() {
-        for (at, byte) in (0..20).flat_map(|at| (0..128).map(move |byte| (at, byte))) {
-            let mut line = [b'a'; 20];
-            line[at] = byte;
-            assert_eq!(is_binary(&line), matches!(byte, 0 | 2..=8 | 14..=26), "{byte} at {at}");
+    fn an_unusual_byte_is_found_at_any_position() {
+        for len in [1, 15, 16, 17, 32, 40] {
+            for (at, byte) in (0..len).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+                let mut line = vec![b'a'; len];
+                line[at] = byte;
+                let expected = ByteKinds {
+                    has_binary: matches!(byte, 0 | 2..=8 | 14..=26),
+                    has_cr: byte == b'\r',
+                    has_non_ascii: !byte.is_ascii(),
+                };
+                assert_eq!(ByteKinds::of(&line), expected, "{byte} at {at} of {len}");
+            }
         }
     }
 }

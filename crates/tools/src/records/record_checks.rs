@@ -110,7 +110,7 @@ impl<'c> RecordChecks<'c> {
         copier: Option<&Copier>,
     ) -> Verdict {
         for part in [Part::Value, Part::Key] {
-            if self.raw.contains(&part) {
+            if part.of(record).is_none() || self.raw.contains(&part) {
                 continue;
             }
             let (name, id) = (part.name(), part.split(record).map(|(id, _)| id));
@@ -134,7 +134,8 @@ impl<'c> RecordChecks<'c> {
                 }
                 Allow::MixedSchemas.require(&self.options.allow, &|| advice.clone())?;
             }
-            let (Some(id), Some(json)) = (encoding.kept_id(part, record), json) else { continue };
+            let (Some(_), Some(json)) = (id, json) else { continue };
+            let Some(id) = encoding.kept_id(part, record) else { continue };
             if matches!(self.origin_count, Some(Some(_))) || self.known_ids.contains(&(part, id)) {
                 continue;
             }

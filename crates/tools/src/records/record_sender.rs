@@ -332,17 +332,26 @@ impl RecordSender<'_> {
     ) -> Result<(), Stop> {
         let (options, Step { place, now, .. }) = (self.options, step);
         let invalid = |reason: String| place.error(reason);
-        let mut copied = Default::default();
-        let mut encoded = Default::default();
+        // Most records need neither, and then nothing has to be dropped.
+        let (mut copied, mut encoded);
         let mut record =
             NewRecord { key: options.key.as_deref().map(str::as_bytes).or(record.key), ..record };
-        let headers = options.header.iter().filter_map(|text| text.split_once('='));
-        record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        for header in &options.header {
+            let parts = header.split_once('=');
+            record
+                .headers
+                .extend(parts.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        }
         if step.checks && self.has_encoders {
             self.check_messages(&record).map_err(step.refuse())?;
         }
-        for doubt in self.encoding.encode(&mut record, &mut encoded).map_err(invalid)? {
-            Allow::OddValues.require(&options.allow, &|| doubt.clone()).map_err(step.refuse())?;
+        if self.has_encoders {
+            encoded = Default::default();
+            for doubt in self.encoding.encode(&mut record, &mut encoded).map_err(invalid)? {
+                Allow::OddValues
+                    .require(&options.allow, &|| doubt.clone())
+                    .map_err(step.refuse())?;
+            }
         }
         let own_partition = json.and_then(|it| it.partition).filter(|_| options.keeps_partitions());
         if step.checks {
@@ -354,6 +363,7 @@ impl RecordSender<'_> {
             }
             if let Some(copier) = &mut self.copier {
                 let origin = json.and_then(|it| it.topic.as_deref());
+                copied = Default::default();
                 copier.rewrite(origin, &mut record, &mut copied).map_err(invalid)?;
             }
             // Only now is the record known to be valid.
