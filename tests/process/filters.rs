@@ -72,8 +72,13 @@ fn records_with_a_schema_are_searched_when_decoded_and_never_skipped_silently() 
     registry.run("produce orders --subject orders-value", orders).ok();
     for condition in ["paid=false", "order_id=2"] {
         let found = registry.out(&format!("consume orders -e --decode --where {condition}"));
-        assert_eq!(found, "{\"orderId\":\"2\"}\n");
+        assert_eq!(found, "{\"orderId\":\"2\",\"paid\":false}\n");
     }
+    // The printed defaults are encoded as nothing again.
+    let printed = registry.out("consume orders -e --decode");
+    assert_eq!(registry.out("consume orders -e --decode --avro-json"), printed);
+    registry.run("produce again --subject orders-value", &printed).ok();
+    assert_eq!(registry.out("consume again -e"), registry.out("consume orders -e"));
     let undecoded = registry.run("consume orders -e --where paid=true", "");
     undecoded.fails(1, "Add --decode");
     undecoded.fails(1, "2 records were not searched");

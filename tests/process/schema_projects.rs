@@ -106,9 +106,9 @@ fn a_record_of_another_message_is_not_shown_as_empty() {
     project.run("produce t --lines", "H\x01\n\x08\x05H\x01\n\n").ok();
     let done = project.run("consume t -e --schema-file api/types.proto", "");
     assert!(done.err.contains("offset 0") && done.err.contains("another message"), "{done:?}");
-    assert_eq!((done.code, &*done.out), (Some(1), "{}\n"));
+    assert_eq!((done.code, &*done.out), (Some(1), "{\"n\":0}\n"));
     let partial = project.run("consume t -e --schema-file api/types.proto --partial", "");
-    assert_eq!(partial.ok(), "H\x01\n{\"n\":5}\n{}\n");
+    assert_eq!(partial.ok(), "H\x01\n{\"n\":5}\n{\"n\":0}\n");
 }
 
 #[test]

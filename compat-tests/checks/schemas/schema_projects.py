@@ -51,6 +51,7 @@ FILES = {
 }
 PROTOBUF = {"type": "shop.order_pb2.Order"}
 PROTOBUF_ORDER = {"lineItems": {"lämp": {"price": {"cents": -5}}}, "note": {"text": "a"}, "paidAt": "2026-01-02T03:04:05Z", "sum": {"cents": 7}}
+PRINTED_ORDER = PROTOBUF_ORDER | {"lineItems": {"lämp": {"price": {"cents": -5, "flags": {}}}}, "sum": {"cents": 7, "flags": {}}}
 AVRO = {"files": [name for name in FILES if name.endswith(".avsc")]}
 MONEY = {"cents": 5, "currency": "NOK"}
 AVRO_ORDER = {"id": "123e4567-e89b-12d3-a456-426614174000", "item": {"price": MONEY}, "total": MONEY, "paid_in": "EUR"}
@@ -100,11 +101,12 @@ class Project:
         plan = {"broker": self.broker.address, "url": self.url, "topic": topic, **plan}
         return json.loads(self.run([*software.python("schema_projects.py", *PYTHON)(), json.dumps(plan)]))
 
-    def exchange(self, topic: str, options: str, value: Any, **plan: Any) -> None:
-        """Each side reads what the other has written."""
+    def exchange(self, topic: str, options: str, value: Any, printed: Any = None, **plan: Any) -> None:
+        """Each side reads what the other has written. `printed` is the value with the defaults of Protobuf's fields."""
+        printed = printed or value
         self.client(topic, write=value, **plan)
-        same(json.loads(self.ottla(f"consume {topic} -e --last 1 {options if '--schema-file' in options else '--decode'}")), value)
-        self.ottla(f"produce {topic} {options}", value)
+        same(json.loads(self.ottla(f"consume {topic} -e --last 1 {options if '--schema-file' in options else '--decode'}")), printed)
+        self.ottla(f"produce {topic} {options}", printed)
         same(self.client(topic, **plan), value)
 
     def pick(self, *names: str) -> None:
@@ -133,9 +135,9 @@ class Project:
 
 def records_without_a_registry(project: Project) -> None:
     for path in ("proto/shop/order.proto", "proto", "all.binpb", "alone.desc -I proto -I proto/vendor"):
-        project.exchange("plain", f"--schema-file {path} --message Order", PROTOBUF_ORDER, url=None, **PROTOBUF)
-    for name, value in (("Old", {"part": [{"n": 1}]}), ("New", {"inner": {"n": [1, 2]}})):
-        project.exchange("plain", f"--schema-file other.protoset --message {name}", value, url=None, type=f"{name.lower()}_pb2.{name}")
+        project.exchange("plain", f"--schema-file {path} --message Order", PROTOBUF_ORDER, PRINTED_ORDER, url=None, **PROTOBUF)
+    for name, value, defaults in (("Old", {"part": [{"n": 1}]}, {}), ("New", {"inner": {"n": [1, 2]}}, {"n": []})):
+        project.exchange("plain", f"--schema-file other.protoset --message {name}", value, value | defaults, url=None, type=f"{name.lower()}_pb2.{name}")
     project.exchange("plain", "--schema-file avro/x.avsc", AVRO_ORDER, url=None, **AVRO)
 
 
@@ -145,7 +147,7 @@ def serializers_find_what_was_registered(project: Project) -> None:
     project.ottla("schemas register a-value avro")
     subjects = project.ottla("schemas list")
     for registers in (False, True):
-        project.exchange("p", "-s p-value --message Order", PROTOBUF_ORDER, registers=registers, **PROTOBUF)
+        project.exchange("p", "-s p-value --message Order", PROTOBUF_ORDER, PRINTED_ORDER, registers=registers, **PROTOBUF)
         project.exchange("a", "-s a-value", AVRO_ORDER, registers=registers, **AVRO)
     same(project.ottla("schemas list"), subjects)
 

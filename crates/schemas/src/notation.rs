@@ -13,7 +13,7 @@ pub enum Notation {
     /// As `WithDefaults`, with the names of the `.proto` file in place of camel case.
     ProtoNames,
     /// The JSON encoding of Avro's specification: unions name their branch, and a logical type is
-    /// written as its underlying type, so a decimal as bytes.
+    /// written as its underlying type, so a decimal as bytes. Protobuf is as in `WithDefaults`.
     Avro,
     /// As `Plain`, but Avro's longs and decimals are strings where a double would change them.
     Editable,

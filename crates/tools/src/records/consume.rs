@@ -178,7 +178,7 @@ impl Tool for Options {
         let mut printer = Printer::new(format, self.max_records, false);
         let clock = Arc::clone(consumer.client().clock());
         let decoder = registry.map(|it| Decoder::new(it, "", clock));
-        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        let notation = if self.avro_json { Notation::Avro } else { Notation::WithDefaults };
         let policy = match consumer.is_in_group() {
             is_in_group if self.partial => Policy::Partial { is_in_group },
             true => Policy::Stop,

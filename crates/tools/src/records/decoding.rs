@@ -92,8 +92,7 @@ impl Decoding {
         Ok(self.judge(name, record, part, self.notation, console)?.map(|decoded| decoded.json))
     }
 
-    /// Decodes a part as the web UI does, whatever notation is printed. That includes the fields
-    /// which Protobuf leaves out, so that `paid=false` matches.
+    /// Decodes a part as the web UI does, whatever notation is printed.
     pub fn for_filter(
         &mut self,
         name: &TopicPartition,
