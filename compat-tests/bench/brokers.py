@@ -3,12 +3,12 @@
 import contextlib
 import os
 import struct
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from bench import machine
 from bench.loads import Load
+from bench.processes import cpu_seconds
 from rig import certificates, wire
 from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
@@ -63,8 +63,7 @@ class Brokers:
         return all(node.process and node.process.poll() is None for node in self.nodes)
 
     def cpu_seconds(self) -> float:
-        """From the clock of clock_getcpuclockid(3), since /proc/PID/stat counts in steps of 10 ms."""
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
+        return sum(map(cpu_seconds, self.pids))
 
     def jit_seconds(self) -> float:
         return sum(int((thread / "schedstat").read_text().split()[0]) for thread in self.jit_threads) / 1e9
