@@ -1,11 +1,11 @@
 //! A fast parser for lines that are exactly as Ottla writes them, because large inputs are usually exports. `[P]`
 //!
-//! It reports no errors and no warnings. It returns `None` for any other line, which is then left to the
-//! general parser in `json_record.rs`.
+//! The value may also be an object. It reports no errors and no warnings. It returns `None` for any other
+//! line, which is then left to the general parser in `json_record.rs`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ottla_schemas::json::{plain_end, unescape_quotes};
+use ottla_schemas::json::{Node, plain_end, unescape_quotes};
 
 use super::json_record::{Form, JsonRecord};
 
@@ -14,14 +14,16 @@ const MAX_DIGITS: usize = 18;
 /// This many headers cannot exceed the memory that the general parser allows for headers.
 const MAX_HEADERS: usize = 1000;
 
-/// Parses a line without its line break. Returns `None` if the line needs the general parser.
-pub fn parse(text: &[u8]) -> Option<JsonRecord> {
+/// Replaces the record by that of a line without its line break. Returns `None` if the line needs the
+/// general parser.
+pub fn read(text: &[u8], record: &mut JsonRecord) -> Option<()> {
     let mut line = Line { rest: text };
     let (topic, partition) = line.topic_and_partition()?;
     let offset = line.after(br#","offset":"#)?.number()?;
     let timestamp = line.after(br#","timestamp":"#)?.number()?;
     let (key, key_form) = line.after(br#","key":"#)?.content()?;
-    let (value, value_form) = line.after(br#","value":"#)?.content()?;
+    let text = str::from_utf8(text).ok()?;
+    let (value, value_form) = line.after(br#","value":"#)?.value(text)?;
     line.after(br#","headers":["#)?;
     let mut headers = Vec::new();
     while line.rest != b"]}" {
@@ -36,18 +38,20 @@ pub fn parse(text: &[u8]) -> Option<JsonRecord> {
         line.after(b"}")?;
         headers.push((name?, value));
     }
-    let record = JsonRecord {
+    let topic = str::from_utf8(topic).ok()?.to_owned();
+    *record = JsonRecord {
         key,
         value,
         headers,
         timestamp: Some(timestamp),
         partition: Some(partition),
-        topic: Some(str::from_utf8(topic).ok()?.to_owned()),
+        topic: Some(topic),
         offset: Some(offset),
+        has_json_value: value_form == Form::Json,
         forms: [key_form, value_form],
         ..JsonRecord::default()
     };
-    str::from_utf8(text).is_ok().then_some(record)
+    Some(())
 }
 
 /// The part of a line that has not been parsed yet.
@@ -95,6 +99,16 @@ impl<'t> Line<'t> {
         (digits > 0).then_some(number)
     }
 
+    /// Takes the value, which people often turn into an object. `line` is the whole line.
+    fn value(&mut self, line: &str) -> Option<(Option<Vec<u8>>, Form)> {
+        if !matches!(self.rest, [b'{', ..]) || self.rest.starts_with(br#"{"base64""#) {
+            return self.content();
+        }
+        let (json, len) = Node::parse_member_value(line.get(line.len() - self.rest.len()..)?)?;
+        self.rest = &self.rest[len..];
+        (Form::of(Some(&json)) == Form::Json).then(|| (Some(json.print().into_bytes()), Form::Json))
+    }
+
     /// Takes a key, a value or a part of a header, which is a string, `null` or `{"base64":"…"}`.
     fn content(&mut self) -> Option<(Option<Vec<u8>>, Form)> {
         if self.after(b"\"").is_some() {
@@ -137,11 +151,34 @@ mod tests {
         );
         line.pop();
         assert_eq!(parse(&line).unwrap().record(), record);
-        for (at, byte) in (0..line.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+        assert_agreement(&line, &Vec::from_iter(0..=u8::MAX));
+    }
+
+    #[test]
+    fn the_general_parser_agrees_about_an_object_as_the_value() {
+        for value in
+            [r#"{"a":["\ud83d\ude00"],"b":1}"#, r#"{"base6":"YQ=="}"#, r#"{ "base64":1,"b":2}"#]
+        {
+            let start = r#"{"topic":"t","partition":0,"offset":1,"timestamp":2,"key":null"#;
+            let line = format!(r#"{start},"value":{value},"headers":[]}}"#);
+            assert!(parse(line.as_bytes()).unwrap().has_json_value);
+            assert_agreement(line.as_bytes(), b"a4 \"\\{}[],:\xff");
+        }
+    }
+
+    fn parse(text: &[u8]) -> Option<JsonRecord> {
+        let mut record = JsonRecord::default();
+        read(text, &mut record).map(|()| record)
+    }
+
+    /// Compares the parsers after inserting or overwriting one of these bytes, or removing one, at each place.
+    fn assert_agreement(line: &[u8], bytes: &[u8]) {
+        for (at, byte) in (0..line.len()).flat_map(|at| bytes.iter().map(move |byte| (at, *byte))) {
             for (new, removed) in [(&[byte][..], 0), (&[byte], 1), (&[], 1)] {
                 let changed = [&line[..at], new, &line[at + removed..]].concat();
                 if let Some(fast) = parse(&changed) {
-                    let general = JsonRecord::parse_any_form(&changed, 1).unwrap();
+                    let mut general = JsonRecord::default();
+                    general.read_any_form(&changed, 1).unwrap();
                     assert_eq!(format!("{fast:?}"), format!("{general:?}"));
                 }
             }

@@ -55,31 +55,32 @@ impl Field {
 }
 
 /// The fields of one record. Their values have been checked to be JSON, but not interpreted.
+#[derive(Default)]
 pub struct Fields<'t> {
     values: [Option<Node<'t>>; Field::COUNT],
     order: Vec<Field>,
 }
 
 impl<'t> Fields<'t> {
-    /// Parses an object that begins on this line of its file. An unknown or duplicate field is an error.
-    pub fn parse(text: &'t str, line: usize) -> Result<Self, String> {
-        let mut fields =
-            Self { values: [const { None }; _], order: Vec::with_capacity(Field::COUNT) };
+    /// Adds the fields of an object that begins on this line of its file. An unknown or duplicate field is
+    /// an error.
+    pub fn read(&mut self, text: &'t str, line: usize) -> Result<(), String> {
+        self.order.reserve(Field::COUNT);
         let mut mistake = None;
         let parsed = Node::parse_members(text, line, &mut |name, value| match Field::named(name) {
             _ if mistake.is_some() => {}
             None => mistake = Some(unknown_field(name, OUR_NAMES)),
-            Some(field) if fields.get(field).is_some() => {
+            Some(field) if self.get(field).is_some() => {
                 mistake = Some(format!("duplicate field `{name}`"));
             }
             Some(field) => {
-                fields.values[field as usize] = Some(value);
-                fields.order.push(field);
+                self.values[field as usize] = Some(value);
+                self.order.push(field);
             }
         });
         // Report invalid JSON first, because a missing quote also produces unknown field names.
         match (parsed, mistake) {
-            (Ok(()), None) => Ok(fields),
+            (Ok(()), None) => Ok(()),
             (Ok(()), Some(mistake)) => Err(mistake),
             (Err(error), _) if text.trim_start().starts_with('{') => Err(error.to_string()),
             (Err(_), _) => Err(r#"expected an object, such as {"value": "text"}"#.into()),

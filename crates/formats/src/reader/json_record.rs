@@ -78,38 +78,52 @@ pub struct JsonRecord {
 impl JsonRecord {
     /// The text begins on `line` of its file.
     pub fn parse(text: &[u8], line: usize) -> Result<Self> {
-        let record = Self::parse_in_folder(text, line)?;
-        // In any other registry, the id may stand for another schema.
-        if record.schemas.iter().any(Option::is_some) {
-            return Err(ONLY_IN_FOLDER.into());
-        }
+        let mut record = Self::default();
+        record.read(text, line)?;
         Ok(record)
     }
 
     /// The caller must encode the parts that have `schemas`.
     pub fn parse_in_folder(text: &[u8], line: usize) -> Result<Self> {
-        fast_path::parse(text).map_or_else(|| Self::parse_any_form(text, line), Ok)
+        let mut record = Self::default();
+        record.read_in_folder(text, line)?;
+        Ok(record)
     }
 
-    pub(super) fn parse_any_form(text: &[u8], line: usize) -> Result<Self> {
+    /// Replaces this record as [`Self::parse`] would. Moving a record costs as much as parsing a short one.
+    pub fn read(&mut self, text: &[u8], line: usize) -> Result<()> {
+        self.read_in_folder(text, line)?;
+        // In any other registry, the id may stand for another schema.
+        if self.schemas.iter().any(Option::is_some) {
+            return Err(ONLY_IN_FOLDER.into());
+        }
+        Ok(())
+    }
+
+    fn read_in_folder(&mut self, text: &[u8], line: usize) -> Result<()> {
+        fast_path::read(text, self).map_or_else(|| self.read_any_form(text, line), Ok)
+    }
+
+    pub(super) fn read_any_form(&mut self, text: &[u8], line: usize) -> Result<()> {
         // With a character for each byte, kcat's binary strings pass a parser of text.
         let widened = str::from_utf8(text)
             .map_err(|_| text.iter().copied().map(char::from).collect::<String>());
         let json = widened.as_deref().unwrap_or_else(|text| text);
-        let fields = match Fields::parse(json, line) {
-            Ok(fields) => fields,
+        let mut fields = Fields::default();
+        match fields.read(json, line) {
+            Ok(()) => {}
             Err(_)
                 if let Ok(Node::Object(members)) = Node::parse_strictly(json, line)
                     && let Some(ui) = WebUi::of(&members) =>
             {
                 return if widened.is_ok() {
-                    ui.read(members, json.len())
+                    ui.read(members, json.len()).map(|record| *self = record)
                 } else {
                     Err(NOT_UTF8.into())
                 };
             }
             Err(reason) => return Err(reason),
-        };
+        }
         let is_kcat = fields.get(Field::Payload).is_some() && fields.get(Field::Offset).is_some();
         let mut values = Values {
             is_export: is_kcat,
@@ -131,7 +145,7 @@ impl JsonRecord {
             values.part(Part::Key, fields.get(Field::Key), fields.get(Field::KeySchema))?;
         let (value, value_schema) =
             values.part(Part::Value, value, fields.get(Field::ValueSchema))?;
-        let mut record = Self {
+        *self = Self {
             key,
             value,
             headers: values.headers,
@@ -145,10 +159,10 @@ impl JsonRecord {
             doubts: Vec::new(),
             is_from_web_ui: false,
         };
-        if let Some(doubt) = record.find_loss(&fields, json)? {
-            record.doubts.push(doubt);
+        if let Some(doubt) = self.find_loss(&fields, json)? {
+            self.doubts.push(doubt);
         }
-        Ok(record)
+        Ok(())
     }
 
     /// True if the text is more likely meant as a record than as a value.

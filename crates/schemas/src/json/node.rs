@@ -61,6 +61,13 @@ impl<'a> Node<'a> {
         parser.whole_object(take).map_err(|fault| parser.error(fault))
     }
 
+    /// Parses the value of a member that [`Self::parse_members`] would accept at the start of `text`. Also
+    /// returns the length of that value.
+    pub fn parse_member_value(text: &'a str) -> Option<(Self, usize)> {
+        let mut parser = Parser { is_strict: true, ..Parser::new(text) };
+        Some((parser.node_to_print(1).ok()?, parser.at))
+    }
+
     pub fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(text) } else { None }
     }
@@ -107,22 +114,24 @@ impl<'a> Node<'a> {
 
     /// Returns the same as `to_string`, with one copy less.
     pub fn print(&self) -> String {
-        let mut text = String::new();
-        self.write(&mut text);
-        text
+        let mut out = String::new();
+        match self {
+            Self::Array(Items(text, spelling)) | Self::Object(Members(text, spelling)) => {
+                match spelling {
+                    Spelling::Compact => out.push_str(text),
+                    Spelling::Loose => write_loose(&mut out, text),
+                    Spelling::Unknown if let Ok(node) = Self::parse_to_print(text) => {
+                        return node.print();
+                    }
+                    Spelling::Unknown | Spelling::Ambiguous => self.write(&mut out),
+                }
+            }
+            _ => self.write(&mut out),
+        }
+        out
     }
 
     fn write(&self, out: &mut String) {
-        if let Self::Array(Items(text, spelling)) | Self::Object(Members(text, spelling)) = self {
-            match spelling {
-                Spelling::Compact => return out.push_str(text),
-                Spelling::Loose => return write_loose(out, text),
-                Spelling::Unknown if let Ok(node) = Self::parse_to_print(text) => {
-                    return node.write(out);
-                }
-                _ => {}
-            }
-        }
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),

@@ -198,13 +198,13 @@ fn of_value(value: &[u8]) -> NewRecord<'_> {
     NewRecord { value: Some(value), ..NewRecord::default() }
 }
 
-fn parse(text: &[u8], place: Place) -> Result<JsonRecord, Failure> {
+fn read(json: &mut JsonRecord, text: &[u8], place: Place) -> Result<(), Failure> {
     #[derive(Deserialize)]
     struct Parts {
         key: Option<IgnoredAny>,
         value: Option<IgnoredAny>,
     }
-    JsonRecord::parse(text, place.line).map_err(|reason| {
+    json.read(text, place.line).map_err(|reason| {
         // Otherwise it is a record with a mistake, and the hint would lead to wrong values.
         let is_value = place.number == 1
             && !JsonRecord::is_likely(text)
@@ -263,7 +263,8 @@ impl RecordSender<'_> {
         step: Step<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Stop> {
-        let mut json = parse(step.text, step.place)?;
+        let mut json = JsonRecord::default();
+        read(&mut json, step.text, step.place)?;
         if step.checks {
             self.order.check(&mut json);
             let is_encoded = self.has_encoders;
@@ -275,7 +276,7 @@ impl RecordSender<'_> {
             && self.progress.sample.is_none()
             && schema_ids(&json.record()) != [None; 2]
         {
-            self.progress.sample = Some(parse(step.text, step.place)?);
+            read(self.progress.sample.insert(JsonRecord::default()), step.text, step.place)?;
         }
         self.take_record(producer, (json.record(), Some(&json)), step, console)
     }
